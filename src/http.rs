@@ -1,4 +1,4 @@
-//! The HTTP listener: the console, metrics, health and dumps, on a thread of its own.
+//! The HTTP listener: the console, the schema registry, metrics, health and dumps, on a thread of its own.
 //!
 //! - A connection carries one request and has a time limit; their number is bounded.
 //! - At that bound a new connection displaces the oldest one of the address that has the most, so slow clients hold up no probe.
@@ -7,6 +7,7 @@
 mod console;
 mod guard;
 mod hosts;
+mod registry;
 mod routes;
 mod sessions;
 

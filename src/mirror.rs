@@ -29,6 +29,7 @@ mod progress;
 mod promote;
 mod reread;
 mod reversal;
+mod schemas;
 mod selection;
 mod settings;
 mod source;
@@ -37,6 +38,8 @@ mod status;
 mod sync;
 mod topics;
 mod verify;
+
+pub(crate) use selection::selects;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -264,7 +264,7 @@ pub struct Node {
     directories: Directories,
     monitor: Arc<Monitor>,
     console: Arc<Console>,
-    _http: http::Http,
+    _http: [http::Http; 2],
     systemd: Systemd,
 }
 
@@ -315,7 +315,15 @@ impl Node {
             .next();
         let address = first.map_or_else(unspecified, Listener::local_address);
         let console = Arc::new(Console::new(&config, monitor.clone(), &security.to_quorum));
-        let http = http::start(&config, (&monitor, &console), &security, &ending)?;
+        let serve = |http: &Option<_>| {
+            http::start(
+                (&config, http.as_ref()),
+                (&monitor, &console),
+                &security,
+                &ending,
+            )
+        };
+        let http = [serve(&config.http)?, serve(&config.registry.listener)?];
         let endpoints = advertised(&config, &listeners);
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
@@ -342,7 +350,7 @@ impl Node {
             Ok(quorum) => quorum,
             Err(error) => return Err(directories.unused(error)),
         };
-        http.announce();
+        http.iter().for_each(http::Http::announce);
         let (isr_proposals, proposed) = isr_change::queue();
         let (fetch_orders, ordered) = following::queue();
         let outbound = Outbound {

@@ -140,6 +140,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
         broker
             .transactions
             .metadata_changed(&delta, &image, transactions);
+        crate::registry::metadata_changed(broker, &image);
         broker.applied.send_replace(image.version());
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! - A core serves many connections, and none of them waits until another one's long answer is made.
 //! - Each thread is like a core without connections. Requests that wait for something are set aside there as well.
-//! - A connection has one request here at a time: later ones are not started before it is answered.
+//! - A connection has one request here at a time: later ones are not started before it is answered. Only calls of the registry overlap.
 
 use std::pin::Pin;
 use std::rc::Rc;

@@ -234,7 +234,10 @@ fn route(cx: Context, body: Body) -> Reply {
 const LONG_REQUEST_SIZE: usize = 8 << 10;
 
 pub(super) fn here_or_aside(cx: Context, body: Body) -> Reply {
-    if is_long(&cx, &body) {
+    if cx.api == ApiKey::CallRegistry {
+        // A call may parse a schema, and another broker sends the calls of many clients over one connection.
+        Reply::waiting(Aside::answer(cx, body, dispatch))
+    } else if is_long(&cx, &body) {
         Reply::held(Aside::answer(cx, body, dispatch))
     } else {
         dispatch(cx, body)
@@ -637,6 +640,7 @@ fn dispatch(cx: Context, body: Body) -> Reply {
         ApiKey::WriteTxnMarkers => {
             handle!(waiting, cx, body, write_txn_markers::WriteTxnMarkersRequest)
         }
+        ApiKey::CallRegistry => handle!(cx, body, call_registry::CallRegistryRequest),
         ApiKey::DescribeLogDirs => handle!(cx, body, describe_log_dirs::DescribeLogDirsRequest),
         ApiKey::DescribeLogs => handle!(cx, body, describe_logs::DescribeLogsRequest),
         ApiKey::ReadLogRange => handle!(cx, body, read_log_range::ReadLogRangeRequest),

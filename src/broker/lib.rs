@@ -40,6 +40,7 @@ mod problems;
 pub mod purgatory;
 pub mod quota;
 mod recently_live;
+pub mod registry;
 mod rehearsal;
 pub mod relay;
 pub mod remote;
@@ -148,6 +149,7 @@ pub struct Broker {
     sessions: Mutex<SessionCache>,
     last_fetches: Room,
     shares: share::Shares,
+    schemas: registry::Schemas,
     workers: Workers,
     aside: Aside,
     backlog_lookups: Arc<Semaphore>,
@@ -190,6 +192,7 @@ impl Broker {
             follower_throttle: throttle(config.live.follower_rate),
             remote: Arc::new(remote::Remote::new(metadata.clone())),
             marker_holds: OnceLock::new(),
+            schemas: registry::Schemas::new(config.node_id, replicas.clone()),
             survey: problems::Survey::new(&replicas.counters().problems),
             missing_topics: Mutex::default(),
             id: config.node_id,

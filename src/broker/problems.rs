@@ -10,8 +10,8 @@ pub(crate) mod settings;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla_metadata::ImageVersion;
-use ottla_telemetry::problems::{Listing, Problem, Problems, Reporter};
+use ottla_metadata::{ImageVersion, schemas};
+use ottla_telemetry::problems::{Code, Listing, Problem, Problems, Reporter};
 
 use crate::members::node_id;
 use crate::{Broker, share};
@@ -60,6 +60,10 @@ impl Broker {
         found.extend(node::of_process(self));
         found.extend(cluster::of_quorum(self, &image));
         found.extend(share::problems::of_lenders(self, &image));
+        let trouble = self.registry_summary().and_then(|it| it.trouble);
+        found.extend(trouble.map(|it| {
+            Problem::new(Code::SchemasNotServed, it).affecting("topic", [schemas::TOPIC])
+        }));
         let mut missing = lock(&self.missing_topics);
         missing.retain(|name, _| image.topics().by_name(name).is_none());
         found.extend(missing.values().cloned());

@@ -170,7 +170,10 @@ fn settings(options: &Options, id: u16, peers: &str) -> Result<Vec<(String, Stri
         set("group.initial.rebalance.delay.ms", "0");
     }
     for KeyValue { key, value } in &options.config {
-        set(key, value);
+        // Only one node can have a fixed port.
+        if id == 1 || key != ottla_config::registry::LISTENER {
+            set(key, value);
+        }
     }
     set("node.id", &id.to_string());
     set("listeners", &format!("PLAINTEXT://127.0.0.1:{port}"));

@@ -29,6 +29,7 @@ use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use ottla_wire::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_wire::messages::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use ottla_wire::messages::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
@@ -221,6 +222,7 @@ calls! {
     AlterPartitionReassignments AlterPartitionReassignmentsRequest<'_> => AlterPartitionReassignmentsResponse<'a>;
     ListPartitionReassignments ListPartitionReassignmentsRequest<'_> => ListPartitionReassignmentsResponse<'a>;
     ElectLeaders ElectLeadersRequest<'_> => ElectLeadersResponse<'a>;
+    CallRegistry CallRegistryRequest<'_> => CallRegistryResponse<'a>;
     ElectReplica ElectReplicaRequest<'_> => ElectReplicaResponse<'a>;
     AlterReplicaLogDirs AlterReplicaLogDirsRequest<'_> => AlterReplicaLogDirsResponse<'a>;
     DescribeLogDirs DescribeLogDirsRequest<'_> => DescribeLogDirsResponse<'a>;

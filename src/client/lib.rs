@@ -24,6 +24,7 @@ mod metadata;
 pub mod mirror;
 pub mod offline;
 mod offsets;
+mod registry;
 mod relay;
 pub mod remote;
 mod security;

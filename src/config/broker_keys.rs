@@ -11,7 +11,7 @@
 use ottla_metadata::image::{ASSIGNMENTS, Assignments};
 
 use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
-use crate::{remote_keys, security_keys, share_keys, unused_keys};
+use crate::{registry, remote_keys, security_keys, share_keys, unused_keys};
 
 /// The broker key called `name`, used or not.
 pub fn find(name: &str) -> Option<ConfigKey> {
@@ -20,6 +20,12 @@ pub fn find(name: &str) -> Option<ConfigKey> {
         Err(_) => security_keys::find(name)
             .or_else(|| remote_keys::find(name))
             .or_else(|| share_keys::find(name))
+            .or_else(|| {
+                registry::BROKER_KEYS
+                    .iter()
+                    .find(|key| key.name == name)
+                    .copied()
+            })
             .or_else(|| unused_keys::find(name)),
     }
 }
@@ -35,12 +41,13 @@ pub fn all() -> Vec<ConfigKey> {
     keys.extend(security_keys::SECURITY_KEYS);
     keys.extend(remote_keys::REMOTE_KEYS);
     keys.extend(share_keys::SHARE_KEYS);
+    keys.extend(registry::BROKER_KEYS);
     keys.extend(unused_keys::all());
     keys.sort_by_key(|key| key.name);
     keys
 }
 
-/// The broker keys that ottla acts on, by name, apart from those in [`security_keys`], [`remote_keys`] and [`share_keys`].
+/// The broker keys that ottla acts on, by name, apart from those in [`security_keys`], [`remote_keys`], [`registry`] and [`share_keys`].
 pub static BROKER_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "advertised.listeners",

@@ -42,24 +42,34 @@ pub struct HttpConfig {
     pub console: ConsoleMode,
     /// Whether a client certificate signs in to the console. The setting for all listeners is not enough: those with SASL ignore it.
     pub console_takes_certificates: bool,
+    /// Whether this is `schema.registry.listener`.
+    pub serves_only_registry: bool,
 }
 
 impl HttpConfig {
-    /// `None` if the listener is off.
-    pub(super) fn resolve(typed: &Typed<'_>) -> Result<Option<Self>, ConfigError> {
-        const KEY: &str = "http.listener";
+    /// Returns the listener whose address is in the setting `key`, or `None` if it is off.
+    pub(super) fn resolve(
+        typed: &Typed<'_>,
+        key: &'static str,
+    ) -> Result<Option<Self>, ConfigError> {
         const HOSTS: &str = "http.allowed.hosts";
         const ANONYMOUS: &str = "http.anonymous";
-        let address = typed.text(KEY).unwrap_or_default();
+        let address = typed.text(key).unwrap_or_default();
         if address.eq_ignore_ascii_case("off") {
             return Ok(None);
         }
+        let serves_only_registry = key == crate::registry::LISTENER;
+        let flag = if serves_only_registry {
+            ""
+        } else {
+            " (--http)"
+        };
         let secure = address.strip_prefix("https://");
         let bare = secure.or_else(|| address.strip_prefix("http://"));
         let (host, port) = host_port(bare.unwrap_or(&address)).ok_or_else(|| {
             conflict(
-                KEY,
-                format!("{address:?} is not a valid address: write HOST:PORT, :PORT, https://HOST:PORT or off (--http)"),
+                key,
+                format!("{address:?} is not a valid address: write HOST:PORT, :PORT, https://HOST:PORT or off{flag}"),
             )
         })?;
         let allowed_hosts = typed.items(HOSTS);
@@ -81,7 +91,9 @@ impl HttpConfig {
         }
         Ok(Some(Self {
             has_tls: secure.is_some(),
+            serves_only_registry,
             console: match typed.text("http.console").as_deref() {
+                _ if serves_only_registry => ConsoleMode::Off,
                 Some("read") => ConsoleMode::Read,
                 Some("write") => ConsoleMode::Write,
                 Some("off") => ConsoleMode::Off,
@@ -96,7 +108,7 @@ impl HttpConfig {
             are_metrics_anonymous: anonymous.iter().any(|name| name == "metrics"),
             host,
             port,
-            is_required: typed.0.fixed.text(KEY).is_some(),
+            is_required: typed.0.fixed.text(key).is_some(),
             allowed_hosts,
         }))
     }

@@ -29,6 +29,7 @@ mod membership;
 mod node;
 pub mod pattern;
 pub mod providers;
+pub mod registry;
 mod remote;
 mod remote_keys;
 pub mod sasl;

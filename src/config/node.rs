@@ -13,6 +13,7 @@ use crate::group::{
 use crate::key::NOT_ZERO;
 use crate::listener::{conflict, parse_listeners, protocol_of};
 use crate::membership::{ADVERTISE, LISTEN, Listening, MembershipConfig, Roles};
+use crate::registry::RegistryConfig;
 use crate::security::{ListenerSecurity, Listeners};
 use crate::share::ShareGroupConfig;
 use crate::transaction::TransactionConfig;
@@ -41,6 +42,8 @@ pub struct NodeConfig {
     pub quorum_listener: Option<Listener>,
     /// The listener for metrics and health, unless it is off.
     pub http: Option<HttpConfig>,
+    /// The schema registry.
+    pub registry: RegistryConfig,
     /// The first members of the quorum; empty for a node that is alone or joins.
     pub peers: Vec<Peer>,
     /// Whether it is a broker, a controller or both.
@@ -239,7 +242,7 @@ impl NodeConfig {
         };
         check_retention(&typed.0)?;
         let storage = typed.storage()?;
-        let http = HttpConfig::resolve(&typed)?;
+        let http = HttpConfig::resolve(&typed, "http.listener")?;
         // A node that leaves the quorum's listener out of `listeners` still has its protocol and its settings.
         let named = controller_names
             .iter()
@@ -263,6 +266,7 @@ impl NodeConfig {
             rack: typed.text("broker.rack"),
             inter_broker_listener,
             quorum_listener: quorum.into_iter().next(),
+            registry: RegistryConfig::resolve(&typed, http.as_ref())?,
             http,
             peers,
             roles,

@@ -201,6 +201,16 @@ pub enum TopicConfigError {
         "backup.exclude needs feature level 15: upgrade all nodes, and then run `ottla cluster upgrade`."
     )]
     ExclusionLevel,
+    /// Older brokers do not know the settings of the schema registry.
+    #[error(
+        "{key} needs feature level 18: upgrade all nodes, and then run `ottla cluster upgrade` and `ottla schema enable`."
+    )]
+    SchemasLevel { key: String },
+    /// Retention would delete schemas, and the registry reads only one partition.
+    #[error(
+        "With schema.registry.managed=true, the topic _schemas must have one partition and the setting cleanup.policy=compact."
+    )]
+    RegistryTopic,
 }
 
 /// `min.insync.replicas`: what was given stands exactly; else 2 of three or more replicas, else 1.

@@ -1,10 +1,11 @@
-//! The topic configs: Kafka 4.4's names, types, defaults and ranges, then ottla's own three.
+//! The topic configs: Kafka 4.4's names, types, defaults and ranges, and those that ottla adds.
 //!
 //! - Sorted by name, so that a look-up is a binary search and answers list keys in order.
 //! - A synonym is the broker key whose value is a topic's default, the first given one winning.
 //! - `internal.segment.bytes` is left out on purpose: it exists for Kafka's own tests.
 
 use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
+use crate::registry;
 
 /// What one step of a broker key's value is worth in the topic key's unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,6 +153,10 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             unit: Unit::One,
         }],
     },
+    registry::KEY_VALIDATION,
+    registry::KEY_STRATEGY,
+    registry::VALUE_VALIDATION,
+    registry::VALUE_STRATEGY,
     TopicKey {
         key: ConfigKey {
             name: "delete.protection",
@@ -584,6 +589,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             },
         ],
     },
+    registry::MANAGEMENT,
     TopicKey {
         key: ConfigKey {
             name: "segment.bytes",

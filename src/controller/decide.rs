@@ -24,6 +24,7 @@ mod producer_ids;
 mod reassignments;
 pub(crate) mod recovery;
 mod remote;
+mod schemas;
 mod security;
 mod spread;
 mod topics;
@@ -199,6 +200,7 @@ pub fn decide(
         Command::UpdateFeatures(command) => {
             let mut decision = features::update(image, command);
             kept::turn_off_at_upgrade(settings, image, &mut decision.records);
+            schemas::turn_off_at_upgrade(settings, image, &mut decision.records);
             decision.map(Outcome::UpdateFeatures)
         }
         Command::AlterNodes(command) => {

@@ -34,6 +34,9 @@ pub trait Machine: Debug + Default + Send + 'static {
     const SUBJECT: &'static str;
     /// The name of the thread.
     const THREAD: &'static str;
+    /// Whether the machine's state is exactly the committed log, whoever writes it. [`Machine::replay`] then gets each batch once it
+    /// is committed, also after the start and including the machine's own, and before the [`Event::Committed`] that covers it.
+    const FOLLOWS_LOG: bool = false;
 
     /// What the broker's configuration asks.
     type Settings: Clone + Debug + Send + Sync;

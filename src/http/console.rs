@@ -110,13 +110,7 @@ impl ConsoleRoutes {
         body: Incoming,
         client: &Client,
     ) -> Result<Response, Refusal> {
-        let client = &Client {
-            certified: client
-                .certified
-                .clone()
-                .filter(|_| guard.config.console_takes_certificates),
-            ..client.clone()
-        };
+        let client = &guard.for_data(client);
         let may_change = may_change(guard, client)?;
         let token = request
             .headers

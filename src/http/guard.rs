@@ -17,6 +17,7 @@ use crate::security::authorizer::{Caller, Resource};
 use crate::security::users::{Identity, Refusal};
 use crate::security::{Security, principal};
 
+pub(super) const CHALLENGE: &str = "Basic realm=\"ottla\", charset=\"UTF-8\"";
 pub(super) const TOO_EARLY: &str =
     "this node has not loaded the cluster's ACLs yet, so it serves only super users";
 
@@ -109,6 +110,17 @@ impl Guard {
     /// Whether clients log in, so that dumps need not be kept to the node's own machine.
     pub(super) fn has_logins(&self) -> bool {
         self.security.has_logins
+    }
+
+    /// The client as the console and the registry see it. They take its certificate as a login only if the operator has chosen that.
+    pub(super) fn for_data(&self, client: &Client) -> Client {
+        Client {
+            certified: client
+                .certified
+                .clone()
+                .filter(|_| self.config.console_takes_certificates),
+            ..client.clone()
+        }
     }
 
     /// Who a client is that does not log in. `None` if it has to.

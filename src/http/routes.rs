@@ -10,11 +10,13 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
+use ottla_registry::Code;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::console::ConsoleRoutes;
-use super::guard::{Client, Guard, Kind, Verdict};
+use super::guard::{CHALLENGE, Client, Guard, Kind, Verdict};
 use super::hosts::Hosts;
+use super::registry::{self, RegistryRoutes};
 use crate::console::Console;
 use crate::monitor::dump;
 use crate::monitor::{Health, Monitor, Names, Scope};
@@ -27,6 +29,7 @@ const INDEX: &str = "\
 /                    in a browser: the console
 /metrics             metrics of this node, for Prometheus
 /metrics/partitions  those by topic and partition
+/subjects            the schema registry, with Confluent's REST API
 /livez               the process answers
 /startupz            it has started and recovered its logs
 /readyz              it is in sync: the next node may be restarted";
@@ -39,6 +42,7 @@ pub(super) struct Routes {
     pub(super) guard: Guard,
     monitor: Arc<Monitor>,
     console: ConsoleRoutes,
+    registry: RegistryRoutes,
     /// Each kind has its own permits: alerts and bundles do not wait for slow readers of large pages.
     node_pages: Arc<Semaphore>,
     partition_pages: Arc<Semaphore>,
@@ -69,6 +73,7 @@ impl Routes {
             guard,
             monitor,
             console: ConsoleRoutes::new(console),
+            registry: RegistryRoutes::new(),
             node_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             partition_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             dumps: Arc::new(Semaphore::new(PAGES_MAX)),
@@ -81,7 +86,19 @@ impl Routes {
         body: Incoming,
         client: &Client,
     ) -> Response {
-        if let Err(reason) = self.hosts.check(&request.headers) {
+        let checked = self.hosts.check(&request.headers);
+        if self.guard.config.serves_only_registry || registry::is_wanted(request) {
+            let reply = match checked {
+                Ok(()) => {
+                    self.registry
+                        .call((&self.guard, &self.monitor), request, body, client)
+                        .await
+                }
+                Err(reason) => Code::Denied.because(reason).into(),
+            };
+            return registry::respond(request, reply);
+        }
+        if let Err(reason) = checked {
             return text(StatusCode::FORBIDDEN, &reason);
         }
         if let Some(answer) = self
@@ -114,8 +131,7 @@ impl Routes {
                     StatusCode::UNAUTHORIZED,
                     "log in with a user's password, a token or a certificate",
                 );
-                let challenge =
-                    HeaderValue::from_static("Basic realm=\"ottla\", charset=\"UTF-8\"");
+                let challenge = HeaderValue::from_static(CHALLENGE);
                 refusal.headers_mut().insert(WWW_AUTHENTICATE, challenge);
                 return refusal;
             }

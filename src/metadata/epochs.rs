@@ -114,6 +114,15 @@ pub fn raise_topic(topic: &TopicImage, least: i32) -> Result<(i32, Vec<Record>),
 }
 
 impl PartitionImage {
+    /// Whether another log may have gone on after the records of `epoch`, with records that this partition lacks. That is so after
+    /// an unclean election, a promotion, an import, a restore and a recovery.
+    pub fn may_have_forked_since(&self, epoch: i32) -> bool {
+        let now = self.leader_epoch.get();
+        Era::of(now) != Era::of(epoch)
+            || !is_near_source(now, epoch)
+            || self.unclean_epoch.is_some_and(|it| it.get() > epoch)
+    }
+
     /// Whether the partition has had no leader since an import, a restore or a recovery of the quorum. Its last known members are
     /// then merely the replicas that survived, and none of them is known to have been in sync.
     pub fn awaits_survivors(&self) -> bool {

@@ -23,6 +23,7 @@ pub mod quota;
 pub mod ranking;
 pub mod record;
 pub mod remote;
+pub mod schemas;
 pub mod snapshot;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -28,7 +28,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 17;
+pub const FEATURE_MAX: u16 = 18;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -70,6 +70,8 @@ pub const STAMPS_SINCE: u16 = 15;
 pub const FAILOVER_SINCE: u16 = 16;
 /// The first level at which a share group can have a retry delay, and its progress can have a supplement with counts and changes.
 pub const SHARE_RETRIES_SINCE: u16 = 17;
+/// The first level at which every broker serves the schema registry and checks the schema ids of records.
+pub const SCHEMAS_SINCE: u16 = 18;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use super::selection::Selection;
 use crate::metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use crate::metadata::image::AclsImage;
-use crate::metadata::is_internal;
 use crate::metadata::mirror::MirrorHistory;
+use crate::metadata::{is_internal, schemas};
 use crate::security::principal::EVERYBODY;
 
 pub(super) type Names<'a> = BTreeSet<&'a str>;
@@ -136,8 +136,12 @@ impl Reach<'_> {
                 && starting_with(&self.local, prefix).next().is_none()
                 && (self.owns(acl) || starting_with(&self.promoted, prefix).next().is_none())
         };
-        let name = acl.name.as_str();
-        match (acl.resource_type, prefix_of(acl)) {
+        let (name, prefix) = if is_about_subjects(acl) {
+            (schemas::TOPIC, None)
+        } else {
+            (acl.name.as_str(), prefix_of(acl))
+        };
+        match (acl.resource_type, prefix) {
             (ResourceType::Topic, Some(prefix)) => has_all(prefix),
             (ResourceType::Topic, None) if is_internal(name) => has_all(""),
             (ResourceType::Topic, None) => {
@@ -203,6 +207,12 @@ impl Reach<'_> {
                 continue;
             }
             remains.extend(literals(acl, &self.promoted));
+            if is_about_subjects(acl)
+                && (self.promoted.contains(schemas::TOPIC)
+                    || (is_denial && self.local.contains(schemas::TOPIC)))
+            {
+                remains.push(acl.clone());
+            }
             if is_denial || is_only_here {
                 remains.extend(literals(acl, &self.local));
             }
@@ -231,6 +241,11 @@ impl Reach<'_> {
         notes.extend(self.existing.iter().filter(is_local_right).map(|acl| format!("the ACL \"{acl}\" grants a right on a mirrored topic that the source does not grant: remove it here if it was revoked there")));
         chosen
     }
+}
+
+/// An ACL of the schema registry goes wherever the registry's topic goes.
+fn is_about_subjects(acl: &Acl) -> bool {
+    acl.resource_type == ResourceType::Topic && acl.name.starts_with(schemas::ACL_PREFIX)
 }
 
 /// The start of all names that an ACL covers, or `None` if it covers one name.

@@ -12,7 +12,7 @@ use super::reversal::Plan;
 use super::settings::Described;
 use super::source::{explained, partitions_of};
 use super::sync::Syncer;
-use super::{group_settings, history, listed, origin, topics};
+use super::{group_settings, history, listed, origin, schemas, topics};
 use crate::clock;
 use crate::controller::decide::check_name;
 use crate::metadata::MetadataImage;
@@ -111,6 +111,7 @@ pub(super) async fn create(
         .await?;
         own_groups = Some(Groups::read_local(&mut local.client(), &|_| true).await?);
     }
+    schemas::add_notes(&mut sync, &metadata, is_reversal).await;
 
     let mut creation = Creation {
         sync,

@@ -104,6 +104,11 @@ impl Selection {
     }
 }
 
+/// Whether a mirror with these options copies the topic `name`.
+pub(crate) fn selects(options: &MirrorOptions, name: &str) -> bool {
+    Selection::of(options).is_ok_and(|it| it.has_topic(name))
+}
+
 /// A text with which every match of the regular expression begins.
 fn literal_start(pattern: &str) -> &str {
     let end = pattern

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::config::{Layers, Tiering, topic_keys};
+use crate::config::{Layers, Tiering, registry, topic_keys};
 use crate::metadata::mirror::{follows_source, is_about_tiering};
-use crate::metadata::record::FAILOVER_SINCE;
+use crate::metadata::record::{FAILOVER_SINCE, SCHEMAS_SINCE};
 use crate::metadata::remote::TIERING;
 use crate::metadata::{MetadataImage, Overrides};
 
@@ -85,6 +85,12 @@ impl Target<'_> {
                 ));
                 continue;
             };
+            if registry::is_topic_setting(key) && self.image.feature_level() < SCHEMAS_SINCE {
+                note(format!(
+                    "{key}={value} is not copied until you run `ottla cluster upgrade`"
+                ));
+                continue;
+            }
             let is_first = self.own.is_none()
                 || (starts_tiering && is_about_tiering(key) && !chosen.contains_key(key));
             let differs = self.effective(&chosen, key).as_ref() != Some(&normal);

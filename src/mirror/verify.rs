@@ -170,11 +170,11 @@ fn compare(here: &Digests, there: &Digests, is_compacted: bool, compared: &mut C
     }
 }
 
-struct Fetched {
-    bytes: Vec<u8>,
+pub(super) struct Fetched {
+    pub(super) bytes: Vec<u8>,
     /// The producer and the first offset of each aborted transaction.
     aborted: BTreeSet<(i64, i64)>,
-    stable_end: i64,
+    pub(super) stable_end: i64,
 }
 
 impl Fetched {
@@ -253,7 +253,7 @@ pub(super) async fn epoch_at(
 }
 
 /// `None` if the offset is outside the log.
-async fn fetch(
+pub(super) async fn fetch(
     client: &mut Client,
     (topic, partition): &(String, i32),
     from: i64,

@@ -198,6 +198,10 @@ metrics! {
             = "1 for each broker that is not fenced. Only the controller reports this.";
         FeatureLevel: gauge [] ottla_feature_level
             = "The cluster's current feature level (ottla.version).";
+        SchemaSubjects: gauge [] ottla_schema_subjects
+            = "Subjects in the schema registry, including softly deleted ones. Only the leader of _schemas reports this.";
+        SchemaVersions: gauge [] ottla_schema_versions
+            = "Versions of all those subjects. Only the leader of _schemas reports this.";
         QuorumLeader: gauge [] ottla_quorum_leader kafka_server_raft_metrics_current_leader kafka_server_raftmetrics_current_leader
             = "The id of the quorum's leader, or -1 if this node knows of no leader that a majority has recently confirmed.";
         QuorumTerm: gauge [] ottla_quorum_term kafka_server_raft_metrics_current_epoch kafka_server_raftmetrics_current_epoch

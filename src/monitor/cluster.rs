@@ -16,6 +16,10 @@ pub(super) fn is_controller(broker: &Broker) -> bool {
 pub(super) fn of_node(page: &mut Page, broker: &Broker) {
     let (quorum, image) = (broker.admin.quorum.metrics(), broker.metadata.image());
     page.set(Metric::FeatureLevel, image.feature_level());
+    if let Some(registry) = broker.registry_summary() {
+        page.set(Metric::SchemaSubjects, registry.subjects);
+        page.set(Metric::SchemaVersions, registry.versions);
+    }
     page.set(
         Metric::QuorumLeader,
         broker

@@ -90,6 +90,7 @@ async fn supervise(broker: Arc<Broker>, (mut mirrors, mut tiering): (Mirrors, ti
     tokio::join!(
         broker.clone().watch_problems(),
         broker.clone().attend_share_groups(),
+        broker.attend_registry(crate::mirror::selects),
         run_mirrors,
         run_tiering
     );

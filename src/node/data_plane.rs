@@ -133,6 +133,7 @@ impl DataPlane {
         // Members may wait for minutes; they find the next coordinator.
         self.broker.coordinators.stop();
         self.broker.transactions.stop();
+        self.broker.stop_registry();
         self.background.stop();
         Server::stop_all(self.servers);
         // Logs are closed next: a round under way would only be in the way.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Endings, StartError, hostname, names};
-use crate::config::{Bracketed, NodeConfig};
+use crate::config::{Bracketed, HttpConfig, NodeConfig, registry};
 use crate::console::Console;
 use crate::http::HttpServer;
 use crate::monitor::Monitor;
@@ -16,6 +16,8 @@ const BACKLOG: i32 = 128;
 pub(super) enum Http {
     Off,
     Serving(HttpServer),
+    /// `schema.registry.listener`.
+    Registry(HttpServer),
     /// The default address could not be bound.
     Unbound(crate::net::StartError),
 }
@@ -33,6 +35,9 @@ impl Http {
                     server.address
                 );
             }
+            Self::Registry(server) => {
+                tracing::info!("schema registry at {}://{}", server.scheme, server.address)
+            }
             Self::Unbound(reason) => {
                 tracing::warn!(%reason, "the web console, metrics and health checks are unavailable, because the default HTTP port could not be \
                      opened: choose a port with --http");
@@ -42,19 +47,20 @@ impl Http {
 }
 
 pub(super) fn start(
-    config: &NodeConfig,
+    (config, http): (&NodeConfig, Option<&HttpConfig>),
     (monitor, console): (&Arc<Monitor>, &Arc<Console>),
     security: &Arc<Security>,
     endings: &Endings,
 ) -> Result<Http, StartError> {
-    let Some(http) = &config.http else {
+    let Some(http) = http else {
         return Ok(Http::Off);
     };
-    let setting = format!(
-        "http.listener={}:{} (--http)",
-        Bracketed(&http.host),
-        http.port
-    );
+    let (key, flag) = if http.serves_only_registry {
+        (registry::LISTENER, "")
+    } else {
+        ("http.listener", " (--http)")
+    };
+    let setting = format!("{key}={}:{}{flag}", Bracketed(&http.host), http.port);
     let host = if http.host.is_empty() {
         "::"
     } else {
@@ -89,6 +95,10 @@ pub(super) fn start(
         (monitor.clone(), console.clone()),
         (http.clone(), security.clone()),
     )
-    .map(Http::Serving)
+    .map(if http.serves_only_registry {
+        Http::Registry
+    } else {
+        Http::Serving
+    })
     .map_err(StartError::Thread)
 }

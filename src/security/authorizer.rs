@@ -14,6 +14,7 @@ use ottla_metadata::acl::{
     Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD,
 };
 use ottla_metadata::image::AclsImage;
+use ottla_metadata::schemas::topic_of_subject;
 
 use super::principal::{self, EVERYBODY};
 
@@ -107,7 +108,11 @@ impl<'a> Authorizer<'a> {
         }
         let (kind, name) = resource.parts();
         let (mut is_covered, mut allowing) = (false, None);
-        for acls in self.acls.covering(kind, name) {
+        let topic = topic_of_subject(name).filter(|_| kind == ResourceType::Topic);
+        for acls in std::iter::once(name)
+            .chain(topic)
+            .flat_map(|name| self.acls.covering(kind, name))
+        {
             is_covered = true;
             for acl in of_caller(acls, caller).filter(|acl| decides(acl, operation)) {
                 match acl.permission {

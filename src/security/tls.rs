@@ -338,7 +338,7 @@ fn identity(
         .first()
         .ok_or_else(|| problem("has no certificate"))?;
     let (_, own) = x509_parser::parse_x509_certificate(own)
-        .map_err(|_| problem("has a damaged certificate"))?;
+        .map_err(|error| problem(&format!("has a damaged certificate: {error}")))?;
     // Not by rustls, which reads certificates of version 3 only. Clients accept older ones.
     if key
         .public_key()

@@ -28,9 +28,10 @@ use super::steps::{self, parsed};
 use super::{Agent, aside, listed, local, status};
 use crate::clock;
 use crate::config::agreement;
+use crate::metadata::record::SCHEMAS_SINCE;
 use crate::metadata::remote::{RemoteChange, RemoteLog};
 use crate::metadata::{
-    BrokerId, MetadataImage, PartitionImage, PartitionIndex, TRANSACTION_TOPIC, TopicImage,
+    BrokerId, MetadataImage, PartitionImage, PartitionIndex, TRANSACTION_TOPIC, TopicImage, schemas,
 };
 
 /// The pauses between attempts, in milliseconds. A failover or a new topic spoils an attempt, and the next one reuses its uploads.
@@ -130,6 +131,11 @@ impl Attempt<'_> {
         let coordinators = self.ask(Step::Hold).await?.coordinators;
         self.ask(Step::Cut { is_internal: true }).await?;
         self.ask(Step::Cut { is_internal: false }).await?;
+        if first.feature_level() >= SCHEMAS_SINCE
+            && agent.image().topics().by_name(schemas::TOPIC).is_some()
+        {
+            self.ask(Step::CutSchemas).await?;
+        }
         let released = self.ask(Step::Release).await?;
         let image = agent.current_image(&connection).await?;
         self.work(Step::Finish).await?;

@@ -23,7 +23,7 @@ use crate::broker::transactions::HeldMarkers;
 use crate::clock;
 use crate::metadata::mirror::NO_MIRROR;
 use crate::metadata::remote::{BackupRef, GENERATION_MARGIN, RemoteLog};
-use crate::metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal};
+use crate::metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
 use crate::replica::ReplicaKey;
 
 /// An attempt is dropped if its director has been silent for this long.
@@ -65,6 +65,8 @@ pub(super) enum Step {
     Cut {
         is_internal: bool,
     },
+    /// Cuts `_schemas` once more, so that the backup has the schema of each of its records.
+    CutSchemas,
     /// Fails if the hold has run out before.
     Release,
     Finish,
@@ -177,6 +179,19 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
             }
         },
         Step::Cut { is_internal } => cut_all(agent, &attempt, is_internal).await?,
+        Step::CutSchemas => {
+            for partition in agent.led(&|topic| **topic.name() == *schemas::TOPIC) {
+                let (key, mut cuts) = (partition.key(), attempt.cuts.borrow_mut());
+                if let Some(at) = cuts.iter().position(|it| it.partition.key() == key) {
+                    cuts.swap_remove(at);
+                    attempt.note(
+                        agent,
+                        key,
+                        Cut::of(agent, &partition).map(|cut| cuts.push(cut)),
+                    )?;
+                }
+            }
+        }
         Step::Release => match attempt.held.take() {
             Some(held) if held.is_held() => {}
             held if attempt.may_be_partial => {

@@ -26,6 +26,9 @@ const PURE: &[&str] = &[
     "src/balance",
     "src/config/pattern.rs",
     "src/wire/",
+    "src/registry/",
+    "src/schema/",
+    "src/metadata/schemas.rs",
     "src/metadata/epochs.rs",
     "src/metadata/ids.rs",
     "src/metadata/acl.rs",
@@ -437,7 +440,7 @@ fn every_invariant_is_cited_by_a_test() {
 
 fn is_invariant(word: &str) -> bool {
     let mut characters = word.chars();
-    let letter = characters.next().is_some_and(|c| "SRQMWCAXTB".contains(c));
+    let letter = characters.next().is_some_and(|c| "SRQMWCAXTBG".contains(c));
     let digits = characters.as_str();
     letter && !digits.is_empty() && digits.len() <= 2 && digits.chars().all(|c| c.is_ascii_digit())
 }

@@ -30,6 +30,7 @@ mod node;
 mod portable;
 mod problems;
 mod quorum;
+mod registry;
 mod repair;
 mod restore;
 mod secure;

@@ -12,6 +12,7 @@
 //!   would make the client look for the leader again.
 
 mod checks;
+mod schemas;
 mod transaction;
 
 use std::borrow::Cow;
@@ -22,6 +23,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use ottla_config::registry::Strategy;
 use ottla_metadata::{MetadataImage, is_internal};
 use ottla_replica::Replica;
 use ottla_replica::request::{
@@ -72,12 +74,14 @@ struct Plan {
     is_behind: bool,
     /// The transaction that batches of it belong to.
     claim: Option<Claim>,
+    schema_refusals: schemas::Refusals,
 }
 
 #[derive(Debug)]
 struct Topic {
     name: Arc<str>,
     id: Uuid,
+    schemas: schemas::Required,
 }
 
 #[derive(Debug)]
@@ -191,6 +195,7 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
         parts: Vec::new(),
         is_behind: false,
         claim: None,
+        schema_refusals: BTreeMap::new(),
     };
     let is_acks_valid = (-1..=1).contains(&request.acks);
     let mut transactional = Vec::new();
@@ -209,7 +214,7 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
             Err(_) => (Arc::from(&*asked.name), asked.topic_id),
         };
         let refusal = if is_acks_valid {
-            topic_refusal(cx, &name)
+            topic_refusal(cx, &image, &name)
         } else {
             Some(ErrorCode::InvalidRequiredAcks)
         };
@@ -243,7 +248,9 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
                 writer: Writer::Client,
             });
         }
-        plan.topics.push(Topic { name, id });
+        let settings = found.ok().and_then(|it| image.topic_overrides(it.id()));
+        let schemas = settings.map(Strategy::required_by).unwrap_or_default();
+        plan.topics.push(Topic { name, id, schemas });
     }
     if !transactional.is_empty() {
         let may_write = |id: &&str| authorize(cx, Operation::Write, Resource::TransactionalId(id));
@@ -272,9 +279,9 @@ fn has_no_open_log(replica: &Replica) -> bool {
     }
 }
 
-fn topic_refusal(cx: &Context, name: &str) -> Option<ErrorCode> {
+fn topic_refusal(cx: &Context, image: &MetadataImage, name: &str) -> Option<ErrorCode> {
     let is_closed = is_internal(name) && cx.client_id.as_deref() != Some(ADMIN_CLIENT_ID);
-    is_closed.then_some(ErrorCode::InvalidTopicException)
+    (is_closed || image.is_registry_topic(name)).then_some(ErrorCode::InvalidTopicException)
 }
 
 /// Cuts the frame into its batches, and checks them.
@@ -310,12 +317,19 @@ fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
         }
     }
     let must_pause = pause >= PAUSE_MIN;
-    if checks.begin() && !must_pause && transaction::is_verified(&plan) {
+    if checks.begin()
+        && !must_pause
+        && transaction::is_verified(&plan)
+        && !schemas::is_required(&plan)
+    {
         return append(cx, plan, checks);
     }
     Reply::held(async move {
         let start = clock::mono();
-        let checks = checks.finish(&cx.broker.workers).await;
+        let mut checks = checks.finish(&cx.broker.workers).await;
+        if schemas::is_required(&plan) {
+            Box::pin(schemas::verify(&cx, &mut plan, &mut checks)).await;
+        }
         if must_pause {
             tokio::time::sleep(pause).await;
         }
@@ -449,9 +463,13 @@ fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
     let image = cx.broker.metadata.load();
     let mut responses: Vec<_> = plan.topics.iter().map(topic_response).collect();
     let mut leaders = BTreeMap::new();
-    for (part, outcome) in plan.parts.iter().zip(outcomes) {
+    for (index, (part, outcome)) in plan.parts.iter().zip(outcomes).enumerate() {
         let mut response = match (&part.target, outcome) {
-            (Err(code), _) => refused(part.partition, *code),
+            (Err(code), _) => plan
+                .schema_refusals
+                .get(&index)
+                .cloned()
+                .unwrap_or_else(|| refused(part.partition, *code)),
             (Ok(replica), outcome) => match outcome_or_timeout(outcome) {
                 Ok(done) => {
                     let (key, remote) = (replica.key(), image.remote());

@@ -130,11 +130,8 @@ impl NodeConfig {
             .listeners
             .iter()
             .any(ListenerSecurity::authenticates);
-        if logins
-            && let Some(http) = &self.http
-            && !http.has_tls
-            && !is_loopback(&http.host)
-        {
+        let mut http = self.http.iter().chain(&self.registry.listener);
+        if logins && http.any(|it| !it.has_tls && !is_loopback(&it.host)) {
             warnings.push("passwords and tokens sent to the HTTP listener are not encrypted: use --http https://HOST:PORT".to_owned());
         }
         warnings.extend(self.client_auth_warnings());

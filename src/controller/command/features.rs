@@ -189,4 +189,9 @@ pub enum FeatureErrorKind {
         "Share groups would lose their retry delays and assignment modes: unset share.retry.delay.ms, share.retry.delay.max.ms and share.assignment.mode first, or ask for an unsafe downgrade."
     )]
     LosesRetryDelays,
+    /// Clients may depend on the schema registry.
+    #[error(
+        "The schema registry would stop, and topics would no longer validate schema ids: ask for an unsafe downgrade, which keeps the schemas in _schemas."
+    )]
+    LosesRegistry,
 }

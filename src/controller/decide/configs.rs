@@ -13,7 +13,7 @@ use ottla_config::subscription::SubscriptionError;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
-    TopicConfigError, agreement, broker_keys, group_keys, share, subscription, tls,
+    TopicConfigError, agreement, broker_keys, group_keys, registry, share, subscription, tls,
 };
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
@@ -26,7 +26,7 @@ use ottla_metadata::record::{
 };
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{
-    BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal,
+    BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal, schemas,
 };
 
 use crate::command::{
@@ -129,10 +129,11 @@ fn alter_one(
         ConfigChange::Replace(values) => {
             check_repeated_keys(values.iter().map(|(key, _)| key))?;
             let mut new: Overrides = values.iter().map(replaced).collect::<Result<_, _>>()?;
-            // Kafka's tools do not know this key, and an upgrade has set it without being asked.
-            if let Some(value) = old.get(DELETED_TOPIC_RETENTION) {
-                new.entry(DELETED_TOPIC_RETENTION.to_owned())
-                    .or_insert_with(|| value.clone());
+            // Kafka's tools do not know these keys, and ottla has set them without being asked.
+            for key in [DELETED_TOPIC_RETENTION, registry::ENABLE, schemas::MANAGED] {
+                if let Some(value) = old.get(key) {
+                    new.entry(key.to_owned()).or_insert_with(|| value.clone());
+                }
             }
             new
         }
@@ -488,6 +489,7 @@ pub(super) fn check_topic_values(
     if new.contains_key(BACKUP_EXCLUDE) && image.feature_level() < STAMPS_SINCE {
         return Err(TopicConfigError::ExclusionLevel);
     }
+    super::schemas::check_topic(image, name, &new)?;
     let was_tiered = Tiering::is_enabled(old);
     if Tiering::is_enabled(&new) && !was_tiered {
         // A separate controller needs no URL of its own once a broker has registered the store.
@@ -567,7 +569,13 @@ fn check_broker_values(
             return Err(AlterConfigsError::OnlyPerBroker { key: name.clone() });
         }
         if is_one_broker
-            && [MIN_INSYNC_REPLICAS, BALANCE, DELETED_TOPIC_RETENTION].contains(&name.as_str())
+            && [
+                MIN_INSYNC_REPLICAS,
+                BALANCE,
+                DELETED_TOPIC_RETENTION,
+                registry::ENABLE,
+            ]
+            .contains(&name.as_str())
         {
             return Err(AlterConfigsError::NotPerBroker { key: name.clone() });
         }

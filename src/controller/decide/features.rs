@@ -13,8 +13,8 @@ use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CHECKUPS_SINCE, CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FAILOVER_SINCE, FEATURE,
     FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE,
-    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SECURITY_SINCE, SHARE_GROUPS_SINCE, STAMPS_SINCE,
-    TRANSACTIONS_SINCE,
+    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SCHEMAS_SINCE, SECURITY_SINCE, SHARE_GROUPS_SINCE,
+    STAMPS_SINCE, TRANSACTIONS_SINCE,
 };
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
@@ -22,7 +22,7 @@ use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC}
 use crate::command::{
     FeatureChange, FeatureError, FeatureErrorKind, FeatureUpdate, UpdateFeatures,
 };
-use crate::decide::{Decision, Settings};
+use crate::decide::{Decision, Settings, schemas};
 
 /// The level that a new cluster begins with, once the registered brokers and these nodes are all of its first nodes. Each comes with
 /// the highest level that it knows.
@@ -172,6 +172,9 @@ fn update_one(
             // Below the level of group settings, they are all removed above.
             if wanted >= GROUP_CONFIGS_SINCE {
                 records.extend(remove_share_settings(image, wanted, change)?);
+            }
+            if wanted < SCHEMAS_SINCE {
+                records.extend(schemas::remove_settings(image, change)?);
             }
             if wanted < KEPT_TOPICS_SINCE {
                 records.extend(purge_all(image, change)?);

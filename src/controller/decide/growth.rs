@@ -5,7 +5,7 @@
 use ottla_config::agreement;
 use ottla_metadata::image::{Assignments, BrokerImage, Condition, TopicImage, Vacancy};
 use ottla_metadata::record::{CHECKUPS_SINCE, Record};
-use ottla_metadata::{BrokerId, GROUP_TOPIC, MetadataImage, TopicId, is_internal};
+use ottla_metadata::{BrokerId, MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
 
 use super::Settings;
 use super::partitions::PartitionUpdate;
@@ -23,7 +23,9 @@ pub(super) fn mark(
     let is_chosen = topic.replication_factor != -1
         || !topic.assignments.is_empty()
         || settings.replication_factor_default.is_some();
-    let is_growing = is_internal(&topic.name) && !is_chosen && factor < FACTOR;
+    let is_registry = topic.name == schemas::TOPIC
+        && topic.configs.iter().any(|(key, _)| key == schemas::MANAGED);
+    let is_growing = (is_internal(&topic.name) || is_registry) && !is_chosen && factor < FACTOR;
     (is_growing && image.feature_level() >= CHECKUPS_SINCE).then(|| {
         Condition::Growing {
             topic: id.to_bytes(),
@@ -111,10 +113,10 @@ fn wanted_factor(image: &MetadataImage, topic: &TopicImage) -> usize {
             .filter_map(|(_, value)| value.parse().ok())
             .max()
     };
-    let own = if **topic.name() == *GROUP_TOPIC {
-        "offsets.topic.replication.factor"
-    } else {
+    let own = if **topic.name() == *TRANSACTION_TOPIC {
         "transaction.state.log.replication.factor"
+    } else {
+        "offsets.topic.replication.factor"
     };
     chosen(own)
         .or_else(|| chosen("default.replication.factor"))

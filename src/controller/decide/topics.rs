@@ -485,7 +485,7 @@ pub(super) fn add_to_one(
         .topics()
         .by_name(&more.topic)
         .ok_or(CreatePartitionsError::UnknownTopic)?;
-    if is_internal(&more.topic) {
+    if is_internal(&more.topic) || image.is_registry_topic(&more.topic) {
         let topic = more.topic.clone();
         return Err(CreatePartitionsError::Internal { topic });
     }

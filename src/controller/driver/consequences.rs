@@ -316,7 +316,7 @@ impl Consequences {
             Why::Leader => "one follower is lagging, and another has caught up",
             Why::LetIn => "a broker is ready and was unfenced",
             Why::Directory => {
-                "a directory failed, hangs, or is back, or a replica is damaged or repaired"
+                "a broker reported that a data directory or a replica has failed or recovered; `ottla cluster health` names those that are faulty"
             }
             Why::Room => "a disk is full, or has room again",
             Why::Preferred => "automatic balancing, such as the election of preferred leaders",

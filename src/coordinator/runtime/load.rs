@@ -1,7 +1,5 @@
 //! Reading a shard back from its log, some of it at a time.
 
-use std::sync::Arc;
-
 use ottla_storage::batch::{BatchError, BatchView};
 use ottla_storage::{LogView, Offset, ReadError, ReadLimits};
 
@@ -25,35 +23,40 @@ pub(super) enum LoadError {
 }
 
 /// A log that is being read.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Load {
-    log: Arc<LogView>,
     next: Offset,
 }
 
 impl Load {
-    /// Everything that is in the log now.
-    pub(super) fn new(log: Arc<LogView>) -> Self {
+    pub(super) fn new(log: &LogView) -> Self {
         Self {
             next: log.log_start(),
-            log,
         }
     }
 
-    /// Where it ends.
-    pub(super) fn end(&self) -> Offset {
-        self.log.log_end()
+    /// The first offset that has not been read.
+    pub(super) fn next(&self) -> Offset {
+        self.next
     }
 
-    /// Reads on; whether that was all.
-    pub(super) fn read(&mut self, shard: &mut impl Machine) -> Result<bool, LoadError> {
+    /// Reads on, and returns whether everything below `end` has been read.
+    pub(super) fn read(
+        &mut self,
+        log: &LogView,
+        end: Offset,
+        shard: &mut impl Machine,
+    ) -> Result<bool, LoadError> {
         let at = self.next;
+        if at >= end {
+            return Ok(true);
+        }
         let limits = ReadLimits {
-            upper_bound: self.end(),
+            upper_bound: end,
             bytes_max: CHUNK_BYTES,
             is_one_batch_due: true,
         };
-        let range = self.log.read(at, limits);
+        let range = log.read(at, limits);
         let range = range.map_err(|source| LoadError::Read { at, source })?;
         let bytes = range.read_to_vec();
         let bytes = bytes.map_err(|source| LoadError::Io { at, source })?;
@@ -72,6 +75,6 @@ impl Load {
             rest = rest.get(batch.bytes().len()..).unwrap_or_default();
         }
         // Nothing to read although the end is not reached: the rest was compacted away.
-        Ok(bytes.is_empty() || self.next >= self.end())
+        Ok(bytes.is_empty() || self.next >= end)
     }
 }

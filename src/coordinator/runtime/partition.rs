@@ -20,7 +20,7 @@ use ottla_replica::view::{Change, Led, View, Watch};
 use ottla_replica::{OPEN_PAUSE, Replica, Watching};
 use ottla_storage::log::PrepareError;
 use ottla_storage::time::MonoMillis;
-use ottla_storage::{LeaderEpoch, Offset};
+use ottla_storage::{LeaderEpoch, LogView, Offset};
 use ottla_telemetry::problems::{Code, Problem, Reporter};
 
 use super::inbox::{Appended, Asked, Inbox, News, ReplyTo};
@@ -46,6 +46,7 @@ pub(super) struct Partition<M: Machine> {
     _watching: Watching,
     waker: Waker,
     state: State<M>,
+    load: Load,
     /// Reports the last failure, until a shard serves again or another broker coordinates.
     reporter: Reporter,
 }
@@ -56,8 +57,8 @@ enum State<M: Machine> {
     Elsewhere,
     /// The log is being opened; when to ask again.
     Opening(MonoMillis),
-    /// The log is being read.
-    Loading(LeaderEpoch, Load, Box<M>),
+    /// The log is being read, as it was at the election.
+    Loading(LeaderEpoch, Arc<LogView>, Box<M>),
     /// Everything is read and not everything is committed yet.
     Settling(LeaderEpoch, Offset, Box<M>),
     Serving(Box<Serving<M>>),
@@ -151,6 +152,7 @@ impl<M: Machine> Partition<M> {
             replica,
             waker: Waker::from(watcher),
             state: State::Elsewhere,
+            load: Load::default(),
             reporter,
         }
     }
@@ -233,8 +235,7 @@ impl<M: Machine> Partition<M> {
             self.act(cx);
         }
         match &self.state {
-            State::Elsewhere | State::Settling(..) => None,
-            State::Loading(..) => Some(cx.now),
+            State::Elsewhere | State::Loading(..) | State::Settling(..) => None,
             State::Opening(at) | State::Broken(_, at) => Some(*at),
             State::Serving(serving) => {
                 let again = match serving.sending {
@@ -286,12 +287,17 @@ impl<M: Machine> Partition<M> {
             State::Broken(of, until) => *of == epoch && *until > cx.now,
             State::Serving(serving) => serving.epoch == epoch,
         };
-        if !is_of_epoch {
-            self.unload(Unserved::NotCoordinator);
-            self.state = State::Loading(epoch, Load::new(led.log.clone()), Box::default());
-        }
-        self.load(cx.now);
         let high_watermark = led.high_watermark();
+        // The reversal of a mirror cuts a log within its epoch.
+        let was_cut = M::FOLLOWS_LOG && high_watermark < self.load.next();
+        if !is_of_epoch || was_cut {
+            self.unload(Unserved::NotCoordinator);
+            self.load = Load::new(&led.log);
+            self.state = State::Loading(epoch, led.log.clone(), Box::default());
+        }
+        if !self.load(cx.now, led) {
+            return;
+        }
         self.state = match std::mem::replace(&mut self.state, State::Elsewhere) {
             State::Settling(epoch, end, mut shard) if may_serve(end, high_watermark) => {
                 let (partition, count) = (self.index.get(), shard.start(cx));
@@ -309,27 +315,37 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Reads on.
-    fn load(&mut self, now: MonoMillis) {
-        let State::Loading(epoch, load, shard) = &mut self.state else {
-            return;
-        };
-        match load.read(&mut **shard) {
-            Ok(false) => {}
-            Ok(true) => {
-                let (epoch, end) = (*epoch, load.end());
-                let shard = std::mem::take(shard);
-                self.state = State::Settling(epoch, end, shard);
+    /// Reads on, and returns whether the shard has everything that it is to have now.
+    fn load(&mut self, now: MonoMillis, led: &Led) -> bool {
+        let (epoch, committed) = (led.state.leader_epoch, led.high_watermark());
+        let read = match &mut self.state {
+            State::Loading(_, _, shard) | State::Settling(_, _, shard) if M::FOLLOWS_LOG => {
+                self.load.read(&led.log, committed, &mut **shard)
             }
+            State::Serving(serving) if M::FOLLOWS_LOG => {
+                self.load.read(&led.log, committed, &mut serving.shard)
+            }
+            State::Loading(_, log, shard) => self.load.read(log, log.log_end(), &mut **shard),
+            _ => Ok(true),
+        };
+        match read {
+            Ok(true) => {
+                if let State::Loading(_, log, shard) = &mut self.state {
+                    self.state = State::Settling(epoch, log.log_end(), std::mem::take(shard));
+                }
+                return true;
+            }
+            Ok(false) => self.inbox.changed(self.index),
             Err(error) => {
-                let until = now.saturating_add(LOAD_PAUSE);
-                self.state = State::Broken(*epoch, until);
+                self.unload(Unserved::NotAvailable);
+                self.state = State::Broken(epoch, now.saturating_add(LOAD_PAUSE));
                 self.warn(
                     "cannot load this partition of the internal topic, so it has no coordinator until a retry succeeds",
                     &error,
                 );
             }
         }
+        false
     }
 
     /// Forgets the shard; whoever waits for it is refused.

@@ -9,7 +9,7 @@ use ottla_storage::LogId;
 use super::records::{KafkaMetadata, TOPIC_RESOURCE};
 use crate::config::cordon::CORDONED_LOG_DIRS;
 use crate::config::layers::MIN_INSYNC_REPLICAS;
-use crate::config::{NodeConfig, TopicConfig};
+use crate::config::{NodeConfig, TopicConfig, registry};
 use crate::controller::command::{
     AlterConfigs, AlterResource, ConfigChange, ConfigOp, NamedResource,
 };
@@ -146,6 +146,12 @@ pub(super) fn of_topic(
         return Vec::new();
     }
     take(values, &owner, report, &mut |values| {
+        if values.keys().any(|key| registry::is_topic_setting(key)) {
+            return Err(
+                "set it again after `ottla cluster upgrade` and `ottla schema enable --take-over`"
+                    .to_owned(),
+            );
+        }
         taken.extend(TopicConfig::check(values).map_err(|error| error.to_string())?);
         Ok(())
     });

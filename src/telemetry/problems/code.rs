@@ -160,6 +160,8 @@ codes! {
             "check the disk of the quorum's log, and the kernel's log";
         MirrorIncomplete "mirror-incomplete"
             "see `ottla mirror status`; the mirror fetches lost records again, and `ottla mirror resume` accepts the loss of those that the source has deleted";
+        SchemasNotServed "schemas-not-served"
+            "correct or remove these records of _schemas, as \"Records that the registry cannot use\" in docs/schemas.md describes";
     }
     Notice {
         SettingUnused "setting-unused"

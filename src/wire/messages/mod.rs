@@ -49,6 +49,8 @@ pub mod broker_heartbeat;
 #[rustfmt::skip]
 pub mod broker_registration;
 #[rustfmt::skip]
+pub mod call_registry;
+#[rustfmt::skip]
 pub mod consumer_group_describe;
 #[rustfmt::skip]
 pub mod consumer_group_heartbeat;

@@ -93,6 +93,8 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::ConsumerGroupHeartbeat
         | A::ConsumerGroupDescribe
         | A::InspectSharePartitions
+        // The registry records those of its calls that change something.
+        | A::CallRegistry
         | A::StoreShareState
         | A::DescribeShareGroupOffsets
         | A::ShareAcknowledge

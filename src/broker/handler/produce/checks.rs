@@ -60,6 +60,13 @@ impl Checks {
         workers.finish(go_on).await
     }
 
+    /// The batches that have passed.
+    pub(super) fn passed(&mut self) -> impl Iterator<Item = &mut ToCheck> {
+        self.batches
+            .iter_mut()
+            .filter(|it| matches!(it.result, Some(Ok(_))))
+    }
+
     /// The batches, each with a result if all were checked.
     pub(super) fn into_batches(self) -> Vec<ToCheck> {
         self.batches

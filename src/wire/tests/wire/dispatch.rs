@@ -262,6 +262,7 @@ dispatch! {
             StoreShareStateRequest StoreShareStateResponse,
         InspectSharePartitions inspect_share_partitions
             InspectSharePartitionsRequest InspectSharePartitionsResponse,
+        CallRegistry call_registry CallRegistryRequest CallRegistryResponse,
         AddPartitionsToTxn add_partitions_to_txn
             AddPartitionsToTxnRequest AddPartitionsToTxnResponse,
         AddOffsetsToTxn add_offsets_to_txn

@@ -1,0 +1,42 @@
+//! `CallRegistry`: a call of the schema registry's REST API, from the command line or from a broker that passes it on.
+
+use bytes::Bytes;
+use ottla_registry::{BODY_BYTES_MAX, Code};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::call_registry::{CallRegistryRequest, CallRegistryResponse};
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::registry::{self, Origin, RestRequest};
+
+pub(crate) async fn handle(
+    cx: &Context,
+    request: CallRegistryRequest<'_>,
+) -> CallRegistryResponse<'static> {
+    // One byte more than the limit is enough for the refusal.
+    let body = Bytes::copy_from_slice(request.body.get(..=BODY_BYTES_MAX).unwrap_or(&request.body));
+    let rest = RestRequest {
+        method: request.method.into_owned(),
+        target: request.target.into_owned(),
+        body,
+    };
+    let (mut origin, mut error_code) = (Origin::of(cx), ErrorCode::None);
+    let reply = match request.principal {
+        None => registry::answer(cx.clone(), origin, rest).await,
+        Some(principal) if authorize(cx, Operation::ClusterAction, Resource::Cluster) => {
+            origin.principal = principal.into();
+            origin.address = request.address.parse().unwrap_or(origin.address);
+            registry::answer_forwarded(&cx.broker, &origin, &rest).await
+        }
+        Some(_) => {
+            error_code = ErrorCode::ClusterAuthorizationFailed;
+            Code::Unavailable.because(format!("{} needs ClusterAction on the cluster to pass calls of the schema registry on.", origin.principal)).into()
+        }
+    };
+    CallRegistryResponse {
+        error_code,
+        status: reply.status,
+        body: reply.body.into_bytes().into(),
+        ..CallRegistryResponse::default()
+    }
+}

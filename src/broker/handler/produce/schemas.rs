@@ -1,0 +1,207 @@
+//! Refuses the batches that lack a valid schema id, for the topics that require one. A null key or value needs no id.
+
+use std::collections::BTreeMap;
+
+use bytes::BytesMut;
+use ottla_config::registry::Strategy;
+use ottla_schema::id::{KEY_HEADER, SchemaId, VALUE_HEADER, split};
+use ottla_storage::batch::{BatchView, Record};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
+
+use super::checks::Checks;
+use super::{Plan, refused};
+use crate::context::Context;
+use crate::registry::admission;
+use crate::workers::CORE_WORK;
+
+const PARTS: [&str; 2] = ["key", "value"];
+const RECORDS_BYTES_MAX: usize = 64 << 20;
+const IDS_MAX: usize = 1000;
+
+/// The strategies of a topic's keys and values.
+pub(super) type Required = [Option<Strategy>; 2];
+/// The answers for the refused parts of a request.
+pub(super) type Refusals = BTreeMap<usize, PartitionProduceResponse<'static>>;
+
+/// An id, with the first record that has it in this part.
+struct Use {
+    part: &'static str,
+    strategy: Strategy,
+    id: SchemaId,
+    record: i32,
+}
+
+struct Rejection {
+    code: ErrorCode,
+    record: Option<i32>,
+    reason: String,
+}
+
+fn invalid(record: Option<i32>, reason: String) -> Rejection {
+    Rejection {
+        code: ErrorCode::InvalidRecord,
+        record,
+        reason,
+    }
+}
+
+pub(super) fn is_required(plan: &Plan) -> bool {
+    plan.topics.iter().any(|it| it.schemas != [None, None])
+}
+
+pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
+    let mut outage: Option<String> = None;
+    for batch in checks.passed() {
+        let Some(part) = plan.parts.get_mut(batch.part) else {
+            continue;
+        };
+        let Some(topic) = plan
+            .topics
+            .get(part.topic)
+            .filter(|it| it.schemas != [None, None])
+        else {
+            continue;
+        };
+        // A request waits for an unavailable registry only once.
+        let checked = match &outage {
+            Some(reason) => Err(Rejection {
+                code: ErrorCode::NotEnoughReplicas,
+                record: None,
+                reason: reason.clone(),
+            }),
+            None => check(cx, &topic.name, topic.schemas, &mut batch.bytes).await,
+        };
+        let Err(Rejection {
+            code,
+            record,
+            reason,
+        }) = checked
+        else {
+            continue;
+        };
+        let message = format!(
+            "The topic {} requires valid schema ids. {reason}",
+            topic.name
+        );
+        // librdkafka shows its user only the error code.
+        tracing::warn!(peer = %cx.connection.peer, client_id = cx.client_id.as_deref(), topic = &*topic.name, reason, "rejected a batch for a topic that requires valid schema ids");
+        outage = code.is_retriable().then_some(reason);
+        let record_error = record.map(|batch_index| BatchIndexAndErrorMessage {
+            batch_index,
+            batch_index_error_message: Some(message.clone().into()),
+        });
+        part.target = Err(code);
+        let response = PartitionProduceResponse {
+            record_errors: record_error.into_iter().collect(),
+            error_message: Some(message.into()),
+            ..refused(part.partition, code)
+        };
+        plan.schema_refusals.insert(batch.part, response);
+    }
+}
+
+async fn check(
+    cx: &Context,
+    topic: &str,
+    required: Required,
+    bytes: &mut BytesMut,
+) -> Result<(), Rejection> {
+    let found = if let Some(found) = uses(bytes, required, CORE_WORK) {
+        found
+    } else {
+        let mut lent = std::mem::take(bytes);
+        let (found, returned) = cx
+            .broker
+            .workers
+            .finish(move |work_max| {
+                Some((uses(&lent, required, work_max)?, std::mem::take(&mut lent)))
+            })
+            .await;
+        *bytes = returned;
+        found
+    };
+    for Use {
+        part,
+        strategy,
+        id,
+        record,
+    } in found?
+    {
+        admission::check(cx, (topic, part), strategy, id)
+            .await
+            .map_err(|(code, reason)| Rejection {
+                code,
+                record: (!code.is_retriable()).then_some(record),
+                reason,
+            })?;
+    }
+    Ok(())
+}
+
+/// The ids in a batch, or `None` if finding them takes more than `work_max`.
+fn uses(bytes: &[u8], required: Required, work_max: usize) -> Option<Result<Vec<Use>, Rejection>> {
+    let batch = BatchView::parse(bytes)
+        .ok()
+        .filter(|_| bytes.len() <= work_max);
+    let Some(records) = batch
+        .as_ref()
+        .and_then(|it| it.records(work_max.min(RECORDS_BYTES_MAX)).ok())
+    else {
+        return (work_max == usize::MAX).then(|| {
+            Err(invalid(
+                None,
+                format!("The batch does not decompress to at most {RECORDS_BYTES_MAX} bytes."),
+            ))
+        });
+    };
+    let mut found = Vec::new();
+    let walked = records.iter().zip(0..).try_for_each(|(record, index)| {
+        let record = record.map_err(|error| invalid(Some(index), error.to_string()))?;
+        add_uses(&mut found, required, &record, index)
+    });
+    Some(walked.map(|()| found))
+}
+
+fn add_uses(
+    found: &mut Vec<Use>,
+    required: Required,
+    record: &Record<'_>,
+    index: i32,
+) -> Result<(), Rejection> {
+    let parts = [(record.key, KEY_HEADER), (record.value, VALUE_HEADER)];
+    for ((part, strategy), (bytes, header)) in PARTS.into_iter().zip(required).zip(parts) {
+        let Some((strategy, bytes)) = strategy.zip(bytes) else {
+            continue;
+        };
+        // Deserializers prefer the last header of that name.
+        let header = record
+            .headers
+            .into_iter()
+            .filter(|it| it.key == header.as_bytes())
+            .last();
+        let (id, _) = split(header.and_then(|it| it.value).unwrap_or(bytes)).ok_or_else(|| {
+            invalid(
+                Some(index),
+                format!(
+                    "The {part} has no schema id: write it with a schema registry's serializer."
+                ),
+            )
+        })?;
+        if !found.iter().any(|it| it.id == id && it.part == part) {
+            found.push(Use {
+                part,
+                strategy,
+                id,
+                record: index,
+            });
+        }
+    }
+    if found.len() > IDS_MAX {
+        return Err(invalid(
+            None,
+            format!("The batch has more than {IDS_MAX} different ids: send smaller batches."),
+        ));
+    }
+    Ok(())
+}

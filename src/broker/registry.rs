@@ -1,0 +1,306 @@
+//! The broker's part of the schema registry: it authorizes a call, takes it to the leader of `_schemas`, and records it in the audit log.
+//!
+//! Calls arrive over HTTP or in a `CallRegistry` request. The registry's thread starts only on a broker that needs it.
+
+pub(crate) mod admission;
+mod route;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use bytes::Bytes;
+use ottla_config::registry::is_enabled;
+use ottla_coordinator::{Coordinators, Job};
+use ottla_metadata::mirror::MirrorOptions;
+use ottla_metadata::record::SCHEMAS_SINCE;
+use ottla_metadata::schemas::{TOPIC, acl_name};
+use ottla_metadata::{BrokerId, MetadataDelta, MetadataImage};
+use ottla_registry::{Call, Code, Refusal, RegistryMachine, Reply, Settings, Summary};
+use ottla_replica::Replicas;
+use ottla_security::audit::Act;
+use ottla_security::authorizer::Caller;
+use ottla_security::shortened;
+use ottla_wire::api::ApiKey;
+
+use crate::Broker;
+use crate::apply::topic_config;
+use crate::authorize::{Operation, Resource};
+use crate::context::Context;
+
+/// Says whether a mirror with these options copies a topic.
+pub type Selects = fn(&MirrorOptions, &str) -> bool;
+
+/// A request of the REST API.
+#[derive(Clone, Debug)]
+pub struct RestRequest {
+    pub method: String,
+    /// The percent-encoded path and query.
+    pub target: String,
+    pub body: Bytes,
+}
+
+/// Who makes a call.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    pub principal: Arc<str>,
+    pub address: SocketAddr,
+    pub listener: Arc<str>,
+    /// False if `schema.registry.anonymous` lets this client only read.
+    pub may_change: bool,
+}
+
+impl Origin {
+    pub(crate) fn of(cx: &Context) -> Self {
+        let connection = &cx.connection;
+        Self {
+            principal: connection.principal.clone(),
+            address: connection.peer,
+            listener: connection.listener.clone(),
+            may_change: true,
+        }
+    }
+
+    fn ip(&self) -> IpAddr {
+        self.address.ip()
+    }
+}
+
+/// What a broker holds for the registry.
+#[derive(Debug)]
+pub(crate) struct Schemas {
+    machine: Coordinators<RegistryMachine>,
+    is_started: Mutex<bool>,
+    summary: Mutex<Option<Job<RegistryMachine>>>,
+    selects: OnceLock<Selects>,
+    admitted: admission::Admitted,
+}
+
+impl Schemas {
+    pub(crate) fn new(me: BrokerId, replicas: Arc<Replicas>) -> Self {
+        Self {
+            machine: Coordinators::new(me, Settings::default(), replicas),
+            is_started: Mutex::default(),
+            summary: Mutex::default(),
+            selects: OnceLock::new(),
+            admitted: admission::Admitted::default(),
+        }
+    }
+
+    fn start(&self) -> Result<(), Refusal> {
+        let mut is_started = self
+            .is_started
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if !*is_started {
+            self.machine.start().map_err(|error| {
+                Code::Unavailable.because(format!(
+                    "The broker cannot start the schema registry's thread: {error}."
+                ))
+            })?;
+            *is_started = true;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn metadata_changed(broker: &Broker, image: &Arc<MetadataImage>) {
+    let config = image
+        .topics()
+        .by_name(TOPIC)
+        .map(|it| topic_config(broker.here(), image, it.id()));
+    let settings = Settings {
+        batch_bytes_max: config.map_or(0, |it| it.batch_size_max.min(it.segment_size) as usize),
+    };
+    let schemas = &broker.schemas;
+    // The machine needs no list of deleted topics, and that list would grow while its thread is not running.
+    schemas
+        .machine
+        .metadata_changed(&MetadataDelta::default(), image, settings);
+    if image.is_registry_topic(TOPIC)
+        && check_enabled(broker, image).is_ok()
+        && !schemas.machine.led(image).is_empty()
+    {
+        // The next call tries again, and reports a failure to its client.
+        drop(schemas.start());
+    }
+}
+
+impl Broker {
+    /// Answers a call that has arrived over HTTP.
+    pub async fn call_registry(self: &Arc<Self>, origin: Origin, request: RestRequest) -> Reply {
+        let broker = self.clone();
+        let answered = self.aside.run(move |core| {
+            answer(
+                Context::of_node(broker, core, ApiKey::CallRegistry),
+                origin,
+                request,
+            )
+        });
+        answered.await.unwrap_or_else(|| {
+            Code::Unavailable
+                .because("The broker cannot start a thread for this call.")
+                .into()
+        })
+    }
+
+    /// Collects the registry's summaries until the future is dropped.
+    pub async fn attend_registry(&self, selects: Selects) {
+        self.schemas.selects.get_or_init(|| selects);
+        let Some(mut summaries) = self.schemas.machine.take_jobs() else {
+            return;
+        };
+        while let Some(summary) = summaries.recv().await {
+            *self
+                .schemas
+                .summary
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = Some(summary);
+        }
+    }
+
+    /// The state of the registry, if this broker leads it.
+    pub fn registry_summary(&self) -> Option<Summary> {
+        let latest = self
+            .schemas
+            .summary
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        latest
+            .as_ref()
+            .filter(|it| it.is_wanted())
+            .map(|it| it.work.clone())
+    }
+
+    /// Refuses the calls that wait, and ends the registry's thread.
+    pub fn stop_registry(&self) {
+        self.schemas.machine.stop();
+    }
+}
+
+/// Answers a client's call. A change is carried through and recorded even if the client leaves.
+pub(crate) async fn answer(cx: Context, origin: Origin, request: RestRequest) -> Reply {
+    let call = match Call::parse(&request.method, &request.target, &request.body) {
+        Ok(call) => Arc::new(call),
+        Err(refusal) => return refusal.into(),
+    };
+    let answered = tokio::task::spawn_local(async move {
+        let reply = match authorize(&cx.broker, &origin, &call) {
+            Ok(()) => route::to_leader(&cx, &origin, &call, &request).await,
+            Err(refusal) => refusal.into(),
+        };
+        record(&cx, &origin, &call, &request, &reply).await;
+        reply
+    });
+    answered
+        .await
+        .unwrap_or_else(|_| Code::Unconfirmed.because("The broker is stopping.").into())
+}
+
+/// Answers a call that another broker has authorized and passed on.
+pub(crate) async fn answer_forwarded(
+    broker: &Broker,
+    origin: &Origin,
+    request: &RestRequest,
+) -> Reply {
+    match Call::parse(&request.method, &request.target, &request.body) {
+        Ok(call) => route::here(broker, origin, &Arc::new(call))
+            .await
+            .unwrap_or_else(Reply::from),
+        Err(refusal) => refusal.into(),
+    }
+}
+
+fn check_enabled(broker: &Broker, image: &MetadataImage) -> Result<(), Refusal> {
+    match image.feature_level() {
+        0 => Err(Code::Unavailable.because("The schema registry starts once all of the cluster's first nodes have started.")),
+        1..SCHEMAS_SINCE => Err(Code::Disabled.because(format!("The schema registry needs feature level {SCHEMAS_SINCE}: upgrade all nodes, and then run `ottla cluster upgrade` and `ottla schema enable`."))),
+        _ if is_enabled(&broker.config_layers(image, None)) => Ok(()),
+        _ => Err(Code::Disabled.because("The schema registry is turned off (schema.registry.enable=false): run `ottla schema enable`.")),
+    }
+}
+
+fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusal> {
+    if call.change().is_some() && !origin.may_change {
+        return Err(Code::Denied.because("Other machines may only read this schema registry: set schema.registry.anonymous=write, or require logins."));
+    }
+    let principal = &*origin.principal;
+    let require = |operation, resource, what: &str| {
+        let is_allowed = broker.security.access.authorize(
+            Caller {
+                principal,
+                address: origin.ip(),
+            },
+            operation,
+            resource,
+        );
+        is_allowed.then_some(()).ok_or_else(|| {
+            Code::Denied.because(format!(
+                "{principal} needs an ACL that allows {operation} on {what}."
+            ))
+        })
+    };
+    let name = call.subject().map(acl_name);
+    match (call.operation(), call.subject().zip(name.as_deref())) {
+        (Some(operation), Some((subject, name))) => require(
+            operation,
+            Resource::Topic(name),
+            &format!("the subject {subject}"),
+        )?,
+        (Some(operation), None) => require(operation, Resource::Cluster, "the cluster")?,
+        (None, _) => {}
+    }
+    if call.chooses_id() {
+        require(
+            Operation::AlterConfigs,
+            Resource::Cluster,
+            "the cluster, in order to choose an id",
+        )?;
+    }
+    // An outside registry has access rules of its own, which these calls must not go around.
+    let image = broker.metadata.load();
+    if image.topics().by_name(TOPIC).is_some() && !image.is_registry_topic(TOPIC) {
+        require(
+            Operation::Read,
+            Resource::Topic(TOPIC),
+            "the topic _schemas, until `ottla schema enable --take-over` has been run",
+        )?;
+    }
+    Ok(())
+}
+
+async fn record(cx: &Context, origin: &Origin, call: &Call, request: &RestRequest, reply: &Reply) {
+    let Some((log, api)) = cx.broker.security.audit.as_ref().zip(call.change()) else {
+        return;
+    };
+    let target = call.subject().map_or_else(
+        || Resource::Cluster.to_string(),
+        |it| format!("Subject:{it}"),
+    );
+    // The answer to a registration begins with the version and the id.
+    let outcome = reply
+        .body
+        .split(",\"guid\":")
+        .next()
+        .filter(|_| reply.is_success())
+        .unwrap_or_default();
+    let detail = format!(
+        "{} {} {}",
+        request.method,
+        shortened(&request.target),
+        shortened(outcome.trim_matches(['{', '}']))
+    );
+    let error = reply.error().map(|(code, _)| code);
+    let name = error.map(|it| it.to_string());
+    let act = Act {
+        principal: shortened(&origin.principal),
+        address: origin.address.to_string(),
+        listener: &origin.listener,
+        client_id: cx.client_id.as_deref().map(shortened),
+        api,
+        target: shortened(&target),
+        detail: Some(detail.trim_end()),
+        allowed: error != Some(Code::Denied as u64),
+        error: name.as_deref(),
+    };
+    log.record(&[act]).await;
+}

@@ -1,0 +1,230 @@
+//! Takes a call to the broker that leads `_schemas`, creates that topic for the first change, and waits out a failover.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::core::Unserved;
+use ottla_metadata::mirror::MirrorState;
+use ottla_metadata::schemas::{TOPIC, TOPIC_SETTINGS, acl_name};
+use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_registry::{Call, Code, Refusal, Reply, Request};
+use ottla_security::authorizer::Caller;
+use ottla_storage::pace::Backoff;
+use ottla_telemetry::clock;
+use ottla_wire::messages::call_registry::{CallRegistryRequest, CallRegistryResponse};
+use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+
+use super::{Origin, RestRequest, check_enabled};
+use crate::Broker;
+use crate::authorize::{Operation, Resource};
+use crate::context::Context;
+use crate::handler::create_topics::{create_needed, with_defaults};
+
+/// No further attempt begins after this time.
+const RETRY_FOR: Duration = Duration::from_secs(8);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
+/// Room for the largest schema with JSON's escapes.
+const BATCH_BYTES_MAX: &str = "8388608";
+const UNCONFIRMED: u16 = 500;
+const UNAVAILABLE: u16 = 503;
+
+fn unavailable(reason: &str) -> Refusal {
+    Code::Unavailable.because(format!("The schema registry is unavailable, because {reason}: try again, and see `ottla cluster health`."))
+}
+
+pub(super) async fn to_leader(
+    cx: &Context,
+    origin: &Origin,
+    call: &Arc<Call>,
+    request: &RestRequest,
+) -> Reply {
+    let (began, mut backoff, mut unconfirmed) = (clock::mono(), RETRY, None);
+    loop {
+        let reply = attempt(cx, origin, call, request)
+            .await
+            .unwrap_or_else(Reply::from);
+        match reply.status {
+            UNCONFIRMED if call.is_repeatable() => unconfirmed = Some(reply.clone()),
+            UNAVAILABLE => {}
+            _ => return reply,
+        }
+        if clock::mono().since(began) >= RETRY_FOR {
+            return unconfirmed.unwrap_or(reply);
+        }
+        tokio::time::sleep(backoff.fail()).await;
+    }
+}
+
+fn leader(broker: &Broker, image: &MetadataImage) -> Option<BrokerId> {
+    broker.schemas.machine.locate(image, "")?.1
+}
+
+async fn attempt(
+    cx: &Context,
+    origin: &Origin,
+    call: &Arc<Call>,
+    request: &RestRequest,
+) -> Result<Reply, Refusal> {
+    let (broker, image) = (&*cx.broker, cx.broker.metadata.image());
+    check_enabled(broker, &image)?;
+    let Some(topic) = image.topics().by_name(TOPIC) else {
+        check_current(broker)?;
+        return match sighted(broker, origin, call)
+            .answer_without_topic(awaited_from_mirror(broker, &image))
+        {
+            Some(reply) => Ok(reply),
+            None => Err(create_topic(cx).await),
+        };
+    };
+    if topic.partition_count() != 1 || image.is_tiered(topic.id()) {
+        return Err(Code::NotPermitted.because("The topic _schemas is tiered or has several partitions, so it cannot hold a registry: delete it if no other program needs it."));
+    }
+    match leader(broker, &image) {
+        None => Err(unavailable("the topic _schemas has no leader")),
+        Some(to) if to == broker.id => here(broker, origin, call).await,
+        Some(to) => forward(broker, to, origin, request).await.map_err(|reason| {
+            let reason = format!("broker {to}, which leads _schemas, did not answer ({reason})");
+            match call.change() {
+                Some(_) => Code::Unconfirmed.because(format!("The change may or may not have been made, because {reason}: check, and try again.")),
+                None => unavailable(&reason),
+            }
+        }),
+    }
+}
+
+async fn forward(
+    broker: &Broker,
+    to: BrokerId,
+    origin: &Origin,
+    request: &RestRequest,
+) -> Result<Reply, String> {
+    let request = CallRegistryRequest {
+        method: request.method.clone().into(),
+        target: request.target.clone().into(),
+        body: request.body.to_vec().into(),
+        principal: Some(origin.principal.to_string().into()),
+        address: origin.address.to_string().into(),
+    };
+    let read = |response: CallRegistryResponse<'_>| Reply {
+        status: response.status,
+        body: String::from_utf8_lossy(&response.body).into_owned(),
+    };
+    broker
+        .ask_peer(to, request, |image| leader(broker, image) == Some(to), read)
+        .await
+}
+
+/// Has this broker's own machine answer.
+pub(super) async fn here(
+    broker: &Broker,
+    origin: &Origin,
+    call: &Arc<Call>,
+) -> Result<Reply, Refusal> {
+    const MOVED: &str = "the leadership of _schemas is moving";
+    let schemas = &broker.schemas;
+    check_enabled(broker, &broker.metadata.load())?;
+    let (partition, _) = schemas
+        .machine
+        .locate(&broker.metadata.load(), "")
+        .ok_or_else(|| unavailable(MOVED))?;
+    // A broker that may have been replaced must not say that a schema does not exist, or which version is the latest.
+    let currency = check_current(broker);
+    if !call.is_timeless() {
+        currency.clone()?;
+    }
+    schemas.start()?;
+    let reply = schemas
+        .machine
+        .submit(partition, sighted(broker, origin, call))
+        .get()
+        .await
+        .map_err(|why| {
+            unavailable(match why {
+                Unserved::NotCoordinator => MOVED,
+                Unserved::LoadInProgress => {
+                    "its leader is loading _schemas or waiting for in-sync replicas"
+                }
+                Unserved::NotAvailable => "its leader cannot read or write _schemas",
+            })
+        })?;
+    if !reply.is_success() && reply.status != UNCONFIRMED {
+        currency?;
+    }
+    Ok(reply)
+}
+
+fn check_current(broker: &Broker) -> Result<(), Refusal> {
+    let is_current = broker.contact.last().is_current(clock::mono());
+    is_current.then_some(()).ok_or_else(|| {
+        unavailable(&format!(
+            "broker {} has lost contact with the controller",
+            broker.id
+        ))
+    })
+}
+
+fn sighted(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Request {
+    let (security, principal, address) = (
+        broker.security.clone(),
+        origin.principal.clone(),
+        origin.ip(),
+    );
+    let sees = move |subject: &str| {
+        security.access.permits(
+            Caller {
+                principal: &principal,
+                address,
+            },
+            Operation::Describe,
+            Resource::Topic(&acl_name(subject)),
+        )
+    };
+    Request {
+        call: call.clone(),
+        sees: Box::new(sees),
+    }
+}
+
+/// G2: a standby must not begin a registry of its own while its source may still begin one.
+fn awaited_from_mirror(broker: &Broker, image: &MetadataImage) -> Option<String> {
+    let selects = broker.schemas.selects.get();
+    let (name, _) = image.mirrors().iter().find(|(_, it)| {
+        it.state != MirrorState::Promoted
+            && selects.is_none_or(|selects| selects(&it.options, TOPIC))
+    })?;
+    Some(format!(
+        "The schema registry is read-only, because the mirror {name} selects _schemas: make the change at the source, promote the mirror, or exclude that topic."
+    ))
+}
+
+/// Returns what to answer if the topic does not appear.
+async fn create_topic(cx: &Context) -> Refusal {
+    let settings = TOPIC_SETTINGS.into_iter().chain([
+        ("max.message.bytes", BATCH_BYTES_MAX),
+        ("compression.type", "producer"),
+    ]);
+    let topic = CreatableTopic {
+        num_partitions: 1,
+        replication_factor: cx
+            .broker
+            .config
+            .group
+            .topic
+            .replication_factor
+            .unwrap_or(-1),
+        configs: settings
+            .map(|(name, value)| CreatableTopicConfig {
+                name: name.into(),
+                value: Some(value.into()),
+            })
+            .collect(),
+        ..with_defaults(TOPIC)
+    };
+    let node = Context::of_node(cx.broker.clone(), cx.core.clone(), cx.api);
+    match create_needed(&node, vec![topic]).await.remove(TOPIC) {
+        Some(code) => unavailable(&format!(
+            "the topic _schemas, which uses offsets.topic.replication.factor, cannot be created ({code})"
+        )),
+        None => unavailable("the controller has not created the topic _schemas yet"),
+    }
+}

@@ -1,0 +1,44 @@
+//! What the metadata say about the schema registry: who writes its topic, and which ACLs cover a subject (decision 0050).
+
+use crate::{MetadataImage, Overrides};
+
+/// The topic that holds the registry's state.
+pub const TOPIC: &str = "_schemas";
+/// The topic setting that hands [`TOPIC`] to ottla's registry.
+pub const MANAGED: &str = "schema.registry.managed";
+/// The settings that the registry's topic gets when it is created or handed over.
+pub const TOPIC_SETTINGS: [(&str, &str); 5] = [
+    (MANAGED, "true"),
+    ("cleanup.policy", "compact"),
+    ("delete.protection", "true"),
+    ("flush.on.ack", "true"),
+    ("unclean.leader.election.enable", "false"),
+];
+/// Kafka's clients know no resource type for subjects. A subject therefore counts as a topic with this prefix, which no topic can have.
+pub const ACL_PREFIX: &str = "@subject:";
+
+/// The name of a subject in ACLs.
+pub fn acl_name(subject: &str) -> String {
+    format!("{ACL_PREFIX}{subject}")
+}
+
+/// If `resource` names the subject of a topic's keys or values, returns that topic, whose ACLs cover the subject too.
+pub fn topic_of_subject(resource: &str) -> Option<&str> {
+    let subject = resource.strip_prefix(ACL_PREFIX)?;
+    subject
+        .strip_suffix("-value")
+        .or_else(|| subject.strip_suffix("-key"))
+}
+
+/// Whether a topic with this name and these settings belongs to ottla's registry.
+pub fn is_managed(name: &str, settings: &Overrides) -> bool {
+    name == TOPIC && settings.get(MANAGED).is_some_and(|it| it == "true")
+}
+
+impl MetadataImage {
+    /// Whether the topic `name` belongs to ottla's registry, so that no client may write to it.
+    pub fn is_registry_topic(&self, name: &str) -> bool {
+        let settings = || self.topic_overrides(self.topics().by_name(name)?.id());
+        name == TOPIC && settings().is_some_and(|it| is_managed(name, it))
+    }
+}

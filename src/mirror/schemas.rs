@@ -1,0 +1,77 @@
+//! What a new mirror tells the operator about the schema registry.
+
+use anyhow::{Context as _, Result, ensure};
+use ottla_client::{At, Client, Isolation, Metadata};
+use ottla_registry::Registry;
+use ottla_storage::batch::Batches;
+
+use super::fork;
+use super::sync::Syncer;
+use super::verify::fetch;
+use crate::metadata::schemas::TOPIC;
+
+const LISTED_MAX: usize = 100;
+
+/// Notes if the records will arrive without their schemas, and which schemas a reversal takes out of this cluster's registry.
+pub(super) async fn add_notes(sync: &mut Syncer<'_>, source: &Metadata, is_reversal: bool) {
+    let is_there = source.topics.contains_key(TOPIC);
+    if !sync.selection.has_topic(TOPIC) {
+        let note = "the mirror leaves out the source's schema registry (the topic _schemas): schema ids in the copied records are valid only there";
+        sync.status.notes.extend(is_there.then(|| note.to_owned()));
+    } else if is_reversal && sync.local.image().topics().by_name(TOPIC).is_some() {
+        let notes = only_here(
+            &mut sync.local.client(),
+            is_there.then_some(&mut sync.source.client),
+        )
+        .await;
+        sync.status.notes.extend(notes.unwrap_or_else(|error| {
+            vec![format!(
+                "cannot tell which schemas only this cluster has: {error:#}"
+            )]
+        }));
+    }
+}
+
+async fn only_here(local: &mut Client, source: Option<&mut Client>) -> Result<Vec<String>> {
+    let own = read(local)
+        .await
+        .context("cannot read the local _schemas")?;
+    let other = match source {
+        Some(source) => read(source)
+            .await
+            .context("cannot read the source's _schemas")?,
+        None => Registry::default(),
+    };
+    let listed = own.missing_in(&other).take(LISTED_MAX);
+    let mut notes: Vec<_> = listed
+        .map(|(id, subject, version)| {
+            format!("only this cluster has schema id {id} (subject {subject}, version {version})")
+        })
+        .collect();
+    if !notes.is_empty() {
+        let count = own.missing_in(&other).count();
+        notes.push(format!("the source lacks {count} of this cluster's schema versions, and cannot decode records with their ids: see \"After a failover\" in docs/schemas.md"));
+    }
+    Ok(notes)
+}
+
+/// Reads the topic itself, because the mirror's user needs no rights on subjects and the registry may be an outside one.
+async fn read(client: &mut Client) -> Result<Registry> {
+    let (key, mut registry) = ((TOPIC.to_owned(), 0), Registry::default());
+    let starts = fork::offsets(client, std::slice::from_ref(&key), At::Earliest).await?;
+    let mut next = starts.get(&key).copied().unwrap_or(0);
+    loop {
+        let from = next;
+        let fetched = fetch(client, &key, from, Isolation::ReadUncommitted)
+            .await?
+            .context("its records were deleted meanwhile")?;
+        for batch in Batches::new(&fetched.bytes).map_while(Result::ok) {
+            registry.replay(&batch)?;
+            next = batch.header().next_offset().get();
+        }
+        if next >= fetched.stable_end {
+            return Ok(registry);
+        }
+        ensure!(next > from, "it has no valid batch at offset {from}");
+    }
+}

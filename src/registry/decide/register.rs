@@ -1,0 +1,323 @@
+//! The calls that send a schema: to look it up, to check its compatibility, or to register it.
+
+use ottla_schema::Schema;
+use ottla_schema::id::SchemaId;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::resolve::invalid;
+use super::{Case, Decision};
+use crate::call::{Offer, Shape, Which};
+use crate::content::Content;
+use crate::entry::{Entry, Registration};
+use crate::reply::{Code, Refusal, Reply, Result};
+use crate::state::{Stored, Version};
+
+/// An offered schema in the form in which it would be stored.
+struct Candidate {
+    content: Content,
+    schema: Schema,
+    is_normalized: bool,
+    checksum: u32,
+}
+
+fn checksum(schema: &Schema) -> u32 {
+    crc32fast::hash(schema.normalized().as_bytes())
+}
+
+/// Brings a content into the form in which equal schemas have equal texts.
+fn reprint(content: &mut Content, schema: &Schema, normalizes: bool) {
+    if normalizes {
+        content.text = schema.normalized();
+        content.references.sort();
+        content.references.dedup();
+    } else {
+        content.text = schema.canonical().to_owned();
+    }
+}
+
+fn not_permitted(message: String) -> Refusal {
+    Code::NotPermitted.because(message)
+}
+
+impl<'a> Case<'a> {
+    fn candidate(&self, offer: &Offer) -> Result<Candidate> {
+        let mut content = offer.content.clone();
+        for reference in content.references.iter_mut().filter(|it| it.version == -1) {
+            let latest = self
+                .registry
+                .versions(&reference.subject)
+                .iter()
+                .rfind(|it| !it.is_deleted);
+            reference.version = latest.map_or(-1, |it| it.number);
+        }
+        let schema = self.parse_offered(&content)?;
+        let is_normalized = self.query().flag("normalize") || self.config("normalize") == true;
+        reprint(&mut content, &schema, is_normalized);
+        Ok(Candidate {
+            content,
+            checksum: checksum(&schema),
+            schema,
+            is_normalized,
+        })
+    }
+
+    /// Another registry prints a schema differently, so two texts that differ are compared in ottla's form too.
+    fn is_same(&self, stored: &Stored, new: &Candidate) -> bool {
+        if stored.content == new.content {
+            return true;
+        }
+        if stored.checksum.get().is_some_and(|it| *it != new.checksum) {
+            return false;
+        }
+        self.parse_stored(&stored.content).is_ok_and(|schema| {
+            stored.checksum.get_or_init(|| checksum(&schema));
+            let mut content = stored.content.clone();
+            reprint(&mut content, &schema, new.is_normalized);
+            content == new.content
+        })
+    }
+
+    /// The newest version of the subject that has this schema, and this id and number if the caller names them.
+    fn existing(&self, new: &Candidate, offer: &Offer, with_deleted: bool) -> Option<&'a Version> {
+        let fits = |it: &&Version| {
+            offer.id.is_none_or(|id| id == 0 || id == it.schema.id)
+                && offer.version.is_none_or(|number| number == it.number)
+        };
+        let versions = || self.versions(with_deleted).filter(fits);
+        versions()
+            .rfind(|it| it.schema.content == new.content)
+            .or_else(|| versions().rfind(|it| self.is_same(&it.schema, new)))
+    }
+
+    /// A version without metadata or rules keeps those of the latest one. Clients encrypt fields by these rules.
+    fn inherit(&self, new: &mut Candidate) {
+        if let Some(latest) = self.versions(false).next_back() {
+            let (old, new) = (&latest.schema.content, &mut new.content);
+            new.metadata = new.metadata.take().or_else(|| old.metadata.clone());
+            new.rule_set = new.rule_set.take().or_else(|| old.rule_set.clone());
+        }
+    }
+
+    pub(super) fn look_up(&self, offer: &Offer) -> Result<Reply> {
+        let with_deleted = self.query().flag("deleted");
+        self.find(Which::Latest, with_deleted)?;
+        let mut new = self.candidate(offer)?;
+        let found = self.existing(&new, offer, with_deleted).or_else(|| {
+            self.inherit(&mut new);
+            self.existing(&new, offer, with_deleted)
+        });
+        self.show(
+            found.ok_or_else(|| Code::UnknownSchema.because("Schema not found."))?,
+            Shape::Object,
+        )
+    }
+
+    pub(super) fn check(&self, which: Option<Which>, offer: &Offer) -> Result<Reply> {
+        let earlier: Vec<_> = match which {
+            None => self.versions(false).collect(),
+            Some(Which::Latest) => self.versions(false).next_back().into_iter().collect(),
+            Some(which) => vec![
+                self.find(which, false)
+                    .map_err(|it| Code::UnknownVersion.because(it.message))?,
+            ],
+        };
+        self.check_supported()?;
+        let is_verbose = self.query().flag("verbose");
+        let reasons = match self.candidate(offer) {
+            Ok(new) => self.incompatibilities(&new.schema, &earlier),
+            Err(refusal) if is_verbose && refusal.code == Code::InvalidSchema => {
+                vec![refusal.message]
+            }
+            Err(refusal) => return Err(refusal),
+        };
+        let mut answer = json!({ "is_compatible": reasons.is_empty() });
+        if is_verbose {
+            answer["messages"] = reasons.into();
+        }
+        Ok(Reply::json(&answer))
+    }
+
+    /// The reasons for the newest of the `earlier` versions that conflicts with `new` at the subject's level.
+    fn incompatibilities(&self, new: &Schema, earlier: &[&Version]) -> Vec<String> {
+        let level = self.level();
+        let count = match level {
+            "NONE" => 0,
+            _ if level.ends_with("_TRANSITIVE") => usize::MAX,
+            _ => 1,
+        };
+        for Version { number, schema, .. } in earlier.iter().rev().take(count) {
+            let old = match self.parse_stored(&schema.content) {
+                Ok(old) => old,
+                Err(refusal) => {
+                    return vec![format!(
+                        "version {number} cannot be compared, so only the level NONE admits a new version ({})",
+                        refusal.message
+                    )];
+                }
+            };
+            let mut reasons = Vec::new();
+            if !level.starts_with("FORWARD") {
+                reasons.extend(new.incompatibilities(&old).iter().map(|it| {
+                    format!("the new schema cannot read records of version {number}: {it}")
+                }));
+            }
+            if !level.starts_with("BACKWARD") {
+                reasons.extend(old.incompatibilities(new).iter().map(|it| {
+                    format!("version {number} cannot read records of the new schema: {it}")
+                }));
+            }
+            if !reasons.is_empty() {
+                return reasons;
+            }
+        }
+        Vec::new()
+    }
+
+    pub(super) fn register(&self, offer: &Offer) -> Result<Decision> {
+        let (mut new, is_import) = (self.candidate(offer)?, self.mode() == "IMPORT");
+        // Every producer registers its schema when it starts, so this has to succeed in a read-only registry too.
+        let mut known = self.existing(&new, offer, false);
+        if known.is_none() && !is_import {
+            self.inherit(&mut new);
+            known = self.existing(&new, offer, false);
+        }
+        if let Some(known) = known {
+            return self.show(known, Shape::Object).map(Decision::from);
+        }
+        self.check_writable()?;
+        self.check_room()?;
+        let next = self
+            .versions(true)
+            .next_back()
+            .map_or(Some(1), |it| it.number.checked_add(1));
+        let number = offer.version.or(next).ok_or_else(|| {
+            not_permitted(
+                "The subject has used up its version numbers: use another subject.".to_owned(),
+            )
+        })?;
+        let registration = if is_import {
+            self.import(offer, new, number)?
+        } else {
+            self.check_successor(offer, &new, next)?;
+            self.assign(new)?
+        };
+        let Registration {
+            id, guid, content, ..
+        } = &registration;
+        let heading = json!({ "subject": self.subject(), "version": number, "id": id, "guid": guid.to_string() });
+        Ok(Decision {
+            reply: self.present(heading, content, Shape::Object)?,
+            entries: vec![Entry::Version(
+                self.subject().to_owned(),
+                number,
+                Some(registration),
+            )],
+        })
+    }
+
+    fn check_successor(&self, offer: &Offer, new: &Candidate, next: Option<i32>) -> Result<()> {
+        let subject = self.subject();
+        if self.call.chooses_id() {
+            return Err(not_permitted(format!(
+                "Subject {subject} is not in import mode: leave out the id, or set the mode IMPORT."
+            )));
+        }
+        if offer.version.is_some() && offer.version != next {
+            return Err(invalid(
+                &"its version does not follow the subject's last one: leave out the version",
+            ));
+        }
+        let mut references = new.content.references.iter();
+        if let Some(it) = references.find(|it| {
+            self.registry
+                .version(&it.subject, it.version)
+                .is_some_and(|it| it.is_deleted)
+        }) {
+            return Err(invalid(&format!(
+                "the reference '{}' names a deleted version of the subject {}",
+                it.name, it.subject
+            )));
+        }
+        self.check_supported()?;
+        let reasons =
+            self.incompatibilities(&new.schema, &self.versions(false).collect::<Vec<_>>());
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        // Tools and people search for the beginning of Confluent's message.
+        Err(Code::Incompatible.because(format!("Schema being registered is incompatible with an earlier schema for subject \"{subject}\" at the level {}: {}", self.level(), reasons.join("; "))))
+    }
+
+    /// The GUID of a content, and its id if some subject has it.
+    fn identify(&self, content: &Content) -> (Uuid, Option<i32>) {
+        let mut guid = content.digest();
+        while let Some(it) = self
+            .registry
+            .with_id(SchemaId::Guid(guid.into_bytes()))
+            .next()
+        {
+            if it.schema.content == *content {
+                return (
+                    guid,
+                    Some(it.schema.id).filter(|id| !self.registry.is_ambiguous(*id)),
+                );
+            }
+            guid = Uuid::from_u128(guid.as_u128().wrapping_add(1));
+        }
+        (guid, None)
+    }
+
+    fn assign(&self, Candidate { content, .. }: Candidate) -> Result<Registration> {
+        let (guid, known) = self.identify(&content);
+        let id = known.or_else(|| self.used_up.checked_add(1));
+        let id = id.ok_or_else(|| {
+            not_permitted(
+                "The registry has used up its ids: choose a free one in the mode IMPORT."
+                    .to_owned(),
+            )
+        })?;
+        Ok(Registration {
+            id,
+            guid,
+            content,
+            is_deleted: false,
+        })
+    }
+
+    /// Takes the caller's id and version without a check of compatibility, unless another schema has or had them (G2).
+    fn import(&self, offer: &Offer, new: Candidate, number: i32) -> Result<Registration> {
+        let subject = self.subject();
+        let id = offer.id.ok_or_else(|| not_permitted(format!("Subject {subject} is in import mode: give the schema's id, or set the mode READWRITE.")))?;
+        if self
+            .registry
+            .version(subject, number)
+            .is_some_and(|it| it.schema.id != id)
+        {
+            return Err(not_permitted(format!(
+                "Version {number} of the subject {subject} has another schema: choose another version."
+            )));
+        }
+        let was_another =
+            |digest: &Uuid| ![new.content.digest(), offer.content.digest()].contains(digest);
+        let (guid, content) = match self.registry.with_number(id).next() {
+            Some(it) if self.is_same(&it.schema, &new) => {
+                (it.schema.guid, it.schema.content.clone())
+            }
+            None if !self.registry.ids.retired.get(&id).is_some_and(was_another) => {
+                (self.identify(&new.content).0, new.content)
+            }
+            _ => {
+                return Err(not_permitted(format!(
+                    "Overwrite new schema with id {id} is not permitted: another schema has or had that id, and records may still carry it."
+                )));
+            }
+        };
+        Ok(Registration {
+            id,
+            guid,
+            content,
+            is_deleted: false,
+        })
+    }
+}
