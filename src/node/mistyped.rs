@@ -108,8 +108,9 @@ fn is_misspelt(one: &[u8], other: &[u8]) -> bool {
         .into_iter()
         .chain(b.first())
         .all(u8::is_ascii_alphabetic);
-    // Another last letter numbers directories, as in `diska` and `diskb`.
-    let is_wrong = a.len() > 1 && a.get(1..) == b.get(1..);
+    // A last letter can number directories, as in `diska` and `diskd`, or in `diskx` and `disky`.
+    let is_numbered = matches!((a, b), ([a], [b]) if *a.max(b) <= b'h' || a.abs_diff(*b) == 1);
+    let is_wrong = !is_numbered && a.get(1..) == b.get(1..);
     let is_missing = a.get(1..) == Some(b) || b.get(1..) == Some(a);
     let is_swapped =
         matches!((a, b), ([a0, a1, a @ ..], [b0, b1, b @ ..]) if (a0, a1, a) == (b1, b0, b));
@@ -130,6 +131,7 @@ mod tests {
             "kafka_logs",
             "Kafka-logs",
             "kafja-logs",
+            "kafka-logd",
         ] {
             assert!(is_slip(name, "kafka-logs"), "{name}");
         }
@@ -138,6 +140,8 @@ mod tests {
             ("data", "data2"),
             ("site-a", "site-b"),
             ("diska", "diskb"),
+            ("diska", "diskd"),
+            ("diskx", "disky"),
             ("east", "west"),
             ("data", "data-new"),
         ] {
