@@ -1,5 +1,6 @@
 //! `ottla node`: flags become settings under their Kafka names, and a node runs on them.
 
+mod dormant;
 mod log_level;
 mod settings;
 
@@ -110,11 +111,6 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     }
     ottla_telemetry::start()?;
     raise_descriptor_limit();
-    if !ottla_platform::uses_linux_calls() {
-        tracing::info!(
-            "this node uses portable system calls, which are meant for development: in production, use Linux without OTTLA_PORTABLE"
-        );
-    }
     config.report_unused();
     (server.run_node)(config)
 }

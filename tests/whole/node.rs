@@ -12,3 +12,4 @@ mod monitoring;
 mod names;
 mod refused_starts;
 mod replaced_disk;
+mod settings;

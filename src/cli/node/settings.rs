@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use anyhow::Result;
 use serde::Serialize;
 
-use super::Start;
+use super::{Start, dormant};
 use crate::output::{OutputFormat, Report, Table, print};
 
 #[derive(Debug, clap::Args)]
@@ -23,7 +23,7 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Settings {
     settings: Vec<Setting>,
-    /// What the node would log about its configuration.
+    /// What the node would log about its configuration, and which settings belong to features that are off.
     notes: Vec<String>,
 }
 
@@ -44,7 +44,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
         key: key.to_owned(),
         value: (!config.values.is_secret(key)).then(|| value.text.clone()),
         from: value.origin.to_string(),
-        used: config.is_used(key),
+        used: config.is_used(key) && dormant::reason(&config, key).is_none(),
     });
     let notes = config
         .values
@@ -54,9 +54,11 @@ pub(super) fn run(options: &Options) -> Result<()> {
             Some(cure) => format!("{}; {cure}", it.message),
             None => it.message,
         });
+    let mut notes: Vec<_> = notes.chain(config.warnings()).collect();
+    notes.extend(dormant::notes(&config, &notes));
     let settings = Settings {
         settings: settings.collect(),
-        notes: notes.chain(config.warnings()).collect(),
+        notes,
     };
     let format = if options.json {
         OutputFormat::Json
