@@ -37,7 +37,8 @@ pub enum ClientError {
     #[error("{address} closed the connection ({cause}); its log says why")]
     Closed { address: HostPort, cause: io::Error },
     #[error(
-        "{address} speaks TLS: add --tls, or --tls-ca FILE if you have your own certificate authority"
+        "{address} speaks TLS: add --tls, or --tls-ca FILE if you have your own certificate authority; \
+         in the file of --command-config, set security.protocol to SSL or SASL_SSL"
     )]
     NeedsTls { address: HostPort },
     #[error("no TLS connection to {address}: {reason}; {}", tls_way_out(reason))]
@@ -49,7 +50,8 @@ pub enum ClientError {
     )]
     Handshake { address: HostPort, cause: io::Error },
     #[error(
-        "{address} asks for a login ({}): add --user NAME, --token-file FILE or --command-config FILE",
+        "{address} asks for a login ({}): add --user NAME or --token-file FILE, or set security.protocol to SASL_SSL or \
+         SASL_PLAINTEXT in the file of --command-config, whose login is ignored otherwise",
         printable(mechanisms)
     )]
     NeedsLogin {
@@ -170,7 +172,7 @@ fn next_step(api: ApiKey, code: ErrorCode) -> &'static str {
 fn way_out(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::UnknownTopicOrPartition => {
-            "`ottla topic list` shows the topics, `ottla topic create` makes one"
+            "`ottla topic list` shows the topics, `ottla topic deleted` shows those that can be restored, and `ottla topic create` makes a new one"
         }
         ErrorCode::InvalidTopicException => {
             "a name has up to 249 letters, digits, dots, dashes and underscores"

@@ -86,6 +86,16 @@ fn what_is_wrong_or_missing_is_named_with_its_flag() {
         "--tls-ca ca.pem",
         &["asks for a login", "SCRAM-SHA-512", "--user"],
     );
+    lab.write(
+        "bare.properties",
+        "sasl.username=admin\nsasl.password=x\nssl.ca.location=ca.pem\n",
+    );
+    for flags in [
+        "--command-config bare.properties",
+        "--command-config bare.properties --tls-ca ca.pem",
+    ] {
+        assert_refused(&lab, flags, &["set security.protocol"]);
+    }
     assert_refused(&lab, "--tls-ca gone.pem", &["gone.pem"]);
     assert_refused(&lab, "--tls-ca ca.pem --user admin", &["--password-file"]);
     assert_refused(&lab, "--password-file admin.txt", &["--user"]);
