@@ -59,10 +59,41 @@ pub(crate) fn json<T: DeserializeOwned>(text: &str) -> Result<T> {
         allow_missing_commas: false,
         ..ParseOptions::default()
     };
-    Ok(jsonc_parser::parse_to_serde_value(
-        &lines.join("\n"),
-        &options,
-    )?)
+    let text = without_line_comments(&lines.join("\n"));
+    ensure!(
+        !text.trim().is_empty(),
+        "it is empty or has only comments; check the command that wrote it"
+    );
+    Ok(jsonc_parser::parse_to_serde_value(&text, &options)?)
+}
+
+/// Removes the comments that run to the end of a line, because the parser does not know those with `#`.
+fn without_line_comments(mut text: &str) -> String {
+    let mut kept = String::with_capacity(text.len());
+    while let Some(first) = text.chars().next() {
+        let is_comment = first == '#' || text.starts_with("//");
+        let length = if is_comment {
+            text.find('\n')
+        } else if let Some(rest) = text.strip_prefix("/*") {
+            rest.find("*/").map(|at| at + "/**/".len())
+        } else if let Some(rest) = text.strip_prefix(['"', '\'']) {
+            let mut is_escaped = false;
+            let end = rest.find(|c| {
+                let closes = c == first && !is_escaped;
+                is_escaped = c == '\\' && !is_escaped;
+                closes
+            });
+            end.map(|at| at + "''".len())
+        } else {
+            Some(first.len_utf8())
+        };
+        let (token, rest) = text.split_at(length.unwrap_or(text.len()));
+        if !is_comment {
+            kept.push_str(token);
+        }
+        text = rest;
+    }
+    kept
 }
 
 /// Reads a whole number that may be written as `1`, `"1"` or `1.0`.

@@ -1,16 +1,18 @@
 //! Plans in files: the JSON of `kafka-reassign-partitions.sh`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::moves::Name;
 use crate::input_file::{self, whole, wholes};
-use crate::output::{Stdout, classify};
+use crate::output::{Stdout, classify, named};
+use crate::say;
 
 /// What `--generate` prints before the plan; people keep the whole output.
 const PROPOSED: &str = "Proposed partition reassignment configuration";
@@ -28,6 +30,8 @@ pub(super) struct PlanFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster_id: Option<String>,
     partitions: Vec<Target>,
+    #[serde(flatten)]
+    unknown: BTreeMap<String, Value>,
 }
 
 /// Where one partition shall be.
@@ -42,6 +46,8 @@ pub(super) struct Target {
     /// The directory of each replica on its broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     log_dirs: Vec<String>,
+    #[serde(flatten)]
+    unknown: BTreeMap<String, Value>,
 }
 
 const fn version() -> i32 {
@@ -55,6 +61,7 @@ impl Target {
             partition,
             replicas,
             log_dirs: Vec::new(),
+            unknown: BTreeMap::new(),
         }
     }
 
@@ -76,6 +83,7 @@ impl PlanFile {
             version: VERSION,
             cluster_id,
             partitions,
+            unknown: BTreeMap::new(),
         }
     }
 
@@ -94,7 +102,23 @@ impl PlanFile {
         let name = path.display();
         let bytes =
             input_file::read(path).with_context(|| format!("cannot read the plan {name}"))?;
-        Self::parse(&bytes).with_context(|| format!("{name} is not a valid reassignment plan"))
+        let plan = Self::parse(&bytes)
+            .with_context(|| format!("{name} is not a valid reassignment plan"))?;
+        let unknown = plan.unknown_keys();
+        if !unknown.is_empty() {
+            say(&format!(
+                "warning: unknown keys in {name} are ignored: {}. A plan has version, cluster_id and partitions, and a partition has topic, partition, replicas and log_dirs",
+                named(&unknown)
+            ));
+        }
+        Ok(plan)
+    }
+
+    /// Kafka's tool ignores such keys, so they are not an error.
+    fn unknown_keys(&self) -> Vec<String> {
+        let of_targets = self.partitions.iter().flat_map(|it| it.unknown.keys());
+        let keys: BTreeSet<_> = of_targets.chain(self.unknown.keys()).collect();
+        keys.into_iter().cloned().collect()
     }
 
     fn parse(bytes: &[u8]) -> Result<Self> {
@@ -186,6 +210,29 @@ mod tests {
         for text in [&*twice, too_few, newer, "", "{}"] {
             assert!(PlanFile::parse(text.as_bytes()).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn misspelt_keys_and_an_empty_file_are_named() {
+        let text = br#"{"clusterid":"c","partitions":[{"topic":"a","partition":0,"replicas":[1],"logdirs":["/d"]}]}"#;
+        assert_eq!(
+            PlanFile::parse(text).unwrap().unknown_keys(),
+            ["clusterid", "logdirs"]
+        );
+        for text in ["", " \n# later\n"] {
+            let error = PlanFile::parse(text.as_bytes()).unwrap_err();
+            assert!(error.to_string().contains("empty"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_hash_starts_a_comment_only_outside_strings() {
+        let text = br#"{"partitions":[ # Bob's
+            /* " # */ {"topic":"a","partition":0,"replicas":[1],"log_dirs":["/d\" #1//\\"]}]} # c"#;
+        assert_eq!(
+            PlanFile::parse(text).unwrap().partitions[0].log_dirs,
+            ["/d\" #1//\\"]
+        );
     }
 
     #[test]
