@@ -3,11 +3,13 @@
 //! A session ends with its last request or with the connection that opened it. The member's records are then released.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, Weak};
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::{GroupId, MemberId};
 use ottla_replica::Replica;
+use ottla_security::shortened;
 use ottla_wire::error_code::ErrorCode;
 
 use super::inbox::Inbox;
@@ -28,6 +30,8 @@ pub(super) type Sessions = Mutex<BTreeMap<Name, Arc<Session>>>;
 pub(crate) struct Session {
     pub(super) group: GroupId,
     pub(super) member: MemberId,
+    pub(super) client_id: String,
+    pub(super) peer: SocketAddr,
     pub(super) inbox: Arc<Inbox>,
     sessions: Weak<Sessions>,
     state: Mutex<State>,
@@ -91,6 +95,8 @@ impl Session {
         let session = Arc::new(Self {
             group,
             member,
+            client_id: shortened(cx.client_id.as_deref().unwrap_or_default()).to_owned(),
+            peer: cx.connection.peer,
             inbox: Arc::default(),
             sessions: Arc::downgrade(all),
             state,

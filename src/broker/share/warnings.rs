@@ -51,11 +51,15 @@ fn admit(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String
 
 pub(super) fn lock_expired(broker: &Broker, lender: &Lender, member: &MemberId, offset: i64) {
     if let Some((group, partition)) = admit(broker, lender, Kind::LockExpired) {
+        let name = (lender.group.clone(), member.clone());
+        let session = lock(&broker.shares.sessions).get(&name).cloned();
         tracing::warn!(
             group,
             partition,
             offset,
             member = member.as_str(),
+            client_id = session.as_ref().map(|it| it.client_id.as_str()),
+            peer = session.as_ref().map(|it| tracing::field::display(it.peer)),
             "a member of a share group did not acknowledge its records before their lock expired, so their delivery has failed. \
              Check whether the member hangs, let it fetch fewer records, or raise share.record.lock.duration.ms"
         );

@@ -72,7 +72,11 @@ fn an_idle_member_gets_the_jobs_of_one_that_hangs_and_they_are_counted() {
     let mut idle = Member::join(&lab, 1, "idle");
     assert_eq!(idle.take(2), "a2 b2");
     idle.acknowledge(0, &[ACCEPT, REJECT]);
-    for words in ["their lock expired", "has dropped records"] {
+    for words in [
+        "their lock expired",
+        "client_id=\"test\" peer=127.",
+        "has dropped records",
+    ] {
         assert!(lab.node(1).says(&[words], PATIENCE), "{words}");
     }
     lab.crash_and_restart(1);
