@@ -7,6 +7,7 @@
 
 pub(crate) mod acknowledge;
 mod dead_letters;
+mod downloads;
 mod driver;
 pub(crate) mod gather;
 mod inbox;
@@ -56,6 +57,7 @@ pub(crate) struct Shares {
     /// The serial number of the last claim.
     claims: AtomicI64,
     warned: Mutex<warnings::Recent>,
+    downloads: Mutex<downloads::Waits>,
 }
 
 impl Shares {

@@ -18,7 +18,7 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::lender::{Lender, Prospect};
 use super::session::{Holding, Session};
-use super::{Key, Refusal, find_readable, log};
+use super::{Key, Refusal, downloads, find_readable, log};
 use crate::context::Context;
 use crate::partitions::Missing;
 use crate::reply::FileSlice;
@@ -320,7 +320,14 @@ impl<'a> Gathering<'a> {
             bytes: limits.max_bytes,
             skips_aborted: rules.is_read_committed,
         };
-        let Some(found) = log::read(cx, &lender.replica, led, wanted).await? else {
+        let found = log::read(cx, &lender.replica, led, wanted).await?;
+        if from < led.log.log_start().get() {
+            match found {
+                Some(_) => downloads::forget(&cx.broker, &lender.group, lender.replica.key()),
+                None => downloads::missed(&cx.broker, &lender.group, lender.replica.key(), from),
+            }
+        }
+        let Some(found) = found else {
             return Ok(Again::Soon);
         };
         if self.loans.is_empty() && !found.has_more && found.size() < limits.min_bytes {

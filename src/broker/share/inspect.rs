@@ -14,7 +14,7 @@ use ottla_wire::messages::inspect_share_partitions::{
 };
 
 use super::lender::Lender;
-use super::{Key, lock, log, problems};
+use super::{Key, downloads, lock, log, problems};
 use crate::context::Context;
 use crate::partitions::{self, Named};
 
@@ -148,5 +148,10 @@ async fn inspect(
     let led = partitions::open_view(cx, &replica, LeaderEpoch::ZERO).await?;
     answer.log_start_offset = log::start(&cx.broker, &replica, &led);
     answer.high_watermark = led.high_watermark().get();
+    if was_reset {
+        downloads::forget(&cx.broker, group, replica.key());
+    } else if answer.trouble.is_none() {
+        answer.trouble = downloads::explain(&cx.broker, group, &replica, &led).map(Into::into);
+    }
     Ok(answer)
 }

@@ -37,6 +37,18 @@ const SLOW_OUTPUT: Duration = Duration::from_millis(500);
 const UNREPORTED_WAIT: Duration = Duration::from_secs(10);
 /// How long the command tries to leave its group in order.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
+/// How often an idle member without `--exit` asks whether its records are held up.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// How a leader's report of an overdue download begins. That may pass by itself, so `--exit` waits for the timeout.
+const SLOW_STORE: &str = "The object store";
+
+/// What the command has already said about rounds without records.
+struct Idleness {
+    began: Instant,
+    next_look: Instant,
+    has_explained_start: bool,
+    problem: Option<String>,
+}
 
 struct Worker<'a> {
     options: &'a Options,
@@ -134,7 +146,12 @@ async fn start_at_beginning(
 impl Worker<'_> {
     async fn read(&mut self, printer: &mut Printer, is_stopping: &Cell<bool>) -> Result<()> {
         let (mut patience, mut wait) = (Patience::default(), Duration::ZERO);
-        let (began, mut has_explained) = (Instant::now(), false);
+        let mut idleness = Idleness {
+            began: Instant::now(),
+            next_look: Instant::now(),
+            has_explained_start: false,
+            problem: None,
+        };
         while !printer.is_full() && !is_stopping.get() {
             // Another round would get the released records again, until they reach their delivery limit.
             if self.options.release && self.last_loan.is_some() {
@@ -147,15 +164,7 @@ impl Worker<'_> {
                 Ok(has_records) => {
                     patience.over();
                     let is_idle = !has_records && !wait.is_zero();
-                    if is_idle && self.last_loan.is_none() && !has_explained {
-                        has_explained = true;
-                        let group = self.membership.group();
-                        say(&format!(
-                            "group {group} has no record for this member now; by default a share group starts at the end of a topic, {}",
-                            share::how_to_move(group)
-                        ));
-                    }
-                    if self.options.exit && is_idle && self.is_drained(began).await? {
+                    if is_idle && self.is_done(&mut idleness).await? {
                         break;
                     }
                     wait = if has_records {
@@ -288,27 +297,51 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Whether no record waits in the topics, including the partitions of other members.
-    async fn is_drained(&mut self, began: Instant) -> Result<bool> {
-        if self.membership.assignment().is_empty() {
+    /// Explains a round without records, and returns whether `--exit` applies.
+    async fn is_done(&mut self, idleness: &mut Idleness) -> Result<bool> {
+        let exits = self.options.exit;
+        if self.membership.assignment().is_empty()
+            || (!exits && Instant::now() < idleness.next_look)
+        {
             return Ok(false);
         }
-        let mut partitions = share::partitions(&mut self.client, self.membership.group()).await?;
+        idleness.next_look = Instant::now() + LOOK_INTERVAL;
+        let group = self.membership.group();
+        let mut partitions = match share::partitions(&mut self.client, group).await {
+            Err(error) if exits => return Err(error),
+            found => found.unwrap_or_default(),
+        };
         partitions.retain(|(topic, _), _| self.options.topics.contains(topic));
-        // Such records count as waiting, but no member will receive them.
-        if let Some(problem) = partitions.values().find_map(|one| one.problem.as_ref()) {
-            bail!(
-                "group {} cannot finish its records: {problem}",
-                self.membership.group()
-            );
+        let idle_for = self.last_loan.unwrap_or(idleness.began).elapsed();
+        // Such records count as waiting, but no member receives them.
+        let problem = partitions.values().find_map(|one| one.problem.clone());
+        if let Some(problem) = &problem {
+            if exits && (!problem.starts_with(SLOW_STORE) || idle_for >= self.client.timeout()) {
+                bail!("group {group} cannot finish its records: {problem}");
+            }
+            if idleness.problem.as_ref() != Some(problem) {
+                say(&format!("warning: group {group}: {problem}"));
+            }
+        }
+        idleness.problem = problem;
+        let has_backlog = partitions
+            .values()
+            .any(|one| one.counts.waiting.unwrap_or(0) > one.counts.delayed.unwrap_or(0));
+        if self.last_loan.is_none() && !has_backlog && !idleness.has_explained_start {
+            idleness.has_explained_start = true;
+            say(&format!(
+                "group {group} has no record for this member now; by default a share group starts at the end of a topic, {}",
+                share::how_to_move(group)
+            ));
         }
         let has_counts = partitions.values().any(|one| one.counts.waiting.is_some());
-        let has_waited =
-            !has_counts && self.last_loan.unwrap_or(began).elapsed() >= UNREPORTED_WAIT;
-        Ok(partitions.values().all(|one| {
-            let is_unread = one.start_offset.is_none() && !one.error.is_error();
-            (is_unread && has_waited) || one.counts.waiting.or(one.lag) == Some(0)
-        }))
+        let has_waited = !has_counts && idle_for >= UNREPORTED_WAIT;
+        // The partitions of other members count too.
+        Ok(exits
+            && partitions.values().all(|one| {
+                let is_unread = one.start_offset.is_none() && !one.error.is_error();
+                (is_unread && has_waited) || one.counts.waiting.or(one.lag) == Some(0)
+            }))
     }
 
     async fn leave(&mut self) {

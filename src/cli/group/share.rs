@@ -28,7 +28,7 @@ pub(crate) struct Counts {
     pub(super) lent: Option<i64>,
     pub(super) dead: Option<i64>,
     /// The part of the waiting records whose retry delay has not ended.
-    pub(super) delayed: Option<i64>,
+    pub(crate) delayed: Option<i64>,
     /// The offsets that were deleted before the group had finished them.
     pub(super) expired: Option<i64>,
     pub(super) redelivered: Option<i64>,
@@ -45,7 +45,7 @@ pub(crate) struct SharePartition {
     pub(crate) lag: Option<i64>,
     pub(crate) counts: Counts,
     pub(crate) error: ErrorCode,
-    /// Why the leader cannot write dead letters.
+    /// Why records stay unfinished: the leader cannot write their dead letters, or cannot download them.
     pub(crate) problem: Option<String>,
 }
 

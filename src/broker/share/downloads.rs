@@ -1,0 +1,86 @@
+//! Remembers which share groups wait for the object store. Their fetches return neither records nor an error, so only this can tell why.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_coordinator::group::names::GroupId;
+use ottla_replica::view::Led;
+use ottla_replica::{Replica, ReplicaKey};
+use ottla_storage::Offset;
+use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+
+use super::{lock, log};
+use crate::Broker;
+
+/// A shorter wait is an ordinary download. After a pause of this length between two fetches, the wait starts again.
+const OVERDUE_AFTER: Duration = Duration::from_secs(5);
+/// A wait outlives its lender, because the operator often looks only after the member has given up.
+const REMEMBERED_FOR: Duration = Duration::from_mins(10);
+const WAITS_MAX: usize = 4096;
+
+pub(super) type Waits = BTreeMap<(GroupId, ReplicaKey), Wait>;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wait {
+    offset: i64,
+    first_miss: MonoMillis,
+    last_miss: MonoMillis,
+}
+
+/// Notes that a fetch has not found a tiered record in the cache.
+pub(super) fn missed(broker: &Broker, group: &GroupId, key: ReplicaKey, offset: i64) {
+    let (mut waits, now) = (lock(&broker.shares.downloads), clock::mono());
+    let key = (group.clone(), key);
+    if let Some(wait) = waits.get_mut(&key)
+        && wait.offset == offset
+        && now.since(wait.last_miss) < OVERDUE_AFTER
+    {
+        wait.last_miss = now;
+        return;
+    }
+    if waits.len() >= WAITS_MAX {
+        waits.pop_first();
+    }
+    let wait = Wait {
+        offset,
+        first_miss: now,
+        last_miss: now,
+    };
+    waits.insert(key, wait);
+}
+
+pub(super) fn forget(broker: &Broker, group: &GroupId, key: ReplicaKey) {
+    lock(&broker.shares.downloads).remove(&(group.clone(), key));
+}
+
+/// Tells a client that the group's next record is overdue. This retries the download, so the report ends even if no member is left.
+pub(super) fn explain(
+    broker: &Broker,
+    group: &GroupId,
+    replica: &Replica,
+    led: &Led,
+) -> Option<String> {
+    let key = replica.key();
+    let wait = *lock(&broker.shares.downloads).get(&(group.clone(), key))?;
+    if wait.last_miss.since(wait.first_miss) < OVERDUE_AFTER {
+        return None;
+    }
+    if clock::mono().since(wait.last_miss) >= REMEMBERED_FOR
+        || wait.offset < log::start(broker, replica, led)
+        || broker
+            .remote
+            .view_at(key, Offset::from_wire(wait.offset)?)
+            .is_some()
+    {
+        forget(broker, group, key);
+        return None;
+    }
+    // `ottla consume --queue` recognizes the first words.
+    Some(format!(
+        "The object store has not delivered offset {} of {}-{}, so the records of that partition wait. `ottla remote status` may say why.",
+        wait.offset,
+        replica.topic(),
+        key.partition.get()
+    ))
+}
