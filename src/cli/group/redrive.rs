@@ -60,6 +60,11 @@ pub(crate) struct Options {
     reporting: Reporting,
 }
 
+/// The topic takes no record, so skipping the letter would only lose it.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", message(.0))]
+struct UnusableTarget(anyhow::Error);
+
 struct Redrive<'a> {
     options: &'a Options,
     logs: Logs,
@@ -101,6 +106,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .warnings
             .extend(readers::warning(&mut logs.client, group, &topics).await);
     }
+    if report.deleted > 0 {
+        report.warnings.insert(format!(
+            "retention or a trim deleted {} of the records of {topic} before this command had read them, so dead letters of group {group} may be lost",
+            report.deleted
+        ));
+    }
     for warning in &report.warnings {
         say(&format!("warning: {warning}"));
     }
@@ -117,6 +128,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     if report.has_more && is_stopping.get() && !embedded::is_inside_node() {
         bail!("interrupted; run the command again to continue");
+    }
+    if options.execute && report.deleted > 0 && !embedded::is_inside_node() {
+        bail!(
+            "deleted letters cannot be sent back, and the next run will not report them again; to keep letters longer, raise the retention of {topic}"
+        );
     }
     Ok(())
 }
@@ -167,8 +183,10 @@ async fn await_stop(is_stopping: &Cell<bool>) -> Result<()> {
 impl Redrive<'_> {
     async fn all(&mut self, ranges: Vec<(Place, Range<i64>)>) -> Result<()> {
         for (place, mut range) in ranges {
+            let missed = self.bookmark.missed(&place, range.start);
+            self.report.deleted = self.report.deleted.saturating_add(missed);
             range.start = range.start.max(self.bookmark.position(&place, range.end)?);
-            if !range.is_empty() {
+            if !range.is_empty() || missed > 0 {
                 // A user who may not move the bookmark must find that out before anything is sent.
                 self.save(&place, range.start).await?;
             }
@@ -216,12 +234,19 @@ impl Redrive<'_> {
                 continue;
             };
             if let Err(error) = self.one(letter).await {
+                let alternative = if error.is::<UnusableTarget>() {
+                    "name another topic with --to".to_owned()
+                } else {
+                    format!(
+                        "skip the letter with `{}`",
+                        self.bookmark.how_to_move(place, offset + 1)
+                    )
+                };
                 bail!(
-                    "the letter at offset {offset} of {}-{} cannot be sent back: {}; remove the cause and run the command again, or skip the letter with `{}`",
+                    "the letter at offset {offset} of {}-{} cannot be sent back: {}; remove the cause and run the command again, or {alternative}",
                     place.0,
                     place.1,
-                    message(&error),
-                    self.bookmark.how_to_move(place, offset + 1)
+                    message(&error)
                 );
             }
         }
@@ -234,8 +259,16 @@ impl Redrive<'_> {
         // Whoever can write a letter must not be able to make the operator read or write any topic that it names.
         let is_read = self.partitions.contains_key(&(origin.0.clone(), 0));
         if !is_read && (self.options.to.is_none() || !letter.has_copy) {
+            // For a letter without a copy, --to is no alternative.
+            if let Err(error) = self.logs.partition_count(&origin.0).await {
+                return Err(if letter.has_copy {
+                    UnusableTarget(error).into()
+                } else {
+                    error
+                });
+            }
             bail!(
-                "its topic {} does not exist, is not read by the group, or is hidden from you",
+                "its topic {} is not read by the group",
                 printable(&origin.0)
             );
         }
@@ -256,9 +289,17 @@ impl Redrive<'_> {
             return Ok(());
         }
         let topic = self.options.to.clone().unwrap_or(origin.0);
-        let index = origin.1 % self.logs.partition_count(&topic).await?;
+        let index = origin.1
+            % self
+                .logs
+                .partition_count(&topic)
+                .await
+                .map_err(UnusableTarget)?;
         if self.options.execute {
-            self.logs.write(&(topic.clone(), index), &record).await?;
+            match self.logs.write(&(topic.clone(), index), &record).await {
+                Err(error) if !logs::is_about_the_record(&error) => bail!(UnusableTarget(error)),
+                outcome => outcome?,
+            }
         }
         self.report.records += 1;
         *self.report.topics.entry(topic).or_default() += 1;

@@ -66,6 +66,15 @@ pub(super) async fn kept(
     Ok(topics.collect())
 }
 
+/// The message for a missing topic, if the cluster still keeps it.
+pub(crate) async fn how_to_restore(client: &mut Client, name: &str) -> Option<String> {
+    let found = kept(client, Some(&[name.to_owned()])).await.ok()?;
+    let until = moment(found.first()?.until_ms);
+    Some(format!(
+        "topic {name} was deleted, and `ottla topic restore {name}` can bring it back until {until}"
+    ))
+}
+
 /// The message for a name, or a name and an id, that no kept topic has.
 pub(super) fn not_kept(name: &str, id: Option<&str>) -> String {
     let id = id.map(|id| format!(" with the id {id}"));

@@ -175,3 +175,52 @@ fn a_missing_permission_neither_skips_a_letter_nor_repeats_it() {
     lab.run(REDRIVE, "");
     assert_eq!(work(&lab, "-n 1"), dead);
 }
+
+/// The command said that there were no new letters, and succeeded.
+#[test]
+fn letters_that_were_deleted_unread_are_reported_once() {
+    let lab = queue(true, "");
+    // The first round has no bookmark yet.
+    for _ in 0..2 {
+        lab.run("produce t", "a\nb\n");
+        work(&lab, "--reject -n 2");
+        lab.run("topic trim dlq.t --all --yes", "");
+        assert_eq!(lab.json("group redrive g")["deleted"], 2);
+        let done = lab.try_run(REDRIVE, "");
+        assert!(
+            done.code() == 1 && done.stderr().contains("deleted 2 of"),
+            "{}",
+            done.stderr()
+        );
+        assert_eq!(lab.json(REDRIVE)["deleted"], 0);
+    }
+    lab.run("produce t", "c\n");
+    work(&lab, "--reject -n 1");
+    lab.run(REDRIVE, "");
+    lab.run("topic trim dlq.t --all --yes", "");
+    assert_eq!(lab.json(REDRIVE)["deleted"], 0);
+}
+
+/// The advice was to skip the letter or to create an empty topic, and either would have lost jobs.
+#[test]
+fn an_unusable_topic_is_no_reason_to_give_letters_up() {
+    let lab = queue(true, "");
+    lab.run("produce t", "a\n");
+    work(&lab, "--reject -n 1");
+    let refused = |flags: &str, words: &str| {
+        let done = lab.try_run(&format!("{REDRIVE}{flags}"), "");
+        done.assert_failed(&[words]);
+        assert!(!done.stderr().contains("skip"), "{}", done.stderr());
+    };
+    refused(" --to missing", "another topic with --to");
+    lab.run("topic create closed", "");
+    lab.run(
+        "acl add --allow User:ANONYMOUS --operation describe --topic closed",
+        "",
+    );
+    refused(" --to closed", "TOPIC_AUTHORIZATION_FAILED");
+    for topic in ["t", "dlq.t"] {
+        lab.run(&format!("topic delete {topic} --yes"), "");
+        refused("", &format!("ottla topic restore {topic}"));
+    }
+}

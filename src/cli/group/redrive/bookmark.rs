@@ -14,28 +14,38 @@ pub(super) struct Bookmark {
     name: String,
     /// The first letter that is not done, in each partition.
     offsets: BTreeMap<Place, i64>,
+    /// How far retention or a trim had moved each of them when this run began.
+    expired: BTreeMap<Place, i64>,
 }
 
-async fn stored(client: &mut Client, name: &str) -> Result<BTreeMap<Place, i64>> {
+async fn stored(client: &mut Client, name: &str) -> Result<Bookmark> {
     let partitions = share::partitions(client, name).await;
     let partitions = partitions.with_context(|| {
         format!("cannot read the group {name}, which records the letters that were sent back")
     })?;
-    let mut offsets = BTreeMap::new();
+    let (mut offsets, mut expired) = (BTreeMap::new(), BTreeMap::new());
     for (place, partition) in partitions {
         told(partition.error, None)?;
+        expired.extend(partition.counts.expired.map(|count| (place.clone(), count)));
         offsets.extend(partition.start_offset.map(|offset| (place, offset)));
     }
-    Ok(offsets)
+    Ok(Bookmark {
+        name: name.to_owned(),
+        offsets,
+        expired,
+    })
 }
 
 impl Bookmark {
     pub(super) async fn load(client: &mut Client, group: &str) -> Result<Self> {
-        let name = format!("{group}.redrive");
-        Ok(Self {
-            offsets: stored(client, &name).await?,
-            name,
-        })
+        stored(client, &format!("{group}.redrive")).await
+    }
+
+    /// How many offsets were deleted before any run had read them, in a partition that now begins at `start`.
+    pub(super) fn missed(&self, place: &Place, start: i64) -> u64 {
+        let of = |numbers: &BTreeMap<Place, i64>| numbers.get(place).copied().unwrap_or(0);
+        let reached = of(&self.offsets).saturating_sub(of(&self.expired));
+        u64::try_from(start.saturating_sub(reached)).unwrap_or(0)
     }
 
     /// Where to continue in a partition that ends at `end`.
@@ -59,7 +69,7 @@ impl Bookmark {
         offset: i64,
     ) -> Result<()> {
         let name = &self.name;
-        if stored(client, name).await?.get(place) != self.offsets.get(place) {
+        if stored(client, name).await?.offsets.get(place) != self.offsets.get(place) {
             bail!(
                 "another run or retention has moved the offsets of group {name}, so the latest records may be sent twice; run the command again when no other run is active"
             );

@@ -18,6 +18,8 @@ use ottla_wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicP
 use ottla_wire::records::Records;
 use tokio::time::{Instant, sleep};
 
+use crate::topic::how_to_restore;
+
 /// A broker sends the first batch even if it is larger.
 const FETCH_BYTES: i32 = 64 << 10;
 const FETCH_WAIT_MS: i32 = 500;
@@ -57,6 +59,17 @@ pub(super) fn is_denial(error: &anyhow::Error) -> bool {
     code_of(error) == Some(ErrorCode::TopicAuthorizationFailed)
 }
 
+/// Whether a write has failed because of its record, so that the next record may succeed.
+pub(super) fn is_about_the_record(error: &anyhow::Error) -> bool {
+    let codes = [
+        ErrorCode::MessageTooLarge,
+        ErrorCode::RecordListTooLarge,
+        ErrorCode::InvalidRecord,
+        ErrorCode::CorruptMessage,
+    ];
+    !error.is::<ClientError>() || code_of(error).is_some_and(|code| codes.contains(&code))
+}
+
 impl Logs {
     pub(super) fn new(client: Client) -> Self {
         Self {
@@ -83,6 +96,11 @@ impl Logs {
 
     pub(super) async fn partition_count(&mut self, topic: &str) -> Result<i32> {
         self.look_up(topic).await?;
+        if self.known.existing(topic).is_err()
+            && let Some(advice) = how_to_restore(&mut self.client, topic).await
+        {
+            bail!(advice);
+        }
         Ok(self
             .known
             .existing(topic)?

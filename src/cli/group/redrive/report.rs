@@ -22,6 +22,8 @@ pub(super) struct Redriven {
     pub(super) topics: BTreeMap<String, u64>,
     /// The letters that have no copy, and whose record is gone.
     pub(super) lost: u64,
+    /// The offsets of the dead-letter topic that were deleted before any run had read them.
+    pub(super) deleted: u64,
     /// The letters about a record that this run has already sent.
     pub(super) repeated: u64,
     /// The records of the dead-letter topic that are not letters of this group.
@@ -60,7 +62,7 @@ impl Report for Redriven {
         }
         if self.records > 0 {
             table.write(out)?;
-        } else if self.lost == 0 && !self.has_more {
+        } else if self.lost == 0 && self.deleted == 0 && !self.has_more {
             writeln!(
                 out,
                 "{from} has no new dead letters of group {}.",
@@ -69,6 +71,7 @@ impl Report for Redriven {
         }
         let skipped = [
             ("Letters whose records are gone", self.lost),
+            ("Letters that were deleted unread", self.deleted),
             ("Letters that repeat an earlier one", self.repeated),
             ("Records that are not letters of this group", self.foreign),
         ];
