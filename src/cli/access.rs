@@ -1,6 +1,6 @@
 //! Asks a node about its access control: its rules besides the ACLs, and whom it has denied or would deny.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use ottla_client::{Answer, Client, told};
 use ottla_metadata::acl::Operation;
 use ottla_security::access::{AccessStatus, DENIAL_ENTRY, Denial, STATUS_ENTRY, STATUS_RESOURCE};
@@ -13,6 +13,13 @@ use crate::{embedded, say};
 /// Tells a user who is no administrator that an empty list or a low count may be due to ACLs. Brokers leave out forbidden entries without an error.
 /// The console's pages say this themselves.
 pub(super) async fn note_hidden(client: &mut Client, things: &str) {
+    if let Some(caveat) = hidden(client, things).await {
+        say(&format!("note: {caveat}"));
+    }
+}
+
+/// The words of [`note_hidden`], if they apply to this user.
+pub(super) async fn hidden(client: &mut Client, things: &str) -> Option<String> {
     let request = DescribeClusterRequest {
         include_cluster_authorized_operations: true,
         ..DescribeClusterRequest::default()
@@ -22,9 +29,20 @@ pub(super) async fn note_hidden(client: &mut Client, things: &str) {
         && let Ok(cluster) = answer.decode()
         && cluster.cluster_authorized_operations & (1 << Operation::Alter.code()) == 0
     {
-        say(&format!(
-            "note: the result covers only the {things} that you have permission to describe"
+        return Some(format!(
+            "the result covers only the {things} that you have permission to describe"
         ));
+    }
+    None
+}
+
+/// The error for a group in which no offsets were found. Its coordinator leaves out those of forbidden topics.
+pub(super) async fn no_offsets(client: &mut Client, finding: &str, advice: &str) -> anyhow::Error {
+    match hidden(client, "topics").await {
+        Some(_) => anyhow!(
+            "{finding}, or they are in a topic that you have no permission to describe; {advice}"
+        ),
+        None => anyhow!("{finding}; {advice}"),
     }
 }
 

@@ -97,7 +97,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         let mut client = options.reporting.connect.client()?;
         let top = look(&mut client, &options).await?;
         print(&top, format)?;
-        if !top.has_rows && options.names.is_empty() {
+        if top.has_lags() || (!top.has_rows && options.names.is_empty()) {
             crate::access::note_hidden(&mut client, "topics and groups").await;
         }
         if format == OutputFormat::Table && !top.has_rows && !options.names.is_empty() {
@@ -120,6 +120,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
 async fn watch(options: &Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let mut top = Ok(look(&mut client, options).await?);
+    let caveat = crate::access::hidden(&mut client, "topics and groups").await;
     loop {
         let size = rustix::termios::tcgetwinsize(io::stdout())
             .ok()
@@ -129,6 +130,9 @@ async fn watch(options: &Options) -> Result<()> {
         let mut screen = Vec::new();
         match &mut top {
             Ok(top) => {
+                if top.has_lags() {
+                    top.warnings.extend(caveat.clone());
+                }
                 let room =
                     usize::saturating_sub(lines, top.warnings.len() + 1) / options.sections().len();
                 let fitting = room.saturating_sub(LINES_AROUND).max(1);
@@ -280,6 +284,11 @@ async fn ask(
 }
 
 impl Top {
+    /// A group's lag leaves out the topics that the user may not describe.
+    const fn has_lags(&self) -> bool {
+        self.has_rows && (self.groups.is_some() || self.lag.is_some())
+    }
+
     fn take(&mut self, section: Section, rows: &[Entry]) -> Result<()> {
         /// `name` gives a row what its entry is named after, if it lacks that.
         fn read<T: DeserializeOwned>(

@@ -129,6 +129,8 @@ pub struct RemoteStatus {
     pub brokers: Vec<BrokerStatus>,
     /// The live brokers that have not.
     pub silent_brokers: Vec<i32>,
+    /// The brokers that were not asked, because they are fenced.
+    pub down_brokers: Vec<i32>,
     pub jobs: Vec<Job>,
     /// Whether `remote.storage.url` is set.
     pub configured: bool,

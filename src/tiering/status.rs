@@ -10,6 +10,7 @@ use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, sweeps};
 use crate::duty::broker_in_charge;
+use crate::metadata::BrokerId;
 use crate::metadata::record::REMOTE_SINCE;
 use crate::metadata::remote::BackupRef;
 
@@ -136,9 +137,13 @@ pub(super) async fn of_cluster(agent: &Agent) -> RemoteStatus {
         .iter_by_name()
         .filter(|it| image.is_excluded_from_backups(it.id()));
     status.backup.excluded_topics = excluded.map(|it| it.name().to_string()).collect();
+    let registered = image.brokers().iter().map(|it| it.id);
+    let down = registered.filter(|id| !ids.contains(id));
+    let down_brokers = down.map(BrokerId::get).collect();
     RemoteStatus {
         brokers,
         silent_brokers,
+        down_brokers,
         jobs,
         restoring: Vec::from_iter(restoring),
         ..status

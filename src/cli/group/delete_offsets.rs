@@ -89,9 +89,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .any(|(topic, partition)| scope.wants(topic, *partition))
         {
             let topic = &scope.topic;
-            bail!(
-                "group {group} has no offsets in {topic}; `ottla group describe {group}` shows them"
-            );
+            let finding = format!("group {group} has no offsets in {topic}");
+            let advice = format!("`ottla group describe {group}` shows them");
+            return Err(crate::access::no_offsets(&mut client, &finding, &advice).await);
         }
     }
     if !options.yes {

@@ -128,10 +128,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
             say(&format!("warning: group {}: {problem}", one.group.name));
         }
     }
-    if groups.iter().any(|one| one.partitions.is_empty()) {
-        crate::access::note_hidden(&mut client, "topics").await;
-    }
     if !groups.is_empty() {
+        crate::access::note_hidden(&mut client, "topics").await;
         let description = Description {
             groups,
             sections: options.sections(),

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::inspect::{self, share_group};
 use super::scope::TopicScope;
-use crate::Reporting;
 use crate::output::{Report, print, printable};
+use crate::{Reporting, access};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -74,12 +74,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .any(|one| scope.wants(&one.topic, one.partition))
     };
     if let Some(TopicScope { topic, .. }) = scopes.iter().find(is_empty) {
-        bail!(
-            "group {group} has no offsets in the selected partitions of {topic}; `ottla group describe {group}` shows its offsets"
-        );
+        let finding = format!("group {group} has no offsets in the selected partitions of {topic}");
+        let advice = format!("`ottla group describe {group}` shows its offsets");
+        return Err(access::no_offsets(&mut client, &finding, &advice).await);
     }
     if offsets.is_empty() {
-        bail!("group {group} has no offsets; `ottla group list` shows the groups");
+        let finding = format!("group {group} has no offsets");
+        let advice = "`ottla group list` shows the groups";
+        return Err(access::no_offsets(&mut client, &finding, advice).await);
+    }
+    if scopes.is_empty() {
+        access::note_hidden(&mut client, "topics").await;
     }
     let group = Some(group);
     print(&Export { group, offsets }, options.reporting.format())

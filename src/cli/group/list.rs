@@ -92,9 +92,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let ask = async |client: &Client, broker: i32| of_broker(client, broker, &options).await;
     let listing = coordinators::list(&mut client, GROUP_TOPIC, ask).await?;
     let mut groups = listing.entries;
-    if groups.is_empty() {
-        access::note_hidden(&mut client, "groups").await;
-    }
+    access::note_hidden(&mut client, "groups and topics").await;
     // Brokers that know no filters name all groups.
     let lacks = |wanted: &[&str], said: fn(&Listed) -> &str| {
         !wanted.is_empty() && groups.iter().any(|one: &Listed| said(one).is_empty())

@@ -186,7 +186,11 @@ async fn partitions(
             .collect()
     };
     if names.is_empty() {
-        bail!("group {group} has no offsets: name a topic with --topic");
+        let finding = format!("group {group} has no offsets");
+        return Err(crate::access::no_offsets(client, &finding, "name a topic with --topic").await);
+    }
+    if options.scope.all_topics {
+        crate::access::note_hidden(client, "topics").await;
     }
     let names: Vec<String> = names.into_iter().cloned().collect();
     let asked = Topics::Named {

@@ -82,6 +82,12 @@ impl Report for Assessed {
             ]);
         }
         table.write(out)?;
+        for id in &status.down_brokers {
+            writeln!(
+                out,
+                "warning: broker {id} is down, so its uploads and problems are not shown"
+            )?;
+        }
         problems::notes(status)
             .iter()
             .try_for_each(|it| writeln!(out, "note: {}", printable(it)))

@@ -143,3 +143,75 @@ fn what_a_user_may_not_see_is_not_reported_as_absent() {
     lab.admin("acl add --allow bob --cluster --operation describe");
     bob("reassign status").assert_said(0, &["DescribeConfigs"]);
 }
+
+/// An export lacked the hidden topics without a note, and the group seemed to have no lag.
+#[test]
+fn offsets_and_lags_say_that_they_leave_out_hidden_topics() {
+    let lab = secured(&[]);
+    for topic in ["open", "hidden"] {
+        lab.admin(&format!("topic create {topic}"));
+        lab.admin(&format!(
+            "group reset-offsets g --topic {topic} --to-earliest --execute"
+        ));
+    }
+    lab.try_admin("user create bob", "password").succeeded();
+    lab.admin("acl add --allow bob --group g --operation describe");
+    let bob = |line| lab.try_as(("bob", "password"), line, "");
+    bob("group export-offsets g").assert_failed(&["permission to describe"]);
+    lab.admin("acl add --allow bob --topic open --operation describe");
+    for line in [
+        "group export-offsets g",
+        "group describe g",
+        "group list",
+        "group reset-offsets g --all-topics --to-latest",
+        "top groups",
+    ] {
+        bob(line).assert_said(0, &["permission to describe"]);
+        assert!(
+            !lab.try_admin(line, "").stderr().contains("permission"),
+            "{line}"
+        );
+    }
+}
+
+/// The command waited for ever, and advised a reset of the group's offsets.
+#[test]
+fn a_queue_names_the_store_that_withholds_its_records() {
+    let mut lab = Lab::with(&SETTINGS);
+    create(&lab, &[1], &ALL_REMOTE);
+    lab.run("produce t", "a");
+    until_local_start(&lab, 1, 1);
+    lab.stop(1);
+    let chunk = chunks(&lab).remove(0);
+    std::fs::rename(&chunk, lab.path("aside")).unwrap();
+    lab.start_all();
+    lab.run(
+        "group reset-offsets g --queue --topic t --to-earliest --execute",
+        "",
+    );
+    let words = ["object store has not delivered offset 0 of t-0"];
+    let done = lab.try_run("consume t --queue g --exit --timeout 5s", "");
+    done.assert_said(1, &words);
+    assert!(!done.stderr().contains("reset-offsets"));
+    lab.try_run("group describe g", "").assert_said(0, &words);
+
+    std::fs::rename(lab.path("aside"), &chunk).unwrap();
+    until_answer(
+        || lab.try_run("group describe g", "").stderr(),
+        |said| !said.contains("object store"),
+    );
+    assert_eq!(lab.run("consume t --queue g --exit", ""), "a\n");
+}
+
+#[test]
+fn the_status_of_the_store_names_a_broker_that_is_down() {
+    let mut lab = Lab::three();
+    lab.listen("PLAINTEXT", &SETTINGS);
+    lab.run("cluster health --wait --brokers 3", "");
+    create(&lab, &[1], &ALL_REMOTE);
+    lab.stop(3);
+    until_answer(
+        || lab.try_run("remote status", "").stdout(),
+        |said| said.contains("broker 3 is down"),
+    );
+}
