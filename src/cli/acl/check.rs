@@ -7,6 +7,7 @@ use anyhow::Result;
 
 use ottla_metadata::acl::{Operation, ResourceType, WILDCARD};
 use ottla_metadata::image::AclsImage;
+use ottla_metadata::schemas::topic_of_subject;
 use ottla_security::access::AccessStatus;
 use ottla_security::authorizer::{Resource, Verdict};
 use ottla_security::principal::EVERYBODY;
@@ -30,7 +31,7 @@ pub(crate) struct Options {
     /// alter-configs, ...
     #[arg(value_parser = operation)]
     operation: Operation,
-    /// The resource: topic:NAME, group:NAME, transactional-id:NAME or cluster
+    /// The resource: topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster
     #[arg(value_parser = target)]
     resource: Target,
     /// The client's address [default: an address that appears in no ACL]
@@ -69,7 +70,10 @@ fn target(text: &str) -> Result<Target, &'static str> {
         (Some(ResourceType::Topic), Some(name)) => Ok(Target::Topic(name)),
         (Some(ResourceType::Group), Some(name)) => Ok(Target::Group(name)),
         (Some(ResourceType::TransactionalId), Some(name)) => Ok(Target::TransactionalId(name)),
-        _ => Err("expected topic:NAME, group:NAME, transactional-id:NAME or cluster"),
+        (None, Some(name)) if words::is_named(word, "subject") => {
+            words::subject(&name).map(Target::Topic)
+        }
+        _ => Err("expected topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster"),
     }
 }
 
@@ -151,7 +155,15 @@ fn assumed() -> AccessStatus {
 
 fn names_hosts(acls: &AclsImage, principal: &str, resource: Resource<'_>) -> bool {
     let (kind, name) = resource.parts();
-    let mut covering = acls.covering(kind, name).flatten();
+    let names = [
+        Some(name),
+        topic_of_subject(name).filter(|_| kind == ResourceType::Topic),
+    ];
+    let mut covering = names
+        .into_iter()
+        .flatten()
+        .flat_map(|name| acls.covering(kind, name))
+        .flatten();
     covering.any(|acl| acl.host != WILDCARD && [principal, EVERYBODY].contains(&&*acl.principal))
 }
 

@@ -9,6 +9,7 @@ use ottla_metadata::acl::{
     Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission, ResourceType,
     WILDCARD,
 };
+use ottla_metadata::schemas::{ACL_PREFIX, topic_of_subject};
 
 use super::words;
 
@@ -47,6 +48,9 @@ pub(super) struct Selection {
     /// A transactional id, or * for all (repeatable)
     #[arg(long, value_name = "NAME")]
     transactional_id: Vec<String>,
+    /// A subject of the schema registry, or * for all (repeatable)
+    #[arg(long, value_name = "NAME", value_parser = words::subject, conflicts_with_all = ["producer", "consumer"])]
+    subject: Vec<String>,
     /// The cluster resource
     #[arg(long)]
     cluster: bool,
@@ -79,7 +83,9 @@ impl Selection {
             bail!("no user is given: add --allow USER or --deny USER");
         }
         if self.resources().next().is_none() {
-            bail!("no resource is given: add --topic, --group, --transactional-id or --cluster");
+            bail!(
+                "no resource is given: add --topic, --group, --transactional-id, --subject or --cluster"
+            );
         }
         if self.operation.is_empty() && !self.has_role() {
             bail!("no operation is given: add --operation, --producer or --consumer");
@@ -88,7 +94,10 @@ impl Selection {
         let (mut acls, mut size) = (BTreeSet::new(), 0);
         for (resource_type, pattern_type, name) in self.resources() {
             check_name(pattern_type, name)?;
-            if resource_type == ResourceType::Topic && name.contains(',') {
+            if resource_type == ResourceType::Topic
+                && name.contains(',')
+                && !name.starts_with(ACL_PREFIX)
+            {
                 bail!("a topic name cannot contain a comma: repeat --topic for each of {name}");
             }
             let operations = self.operations(resource_type);
@@ -134,8 +143,19 @@ impl Selection {
             };
             filter.matches(acl)
         };
+        let topics = self
+            .subject
+            .iter()
+            .filter(|_| reach == Reach::Covering && !self.prefixed);
+        let topics = topics.filter_map(|name| {
+            Some((
+                ResourceType::Topic,
+                PatternType::Literal,
+                topic_of_subject(name)?,
+            ))
+        });
         let is_pattern = match self.resources().next() {
-            Some(_) => self.resources().any(is_resource),
+            Some(_) => self.resources().chain(topics).any(is_resource),
             None => !self.prefixed || acl.pattern_type == PatternType::Prefixed,
         };
         let who = (acl.permission, acl.principal.as_str());
@@ -187,7 +207,14 @@ impl Selection {
             names.iter().map(move |name| (kind, pattern, name.as_str()))
         });
         let cluster = (ResourceType::Cluster, PatternType::Literal, CLUSTER_NAME);
-        named.chain(self.cluster.then_some(cluster))
+        let subjects = self
+            .subject
+            .iter()
+            .map(move |name| match name.strip_prefix(ACL_PREFIX) {
+                Some(WILDCARD) => (ResourceType::Topic, PatternType::Prefixed, ACL_PREFIX),
+                _ => (ResourceType::Topic, pattern, name.as_str()),
+            });
+        named.chain(subjects).chain(self.cluster.then_some(cluster))
     }
 
     fn operations(&self, kind: ResourceType) -> Vec<Operation> {

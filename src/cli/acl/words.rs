@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use ottla_metadata::acl::{Operation, ResourceType};
+use ottla_metadata::schemas::acl_name;
 use ottla_security::principal;
 
 use crate::output::joined;
@@ -28,6 +29,14 @@ pub(super) fn principal(text: &str) -> Result<String, &'static str> {
         return Err("repeat the flag for each user; a name that has a comma is written User:NAME");
     }
     Ok(principal::of_user(name).to_string())
+}
+
+/// The name of the topic resource that stands for a subject.
+pub(super) fn subject(name: &str) -> Result<String, &'static str> {
+    if name.is_empty() {
+        return Err("expected a subject's name, or * for all");
+    }
+    Ok(acl_name(name))
 }
 
 /// Whether a word is Kafka's name in any case, with or without dashes and underscores.
