@@ -2,6 +2,7 @@
 
 mod calls;
 mod cursor;
+mod decoding;
 mod fetch;
 pub(super) mod find;
 mod format;
@@ -23,6 +24,8 @@ mod session;
 use anyhow::{Result, bail};
 use ottla_client::{Client, Isolation, Topics};
 
+pub(crate) use self::decoding::DecodeFlags;
+use self::decoding::Waiting;
 use self::format::{DIRECTIVES, RecordFormat};
 use self::position::StartAt;
 use self::printer::{Printer, Style};
@@ -100,6 +103,8 @@ pub(super) struct Options {
     json: bool,
     #[command(flatten)]
     connect: Connect,
+    #[command(flatten)]
+    decoding: DecodeFlags,
 }
 
 pub(super) async fn run(mut options: Options) -> Result<()> {
@@ -117,6 +122,9 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     let metadata = client.first_metadata(topics).await?;
     let partitions = partitions(&metadata, &options.topics, &options.partition)?;
     let mut printer = options.printer();
+    if let Some(location) = options.decoding.location() {
+        printer.decode_with(Waiting::start(location.open(&options.connect)?)?);
+    }
     let skips_stored =
         options.exit && options.offset.is_none() && options.start_at() == StartAt::End;
     if let Some(group) = &options.group {

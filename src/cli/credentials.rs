@@ -190,11 +190,16 @@ impl Credentials {
         }
     }
 
+    /// The settings of `--command-config`, apart from the brokers.
+    pub(super) fn properties(&self) -> Result<BTreeMap<String, String>> {
+        match &self.command_config {
+            Some(path) => properties(path, |key| key != BOOTSTRAP_SERVERS),
+            None => Ok(BTreeMap::new()),
+        }
+    }
+
     fn resolve(&self) -> Result<Security> {
-        let properties = match &self.command_config {
-            Some(path) => properties(path, |key| key != BOOTSTRAP_SERVERS)?,
-            None => BTreeMap::new(),
-        };
+        let properties = self.properties()?;
         let given = |key: &str| properties.get(key).cloned();
         let settings = Lookup::new(&given);
         let protocol = protocol(&settings).map_err(|error| self.in_file(&error))?;

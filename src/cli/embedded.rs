@@ -32,6 +32,7 @@ struct Surroundings {
 
 tokio::task_local! {
     static SURROUNDINGS: Rc<Surroundings>;
+    static OUTSIDE_REGISTRY: Option<String>;
 }
 
 /// Runs a client command inside a node. `arguments` lack the program's name, and `input` is the command's standard input.
@@ -71,6 +72,18 @@ pub async fn run_embedded(
         error,
         ..surroundings.outcome.take()
     }
+}
+
+/// Makes an embedded command use the schema registry at `url`, if there is one, instead of the cluster's own.
+pub fn with_outside_registry(
+    url: Option<String>,
+    command: impl Future<Output = Outcome>,
+) -> impl Future<Output = Outcome> {
+    OUTSIDE_REGISTRY.scope(url, command)
+}
+
+pub(super) fn outside_registry() -> Option<String> {
+    OUTSIDE_REGISTRY.try_with(Clone::clone).ok()?
 }
 
 pub(super) fn is_inside_node() -> bool {

@@ -43,8 +43,10 @@ mod profile;
 mod quorum;
 mod quota;
 mod reassign;
+mod registry;
 mod remote;
 mod replica_logs;
+mod schema;
 mod stops;
 mod target;
 mod top;
@@ -69,7 +71,7 @@ use self::line::Line;
 use self::output::{OutputFormat, PipeClosed};
 
 pub use self::cluster::restore;
-pub use self::embedded::{Outcome, run_embedded};
+pub use self::embedded::{Outcome, run_embedded, with_outside_registry};
 pub use self::quorum::recover as recovery;
 
 /// The exit code that says that the cluster is not healthy, as rpk's.
@@ -110,6 +112,9 @@ enum Command {
     Consume(consume::Options),
     /// Search a topic by key, text or JSON field, newest records first
     Find(consume::find::Options),
+    /// List, register, check, compare and delete the schemas of a schema registry
+    #[command(subcommand)]
+    Schema(schema::Command),
     /// Show the live activity of topics, partitions, clients and groups
     Top(top::Options),
     /// Manage consumer groups and share groups (queues), with their offsets and settings
@@ -341,6 +346,7 @@ async fn ask_cluster(command: Command) -> anyhow::Result<()> {
         Command::Produce(options) => produce::run(options).await,
         Command::Consume(options) => consume::run(options).await,
         Command::Find(options) => consume::find::run(options).await,
+        Command::Schema(command) => Box::pin(schema::run(command)).await,
         Command::Top(options) => top::run(options).await,
         Command::Group(command) => group::run(command).await,
         Command::Txn(command) => txn::run(command).await,
@@ -459,6 +465,7 @@ mod tests {
             "produce t",
             "consume t",
             "find t",
+            "schema list",
             "top",
             "group list",
             "group describe g",

@@ -11,11 +11,13 @@ mod partitioner;
 mod progress;
 mod queue;
 mod report;
+mod schemas;
 mod sender;
 mod start;
 mod transaction;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -28,6 +30,7 @@ use self::lines::{Lines, Placement};
 pub(super) use self::partitioner::Partitioner;
 use self::progress::Progress;
 pub(super) use self::queue::Shape;
+use self::schemas::Schemas;
 pub(super) use self::sender::{Sender, Sending, Source};
 use self::transaction::Terms;
 use super::output::{OutputFormat, print};
@@ -106,6 +109,8 @@ pub(super) struct Options {
     quiet: bool,
     #[command(flatten)]
     reporting: Reporting,
+    #[command(flatten)]
+    schemas: Box<schemas::Flags>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -158,8 +163,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     let parsing = options.parsing()?;
     let client = options.reporting.connect.client()?;
+    let schemas = Box::pin(options.schemas.load(&options.reporting.connect, &parsing)).await?;
     let mut sender = Sender::start(client, options.sending()).await?;
-    let decoding = options.decoding(&parsing, sender.partition_count()?);
+    let decoding = options.decoding(&parsing, sender.partition_count()?, schemas);
     let mut lines = Lines {
         progress: Progress::of(&options.files),
         input: input::read(options.files.clone(), parsing.ends, decoding),
@@ -222,7 +228,12 @@ impl Options {
         })
     }
 
-    fn decoding(&self, parsing: &Parsing, partition_count: u32) -> Decoding {
+    fn decoding(
+        &self,
+        parsing: &Parsing,
+        partition_count: u32,
+        schemas: Option<Schemas>,
+    ) -> Decoding {
         let implied = match self.reporting.format() {
             _ if self.keep_partitions => Some(Format::Json),
             OutputFormat::Json => None,
@@ -234,6 +245,7 @@ impl Options {
             has_key_separator: parsing.key_separator.is_some(),
             is_empty_null: parsing.is_empty_null,
             kept_partitions: self.keep_partitions.then_some(partition_count),
+            schemas: schemas.map(Arc::new),
         }
     }
 

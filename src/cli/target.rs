@@ -20,8 +20,8 @@ use crate::profile::{FLAGS, Profile, Store};
 
 /// Verbs that overwrite or remove something without asking. Commands that have `--yes` or `--execute` need no entry.
 const CHANGES: &[&str] = &[
-    "add", "alter", "apply", "auto", "cancel", "drain", "passwd", "pause", "remove", "set",
-    "throttle", "transfer", "unset", "upgrade",
+    "add", "alter", "apply", "auto", "cancel", "config", "drain", "passwd", "pause", "register",
+    "remove", "set", "throttle", "transfer", "unset", "upgrade",
 ];
 
 pub(crate) struct Target {
@@ -87,11 +87,18 @@ impl Given<'_> {
         let has_password = self.uses_variables()
             && std::env::var_os(PASSWORD).is_some_and(|password| !password.is_empty());
         self.has(flag)
-            || self.has("command-config")
+            || (self.has("command-config") && flag != "decode")
             || match flag {
                 "user" | "mechanism" | "token-file" => has_login,
                 "password-file" => has_login || has_password,
                 "tls-key" => self.has("tls-cert"),
+                "registry-user" | "registry-password-file" => {
+                    self.has("registry")
+                        || self.has("registry-user")
+                        || self.has("registry-token-file")
+                }
+                "registry-token-file" => self.has("registry") || self.has("registry-user"),
+                "registry-ca" => self.has("registry"),
                 _ => false,
             }
     }
@@ -121,7 +128,11 @@ pub(crate) fn choose(root: &Command, line: &Line, matches: ArgMatches) -> Result
     let (profile, mut notice) = profile_in_use(&given)?;
     let (mut flags, mut warning) = (Vec::new(), None);
     if let Some(profile) = &profile {
-        flags = profile.flags(|flag| flag != "bootstrap" && !given.replaces(flag, profile))?;
+        flags = profile.flags(|flag| {
+            flag != "bootstrap"
+                && has_argument(command, &flag.replace('-', "_"))
+                && !given.replaces(flag, profile)
+        })?;
     }
     if has_argument(command, "bootstrap") {
         let brokers;

@@ -25,6 +25,7 @@ mod profile;
 mod queue;
 mod quota;
 mod removals;
+mod schema;
 mod scripted;
 mod secured;
 mod trouble;

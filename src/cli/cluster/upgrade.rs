@@ -8,14 +8,14 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
-use ottla_metadata::record::{FEATURE, SECURITY_SINCE};
+use ottla_metadata::record::{FEATURE, SCHEMAS_SINCE, SECURITY_SINCE};
 use ottla_wire::messages::api_versions::ApiVersionsRequest;
 use ottla_wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use serde::Serialize;
 
 use super::enforcement::Enforcement;
-use crate::Reporting;
 use crate::output::{Report, print};
+use crate::{Reporting, say};
 
 /// An upgrade, never a downgrade.
 const UPGRADE: i8 = 1;
@@ -96,7 +96,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if upgrade.from < upgrade.to {
         raise(&mut client, upgrade.to, upgrade.dry_run).await?;
     }
-    print(&upgrade, options.reporting.format())
+    print(&upgrade, options.reporting.format())?;
+    let since = SCHEMAS_SINCE.cast_signed();
+    if !upgrade.dry_run && (1..since).contains(&from) && to >= since {
+        say(
+            "note: this level has a schema registry, which stays off until you run `ottla schema enable`",
+        );
+    }
+    Ok(())
 }
 
 async fn raise(client: &mut Client, level: i16, validate_only: bool) -> Result<()> {

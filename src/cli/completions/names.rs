@@ -1,4 +1,4 @@
-//! `ottla __names WORDS`: the topics, groups or profiles that can follow the words of an unfinished command line, one on each line.
+//! `ottla __names WORDS`: the topics, groups, subjects or profiles that can follow the words of an unfinished command line, one on each line.
 //!
 //! The exit code is 1 if something other than a name follows. A cluster that fails or is slow yields no names and no message.
 
@@ -17,7 +17,8 @@ use crate::credentials::Credentials;
 use crate::line::{Line, has_argument};
 use crate::output::Stdout;
 use crate::profile::{Store, expand_home};
-use crate::target;
+use crate::registry::Location;
+use crate::{Connect, target};
 
 /// The first argument with which the scripts call the program. Clap does not know it, so that it is not completed itself.
 pub(crate) const REQUEST: &str = "__names";
@@ -32,6 +33,7 @@ const WITHOUT_TOPICS: [&str; 3] = ["create", "restore", "purge"];
 enum Kind {
     Topic,
     Group,
+    Subject,
     Profile,
 }
 
@@ -42,7 +44,7 @@ pub(crate) fn run(words: &[OsString]) -> ExitCode {
     };
     let names = match kind {
         Kind::Profile => Store::find().and_then(|store| store.names()),
-        Kind::Topic | Kind::Group => of_cluster(kind, &root, &line, matches),
+        Kind::Topic | Kind::Group | Kind::Subject => of_cluster(kind, &root, &line, matches),
     };
     let mut names = names.unwrap_or_default();
     names.retain(|name| !name.is_empty() && !name.contains(char::is_control));
@@ -87,6 +89,7 @@ fn kind(argument: &Arg) -> Option<Kind> {
     match argument.get_id().as_str() {
         id if shown.starts_with("TOPIC") || id == "topic" => Some(Kind::Topic),
         id if shown.starts_with("GROUP") || id == "group" => Some(Kind::Group),
+        _ if shown.starts_with("SUBJECT") => Some(Kind::Subject),
         _ => (shown == "PROFILE").then_some(Kind::Profile),
     }
 }
@@ -100,7 +103,16 @@ fn of_cluster(kind: Kind, root: &Command, line: &Line, matches: ArgMatches) -> R
     let mut client = Client::new(brokers.cloned().collect(), WITHIN / 2, security);
     let runtime = crate::runtime()?;
     let mut names = Vec::new();
-    let asking = async { tokio::time::timeout(WITHIN, ask(&mut client, kind, &mut names)).await };
+    let asking = async {
+        if kind != Kind::Subject {
+            return ask(&mut client, kind, &mut names).await;
+        }
+        let mut registry =
+            Location::from_arg_matches(own)?.open(&Connect::from_arg_matches(own)?)?;
+        names = serde_json::from_value(registry.get("/subjects").await?)?;
+        Ok(())
+    };
+    let asking = async { tokio::time::timeout(WITHIN, asking).await };
     // The names that have arrived are offered even if the rest failed.
     let _ = runtime.block_on(asking);
     // Dropping the runtime would wait for a name server that does not answer.

@@ -2,6 +2,7 @@
 //!
 //! A search ends after a time, and says where it can be resumed. Its memory is bounded by what it prints.
 
+mod decoder;
 mod filter;
 mod results;
 
@@ -20,12 +21,14 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use self::decoder::{Decoder, Undecoded};
 use self::filter::Filter;
-use self::results::{Match, Results, Scan};
+use self::results::{Match, Range, Results, Scan};
+use super::DecodeFlags;
 use super::format::Shown;
 use super::position::{Bounds, StartAt};
 use super::printer::bytes_of;
-use super::records::{for_each_record, next_position};
+use super::records::{Aborted, for_each_record, next_position};
 use crate::output::{OutputFormat, Report, Table, joined, print};
 use crate::value::{duration, rfc3339};
 use crate::{Reporting, embedded, say};
@@ -64,6 +67,8 @@ pub(crate) struct Options {
     isolation: Isolation,
     #[command(flatten)]
     reporting: Reporting,
+    #[command(flatten)]
+    decoding: DecodeFlags,
 }
 
 /// A partition and an offset.
@@ -99,6 +104,9 @@ struct Found {
     unreadable: Vec<Obstacle>,
     /// Partitions whose newest records `read_committed` hides, because a transaction is open.
     uncommitted: Vec<i32>,
+    /// Records that did not match, but might have if they could have been decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undecoded: Option<Undecoded>,
 }
 
 #[derive(Debug, Serialize)]
@@ -120,6 +128,10 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     let deadline = Instant::now() + options.within;
     let filter = Filter::new(&options.filter)?;
     let mut client = options.reporting.connect.client()?;
+    let location = options.decoding.location();
+    let decoder = location
+        .map(|it| Decoder::new(it.open(&options.reporting.connect)?))
+        .transpose()?;
     let metadata = client.metadata(options.topics()).await?;
     let (led, leaderless) = partitions(&options, &metadata)?;
     let uncommitted = uncommitted(&mut client, &options, &led).await?;
@@ -130,6 +142,8 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         metadata,
         options: &options,
         filter,
+        decoder,
+        deadline,
         results,
         searched: 0,
         obstacles: BTreeMap::new(),
@@ -139,7 +153,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     while !timed_out && !search.results.open().is_empty() {
         let searched_before = search.searched;
         for partition in search.results.open() {
-            timed_out = Instant::now() >= deadline;
+            timed_out = Instant::now() >= search.deadline;
             if timed_out {
                 break;
             }
@@ -164,6 +178,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         leaderless,
         unreadable: search.obstacles.into_values().collect(),
         uncommitted,
+        undecoded: search.decoder.and_then(|decoder| decoder.undecoded),
         records: search.results.into_records(),
     };
     let format = options.reporting.format();
@@ -183,7 +198,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
 
 impl Found {
     fn is_obstructed(&self) -> bool {
-        !(self.leaderless.is_empty() && self.unreadable.is_empty())
+        !(self.leaderless.is_empty() && self.unreadable.is_empty() && self.undecoded.is_none())
     }
 
     /// Says what the table can't: why it is empty, or that it is incomplete.
@@ -212,6 +227,21 @@ impl Found {
             say(&format!(
                 "partition {partition} could not be read at offset {offset}: {reason}"
             ));
+        }
+        if let Some(Undecoded { records, reason }) = &self.undecoded {
+            say(&format!(
+                "{records} of the records could not be decoded, so only their bytes were searched: {reason}"
+            ));
+        }
+        for record in &self.records {
+            for side in ["key", "value"] {
+                if let Some(reason) = record[format!("{side}_error")].as_str() {
+                    say(&format!(
+                        "the {side} at offset {} of partition {} is shown as bytes: {reason}",
+                        record["offset"], record["partition"]
+                    ));
+                }
+            }
         }
         if !self.uncommitted.is_empty() {
             say(&format!(
@@ -337,6 +367,8 @@ struct Search<'a> {
     metadata: Metadata,
     options: &'a Options,
     filter: Filter,
+    decoder: Option<Decoder>,
+    deadline: Instant,
     results: Results,
     searched: u64,
     /// Where the latest step in each partition got stuck, if it did.
@@ -363,23 +395,13 @@ impl Search<'_> {
                 }
             };
             range.bytes += records.len();
-            let visit = |record: &Shown<'_>| {
-                if record.offset < range.to {
-                    self.searched += 1;
-                    range.saw(record.timestamp_ms);
-                    if self.filter.matches(record) {
-                        range.push(Match::of(record)?);
-                    }
-                }
-                Ok(record.offset < range.to && range.wants_more())
-            };
-            for_each_record(
-                &self.options.topic,
-                partition,
-                (&records, position),
-                aborted,
-                visit,
-            )?;
+            if let Some(offset) = self
+                .visit(partition, (&records, position), &aborted, &mut range)
+                .await?
+            {
+                position = offset;
+                break;
+            }
             let next = next_position(&records, position);
             if next == position {
                 // The records exist, but the broker has not got them yet. The other partitions have their turn first.
@@ -401,6 +423,55 @@ impl Search<'_> {
         };
         self.results.add(partition, range, position);
         Ok(())
+    }
+
+    /// Searches fetched records. Decoding can be slow, so it may run out of time, and then returns the first offset that is left.
+    async fn visit(
+        &mut self,
+        partition: i32,
+        (records, mut position): (&[u8], i64),
+        aborted: &Aborted,
+        range: &mut Range,
+    ) -> Result<Option<i64>> {
+        loop {
+            let (mut missing, mut is_late) = (None, false);
+            let from = (records, position);
+            for_each_record(
+                &self.options.topic,
+                partition,
+                from,
+                aborted.clone(),
+                |record: &Shown<'_>| {
+                    position = record.offset;
+                    if position >= range.to {
+                        return Ok(false);
+                    }
+                    is_late = self.decoder.is_some() && Instant::now() >= self.deadline;
+                    let verdict = match &mut self.decoder {
+                        Some(_) if is_late => return Ok(false),
+                        Some(decoder) => decoder.judge(record, &self.filter),
+                        None => Ok(self.filter.matches(record).then(Default::default)),
+                    };
+                    let Ok(readings) = verdict.inspect_err(|id| missing = Some(*id)) else {
+                        return Ok(false);
+                    };
+                    self.searched += 1;
+                    range.saw(record.timestamp_ms);
+                    if let Some(readings) = readings {
+                        range.push(Match::of(record)?.with(readings));
+                    }
+                    Ok(range.wants_more())
+                },
+            )?;
+            let Some((id, decoder)) = missing.zip(self.decoder.as_mut()) else {
+                return Ok(is_late.then_some(position));
+            };
+            let began = Instant::now();
+            if !decoder.load(id).await {
+                // A registry that does not answer must leave time to show the records as bytes.
+                self.deadline += began.elapsed();
+            }
+        }
     }
 
     /// Fetches the batches from `position` on.
@@ -483,10 +554,15 @@ impl Report for Found {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut table = Table::new(&["PARTITION", "OFFSET", "TIME", "KEY", "VALUE"]);
         for record in &self.records {
-            let text = |name: &str| match (&record[name], &record[format!("{name}_base64")]) {
+            let stored = |name: &str| match (&record[name], &record[format!("{name}_base64")]) {
                 (Value::String(text), _) => text.clone(),
                 (_, Value::String(encoded)) => format!("base64:{encoded}"),
                 _ => "null".to_owned(),
+            };
+            let text = |name: &str| {
+                record
+                    .get(format!("{name}_decoded"))
+                    .map_or_else(|| stored(name), Value::to_string)
             };
             let time = record["timestamp"]
                 .as_i64()

@@ -10,6 +10,7 @@ use std::str::{Chars, FromStr};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
+use super::decoding::Side;
 use crate::value::{escape, rfc3339};
 
 /// The directives, for the help text and for errors.
@@ -160,7 +161,25 @@ impl RecordFormat {
         }
     }
 
+    /// Whether the format prints the key or the value in a form that `--decode` changes.
+    pub(super) fn decodes(&self, side: Side) -> bool {
+        self.0.contains(&match side {
+            Side::Key => Piece::Key(Encoding::Raw),
+            Side::Value => Piece::Value(Encoding::Raw),
+        })
+    }
+
     pub(crate) fn write(&self, record: &Shown<'_>, out: &mut impl Write) -> io::Result<()> {
+        self.write_with(record, [record.key, record.value], out)
+    }
+
+    /// Prints `key` and `value` for `%k` and `%v`. Sizes, hex and base64 are always those of the stored bytes.
+    pub(super) fn write_with(
+        &self,
+        record: &Shown<'_>,
+        [key, value]: [Option<&[u8]>; 2],
+        out: &mut impl Write,
+    ) -> io::Result<()> {
         for piece in &self.0 {
             match piece {
                 Piece::Literal(bytes) => out.write_all(bytes)?,
@@ -168,6 +187,8 @@ impl RecordFormat {
                 Piece::Partition => write!(out, "{}", record.partition)?,
                 Piece::Offset => write!(out, "{}", record.offset)?,
                 Piece::LeaderEpoch => write!(out, "{}", record.leader_epoch)?,
+                Piece::Key(Encoding::Raw) => write_bytes(out, key, Encoding::Raw)?,
+                Piece::Value(Encoding::Raw) => write_bytes(out, value, Encoding::Raw)?,
                 Piece::Key(encoding) => write_bytes(out, record.key, *encoding)?,
                 Piece::KeySize => write_size(out, record.key)?,
                 Piece::Value(encoding) => write_bytes(out, record.value, *encoding)?,

@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 
+use super::decoding::{Reading, Side};
 use super::format::Shown;
 
 /// One record as one line of JSON.
@@ -38,6 +39,23 @@ pub(super) fn write_lent_json(
         },
     )?;
     out.write_all(b"\n")
+}
+
+/// Either line with the decoded key and value added.
+pub(super) fn write_decoded_json(
+    record: &Shown<'_>,
+    readings: [Reading; 2],
+    delivery_count: Option<i16>,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    let mut json = serde_json::to_value(json_of(record))?;
+    if let Some(count) = delivery_count {
+        json["delivery_count"] = count.into();
+    }
+    for (reading, side) in readings.into_iter().zip(Side::BOTH) {
+        reading.add_to(&mut json, side);
+    }
+    writeln!(out, "{json}")
 }
 
 /// What that line is made of.

@@ -7,9 +7,10 @@ use ottla_wire::messages::fetch::PartitionData;
 use ottla_wire::messages::share_fetch;
 use ottla_wire::records::Records;
 
+use super::decoding::{Reading, Side, Waiting};
 use super::fetch::Wanted;
 use super::format::{RecordFormat, Shown};
-use super::json::{write_json, write_lent_json};
+use super::json::{write_decoded_json, write_json, write_lent_json};
 use super::records::{for_each_record, has_abort, next_position};
 use crate::output::{Stdout, classify};
 use crate::say;
@@ -21,6 +22,7 @@ pub(super) struct Printer {
     has_printed: bool,
     /// Whether the user has yet to learn that the output includes aborted records.
     warns_of_aborts: bool,
+    decoder: Option<Waiting>,
 }
 
 pub(super) enum Style {
@@ -38,12 +40,17 @@ impl Printer {
             left: limit,
             has_printed: false,
             warns_of_aborts: false,
+            decoder: None,
         }
     }
 
     /// Makes the printer warn once when it passes the end of an aborted transaction.
     pub(super) fn warn_of_aborts(&mut self) {
         self.warns_of_aborts = true;
+    }
+
+    pub(super) fn decode_with(&mut self, decoder: Waiting) {
+        self.decoder = Some(decoder);
     }
 
     pub(super) fn has_printed(&self) -> bool {
@@ -133,13 +140,32 @@ impl Printer {
     }
 
     fn record(&mut self, record: &Shown<'_>, delivery_count: Option<i16>) -> Result<()> {
-        match &mut self.style {
-            Style::Format(format) => format.write(record, &mut self.out),
-            Style::Json => match delivery_count {
+        let mut readings = None;
+        if let Some(decoder) = &mut self.decoder {
+            let mut read = |side| match &self.style {
+                Style::Format(format) if !format.decodes(side) => Ok(Reading::default()),
+                _ => decoder.read(record, side),
+            };
+            readings = Some([read(Side::Key)?, read(Side::Value)?]);
+        }
+        match (&mut self.style, readings) {
+            (Style::Format(format), None) => format.write(record, &mut self.out),
+            (Style::Format(format), Some(readings)) => {
+                let [key, value] = readings.map(|it| it.text().map(String::into_bytes));
+                let shown = [
+                    key.as_deref().or(record.key),
+                    value.as_deref().or(record.value),
+                ];
+                format.write_with(record, shown, &mut self.out)
+            }
+            (Style::Json, Some(readings)) => {
+                write_decoded_json(record, readings, delivery_count, &mut self.out)
+            }
+            (Style::Json, None) => match delivery_count {
                 Some(count) => write_lent_json(record, count, &mut self.out),
                 None => write_json(record, &mut self.out),
             },
-            Style::Observed(each) => {
+            (Style::Observed(each), _) => {
                 each(record);
                 Ok(())
             }

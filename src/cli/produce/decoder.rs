@@ -3,12 +3,15 @@
 //! `--json` selects the format of the summary too, so with it the input may be either, and its first value decides. Whenever a line
 //! contradicts that decision, the decoder fails or warns, and names the line.
 
+use std::sync::Arc;
+
 use anyhow::{Context, Result, bail};
 use ottla_storage::time::WallMillis;
 
 use super::framing::{Frame, Framer, is_blank};
 use super::json::{Fields, Given, Likeness, has_another_unit};
 use super::object::Raw;
+use super::schemas::Schemas;
 
 const CHOICE: &str =
     "add `--input json` to read records, or `--input text` to send each line unchanged";
@@ -41,6 +44,7 @@ pub(super) struct Decoding {
     pub(super) is_empty_null: bool,
     /// The topic's number of partitions, if each record goes to the partition that it names.
     pub(super) kept_partitions: Option<u32>,
+    pub(super) schemas: Option<Arc<Schemas>>,
 }
 
 /// What becomes one record.
@@ -65,6 +69,7 @@ enum Doubt {
     TimestampUnit,
     TextFlags,
     ReplacedBytes,
+    DecodedFields,
 }
 
 #[derive(Debug)]
@@ -196,7 +201,16 @@ impl Decoder {
                 self.warn(Doubt::SentAsText, || sent_as_text(number));
             }
         }
-        self.decoded.entries.push(Entry::Text(line));
+        if let Some(schemas) = &self.decoding.schemas {
+            let given = schemas
+                .line(&line)
+                .with_context(|| format!("line {number}"))?;
+            self.decoded
+                .entries
+                .extend(given.map(|given| Entry::Record(Box::new(given))));
+        } else {
+            self.decoded.entries.push(Entry::Text(line));
+        }
         Ok(())
     }
 
@@ -232,8 +246,39 @@ impl Decoder {
                 "--key-separator and --null-on-empty do not apply to JSON records".to_owned()
             });
         }
+        let given = self
+            .encoded(given, &fields, line)
+            .with_context(|| format!("line {line}"))?;
         self.decoded.entries.push(Entry::Record(Box::new(given)));
         Ok(())
+    }
+
+    /// Applies the schemas. Without one, a decoded key or value must come with its stored bytes, and those are sent.
+    fn encoded(&mut self, given: Given, fields: &Fields<'_>, line: usize) -> Result<Given> {
+        let has_schema = self
+            .decoding
+            .schemas
+            .as_deref()
+            .map(Schemas::sides)
+            .unwrap_or_default();
+        for ((side, bytes), has_schema) in [("key", &given.key), ("value", &given.value)]
+            .into_iter()
+            .zip(has_schema)
+        {
+            if has_schema || fields.decoded(side).is_none() {
+                continue;
+            }
+            if bytes.is_none() {
+                bail!(
+                    "the record has `{side}_decoded` without the stored bytes; add --{side}-schema to encode it"
+                );
+            }
+            self.warn(Doubt::DecodedFields, || format!("line {line}: the stored bytes are sent, so changes to decoded fields have no effect; add --{side}-schema to encode `{side}_decoded` instead"));
+        }
+        match &self.decoding.schemas {
+            Some(schemas) => schemas.encode(given, Some(fields)),
+            None => Ok(given),
+        }
     }
 
     fn check_partition(&self, given: &Given) -> Result<()> {

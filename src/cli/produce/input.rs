@@ -7,7 +7,7 @@
 //! - The text after the last delimiter is a record too, unless it is empty.
 //! - Text is read as people save it: in UTF-16, with a byte-order mark, with the line ends of Windows. With a delimiter of their
 //!   own, bytes are taken as they are.
-//! - Files that may hold JSON records are read twice, so that a bad line stops the command before anything is sent.
+//! - Files that may hold JSON are read twice, so that a bad line stops the command before anything is sent.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -128,7 +128,8 @@ pub(super) fn read(
 /// Decodes the files without sending anything, if they can be read again afterwards.
 fn check(files: &[PathBuf], ends: Ends, decoding: &Decoding) -> Result<()> {
     let is_regular = |file: &PathBuf| file != Path::new("-") && file.is_file();
-    if decoding.format == Some(Format::Text) || files.is_empty() || !files.iter().all(is_regular) {
+    let cannot_fail = decoding.format == Some(Format::Text) && decoding.schemas.is_none();
+    if cannot_fail || files.is_empty() || !files.iter().all(is_regular) {
         return Ok(());
     }
     read_all(files, ends, decoding.clone(), &mut |_| Ok(()))

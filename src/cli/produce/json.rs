@@ -25,6 +25,15 @@ const ORIGIN: [&str; 7] = [
 const KEY: [&str; 2] = ["key", "key_base64"];
 const VALUE: [&str; 3] = ["value", "value_base64", "payload"];
 const OTHERS: [&str; 3] = ["headers", "timestamp", "ts"];
+/// The fields that `--decode` adds.
+const DECODED: [&str; 6] = [
+    "key_decoded",
+    "key_schema",
+    "key_error",
+    "value_decoded",
+    "value_schema",
+    "value_error",
+];
 
 /// As milliseconds, these numbers are in January 1970. As seconds, they are between 2001 and 2286.
 const LIKELY_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
@@ -87,7 +96,7 @@ impl<'a> Fields<'a> {
     /// The names that mean nothing in a record.
     pub(super) fn unknown(&self) -> impl Iterator<Item = &str> {
         let names = self.0.iter().map(|(name, _)| name.as_str());
-        let known: [&[&str]; 4] = [&ORIGIN, &KEY, &VALUE, &OTHERS];
+        let known: [&[&str]; 5] = [&DECODED, &ORIGIN, &KEY, &VALUE, &OTHERS];
         names.filter(move |name| !known.iter().any(|known| is_among(name, known)))
     }
 
@@ -95,6 +104,7 @@ impl<'a> Fields<'a> {
     pub(super) fn record(&self, default_key: Option<&[u8]>) -> Result<Given> {
         // rpk omits the value of a tombstone.
         let may_omit = self.is_consumed()
+            && !self.has(&DECODED)
             && self.has(&["partition"])
             && self.has(&["timestamp"])
             && self.unknown().next().is_none();
@@ -113,6 +123,27 @@ impl<'a> Fields<'a> {
             value: self.bytes(&["value", "payload"], "value_base64")?,
             headers: self.headers().context("`headers`")?,
         })
+    }
+
+    /// The decoded form of the `key` or the `value`, if `--decode` has added one.
+    pub(super) fn decoded(&self, side: &str) -> Option<Raw<'a>> {
+        let mut all = self.0.iter();
+        let is_wanted = |name: &str| {
+            name.split_once('_')
+                .is_some_and(|(start, end)| is_among(start, &[side]) && is_among(end, &["decoded"]))
+        };
+        all.find(|(name, _)| is_wanted(name)).map(|(_, raw)| *raw)
+    }
+
+    /// The JSON that a schema encodes as the `key` or the `value`, unless that is the content of the field. A consumer prints a
+    /// JSON document as a string, while a person who writes a string means a string.
+    pub(super) fn json_to_encode(&self, side: &str) -> Option<&'a [u8]> {
+        let written = || {
+            self.get(&[side])
+                .ok()?
+                .filter(|raw| raw.is_string() && !self.is_consumed())
+        };
+        self.decoded(side).or_else(written).map(Raw::as_bytes)
     }
 
     fn is_consumed(&self) -> bool {

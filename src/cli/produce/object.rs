@@ -28,6 +28,10 @@ impl<'a> Raw<'a> {
         }
     }
 
+    pub(super) fn as_bytes(self) -> &'a [u8] {
+        self.0.as_bytes()
+    }
+
     pub(super) fn is_null(self) -> bool {
         self.0 == "null"
     }

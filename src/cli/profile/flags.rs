@@ -1,10 +1,11 @@
-//! The flags of `ottla profile create`: those of every client command, without their variables and defaults.
+//! The flags of `ottla profile create`: those of every client command and those for decoding, without their variables and defaults.
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
 
 use super::text::FLAGS;
 use crate::Connect;
+use crate::consume::DecodeFlags;
 
 /// The flags that were given, each with its value.
 #[derive(Debug)]
@@ -12,7 +13,7 @@ pub(super) struct Flags(pub(super) Vec<(&'static str, String)>);
 
 impl Args for Flags {
     fn augment_args(command: Command) -> Command {
-        let all = Connect::augment_args(Command::new("all"));
+        let all = DecodeFlags::augment_args(Connect::augment_args(Command::new("all")));
         let saved = all
             .get_arguments()
             .filter(|flag| flag.get_long().is_some_and(|long| FLAGS.contains(&long)));

@@ -9,9 +9,10 @@ use anyhow::{Result, anyhow, bail};
 
 use crate::credentials::{addresses, mechanism};
 use crate::output::joined;
+use crate::registry::check_url;
 
 /// The flags that a profile can hold.
-pub(crate) const FLAGS: [&str; 10] = [
+pub(crate) const FLAGS: [&str; 16] = [
     "bootstrap",
     "command-config",
     "tls",
@@ -22,6 +23,12 @@ pub(crate) const FLAGS: [&str; 10] = [
     "password-file",
     "mechanism",
     "token-file",
+    "decode",
+    "registry",
+    "registry-user",
+    "registry-password-file",
+    "registry-token-file",
+    "registry-ca",
 ];
 /// The only key that is not a flag.
 pub(super) const DESCRIPTION: &str = "description";
@@ -37,7 +44,17 @@ const QUOTES: [(char, char); 4] = [
 pub(super) type Settings = BTreeMap<&'static str, String>;
 
 pub(super) fn is_path(key: &str) -> bool {
-    !["bootstrap", "tls", "user", "mechanism", DESCRIPTION].contains(&key)
+    ![
+        "bootstrap",
+        "tls",
+        "user",
+        "mechanism",
+        "decode",
+        "registry",
+        "registry-user",
+        DESCRIPTION,
+    ]
+    .contains(&key)
 }
 
 /// The key that `name` spells.
@@ -46,6 +63,10 @@ pub(super) fn key(name: &str) -> Result<&'static str> {
     let name = name.replace(['_', '.'], "-");
     let name = match name.as_str() {
         "brokers" | "bootstrap-server" | "bootstrap-servers" => "bootstrap",
+        "schema-registry-url" => "registry",
+        "basic-auth-user-info" | "bearer-auth-token" | "registry-password" => bail!(
+            "a profile does not hold secrets itself: use registry-password-file or registry-token-file, or put this key into the file of command-config"
+        ),
         "password" | "pass" | "token" => bail!(
             "a profile does not hold secrets itself: use password-file or token-file, or run `ottla profile set --save-password`"
         ),
@@ -70,7 +91,8 @@ pub(super) fn checked(key: &str, value: &str) -> Result<String> {
         _ if value.is_empty() => String::new(),
         "bootstrap" => joined(&addresses(value).map_err(|expected| invalid(&expected))?),
         "mechanism" => mechanism(value).map_err(invalid)?.name().to_owned(),
-        "tls" => match value.to_lowercase().as_str() {
+        "registry" => check_url(value).map(|()| value.to_owned())?,
+        "tls" | "decode" => match value.to_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => "true".to_owned(),
             "false" | "no" | "off" | "0" => String::new(),
             _ => return Err(invalid("expected true or false")),

@@ -14,7 +14,8 @@ const JSON_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Flags {
-    /// Match records that have exactly this key
+    /// Match records that have exactly this key; with --decode, also a key that decodes to this
+    /// JSON, or whose only field has this value
     #[arg(short, long, value_name = "KEY")]
     key: Option<String>,
     /// Match records whose key is these bytes, such as 0000002a (repeatable; a record may have any
@@ -51,6 +52,8 @@ impl FromStr for Hex {
 pub(super) struct Filter {
     /// A record needs one of these keys, unless there are none.
     keys: Vec<Vec<u8>>,
+    /// `--key` as text, and as JSON if it is that.
+    decoded_key: Option<(String, Option<Value>)>,
     text: Option<Regex>,
     /// Each with its value as JSON, if it is that.
     fields: Vec<(KeyValue, Option<Value>)>,
@@ -67,6 +70,10 @@ impl Filter {
         let binary_keys = flags.key_hex.iter().map(|key| key.0.clone());
         Ok(Self {
             keys: binary_keys.chain(text_key).collect(),
+            decoded_key: flags
+                .key
+                .as_ref()
+                .map(|key| (key.clone(), serde_json::from_str(key).ok())),
             text: text.transpose().context("--text is too long")?,
             fields: flags
                 .field
@@ -77,12 +84,52 @@ impl Filter {
     }
 
     pub(super) fn matches(&self, record: &Shown<'_>) -> bool {
+        self.has_key(record, None) && self.has_content(record, [None, None])
+    }
+
+    pub(super) fn wants_text(&self) -> bool {
+        self.text.is_some()
+    }
+
+    pub(super) fn has_key(&self, record: &Shown<'_>, decoded: Option<&Value>) -> bool {
+        let is_decoded = |(json, (text, parsed)): (&Value, &(String, Option<Value>))| {
+            let only = json
+                .as_object()
+                .filter(|fields| fields.len() == 1)
+                .and_then(|fields| fields.values().next());
+            only.into_iter()
+                .chain([json])
+                .any(|found| is_wanted(found, text, parsed.as_ref()))
+        };
+        self.keys.is_empty()
+            || self
+                .keys
+                .iter()
+                .any(|key| record.key == Some(key.as_slice()))
+            || decoded
+                .zip(self.decoded_key.as_ref())
+                .is_some_and(is_decoded)
+    }
+
+    /// Checks the text and the fields. A decoded key or value counts instead of its bytes.
+    pub(super) fn has_content(
+        &self,
+        record: &Shown<'_>,
+        [key, value]: [Option<&Value>; 2],
+    ) -> bool {
         let has_text = |text: &Regex| {
             let headers = record
                 .headers
                 .iter()
                 .flat_map(|(name, value)| [Some(*name), *value]);
-            [record.key, record.value]
+            let is_in =
+                |json: &Value| text.is_match(json.to_string().as_bytes()) || has_string(json, text);
+            key.is_some_and(is_in)
+                || value.is_some_and(is_in)
+                || [
+                    record.key.filter(|_| key.is_none()),
+                    record.value.filter(|_| value.is_none()),
+                ]
                 .into_iter()
                 .chain(headers)
                 .flatten()
@@ -92,24 +139,28 @@ impl Filter {
                             && json_in(bytes).is_some_and(|json| has_string(&json, text)))
                 })
         };
-        let has_key = |key: &Vec<u8>| record.key == Some(key.as_slice());
-        (self.keys.is_empty() || self.keys.iter().any(has_key))
-            && self.text.as_ref().is_none_or(has_text)
-            && (self.fields.is_empty() || record.value.is_some_and(|value| self.has_fields(value)))
+        self.text.as_ref().is_none_or(has_text)
+            && (self.fields.is_empty()
+                || match value {
+                    Some(json) => self.has_fields(json),
+                    None => record
+                        .value
+                        .and_then(json_in)
+                        .is_some_and(|json| self.has_fields(&json)),
+                })
     }
 
-    fn has_fields(&self, value: &[u8]) -> bool {
-        json_in(value).is_some_and(|json| {
-            self.fields.iter().all(|(wanted, parsed)| {
-                // `7` is the number and the string.
-                let is_equal = |found: &Value| {
-                    found.as_str() == Some(&wanted.value)
-                        || parsed.as_ref().is_some_and(|it| is_same(found, it))
-                };
-                field(&json, &wanted.key).is_some_and(is_equal)
-            })
+    fn has_fields(&self, json: &Value) -> bool {
+        self.fields.iter().all(|(wanted, parsed)| {
+            field(json, &wanted.key)
+                .is_some_and(|found| is_wanted(found, &wanted.value, parsed.as_ref()))
         })
     }
+}
+
+/// `7` is the number and the string.
+fn is_wanted(found: &Value, text: &str, parsed: Option<&Value>) -> bool {
+    found.as_str() == Some(text) || parsed.is_some_and(|it| is_same(found, it))
 }
 
 /// Parses JSON, which may follow a byte-order mark or the five bytes of a schema registry's header.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::Value;
 
+use crate::consume::decoding::{Reading, Side};
 use crate::consume::format::Shown;
 use crate::consume::json::json_of;
 
@@ -63,6 +64,23 @@ impl Match {
             bytes: size(&shown),
             json,
         })
+    }
+
+    /// Adds the decoded key and value.
+    pub(super) fn with(mut self, readings: [Reading; 2]) -> Self {
+        for (mut reading, side) in readings.into_iter().zip(Side::BOTH) {
+            match reading.text().map_or(0, |text| text.len()) {
+                bytes @ ..=FIELD_BYTES_MAX => self.bytes += bytes,
+                bytes => {
+                    reading.json = None;
+                    reading.problem = Some(format!(
+                        "its JSON has {bytes} bytes, which is too large for a search; use `ottla consume --decode`"
+                    ));
+                }
+            }
+            reading.add_to(&mut self.json, side);
+        }
+        self
     }
 }
 

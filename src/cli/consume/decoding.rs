@@ -1,0 +1,159 @@
+//! Decodes keys and values, each with the schema that its own id names.
+
+mod cache;
+mod pasted;
+mod waiting;
+
+use ottla_schema::id::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
+use ottla_schema::{Format, Message, RecordError, Schema};
+use serde_json::{Value, json};
+
+pub(super) use self::cache::{Cache, fetch};
+pub(super) use self::pasted::Pasted;
+pub(super) use self::waiting::Waiting;
+use super::format::Shown;
+use crate::embedded;
+use crate::registry::Location;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DecodeFlags {
+    /// Show keys and values that carry a schema id as JSON; --decode=false overrides a profile
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    decode: Option<bool>,
+    #[command(flatten)]
+    location: Box<Location>,
+}
+
+impl DecodeFlags {
+    /// The registry to decode with, or `None` if records are not to be decoded.
+    pub(super) fn location(&self) -> Option<&Location> {
+        (self.decode == Some(true)).then_some(&self.location)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    Key,
+    Value,
+}
+
+impl Side {
+    pub(super) const BOTH: [Self; 2] = [Self::Key, Self::Value];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::Value => "value",
+        }
+    }
+
+    const fn of<'a>(self, record: &Shown<'a>) -> Option<&'a [u8]> {
+        match self {
+            Self::Key => record.key,
+            Self::Value => record.value,
+        }
+    }
+}
+
+/// A key or a value that names its schema.
+struct Framed<'a> {
+    id: SchemaId,
+    /// What follows the id, if that is in a header. Protobuf's message indexes are then there too.
+    in_header: Option<&'a [u8]>,
+    payload: &'a [u8],
+}
+
+impl<'a> Framed<'a> {
+    fn of(record: &Shown<'a>, side: Side) -> Option<Self> {
+        let bytes = side.of(record)?;
+        let name = if side == Side::Key {
+            KEY_HEADER
+        } else {
+            VALUE_HEADER
+        };
+        let header = record
+            .headers
+            .iter()
+            .rfind(|(key, _)| *key == name.as_bytes());
+        if let Some((id, rest)) = header.and_then(|(_, value)| id::split((*value)?)) {
+            return Some(Self {
+                id,
+                in_header: Some(rest),
+                payload: bytes,
+            });
+        }
+        // Ids start at 1, while a small integer of eight bytes would name id 0.
+        let (id, payload) =
+            id::split(bytes).filter(|(id, _)| !matches!(id, SchemaId::Number(..=0)))?;
+        Some(Self {
+            id,
+            in_header: None,
+            payload,
+        })
+    }
+
+    fn protobuf(&self) -> Result<(Message, &'a [u8]), RecordError> {
+        match self.in_header {
+            None => Message::read_indexes(self.payload),
+            Some([]) => Ok((Message::First, self.payload)),
+            Some(indexes) => Ok((Message::read_indexes(indexes)?.0, self.payload)),
+        }
+    }
+
+    fn decode(&self, schema: &Schema) -> Result<Value, RecordError> {
+        let (message, payload) = match schema.format() {
+            Format::Protobuf => self.protobuf()?,
+            _ => (Message::First, self.payload),
+        };
+        schema.decode(&message, payload)
+    }
+}
+
+/// What has become of a key or a value. All fields are empty if it has no schema.
+#[derive(Debug, Default)]
+pub(super) struct Reading {
+    id: Option<SchemaId>,
+    format: Option<Format>,
+    pub(super) json: Option<Value>,
+    /// Why there is no JSON. In the console there may be both, and this then says why the JSON is doubtful.
+    pub(super) problem: Option<String>,
+}
+
+impl Reading {
+    fn new(id: Option<SchemaId>, format: Format, decoded: Result<Value, RecordError>) -> Self {
+        Self {
+            id,
+            format: Some(format),
+            problem: decoded.as_ref().err().map(ToString::to_string),
+            json: decoded.ok(),
+        }
+    }
+
+    pub(super) fn text(&self) -> Option<String> {
+        self.json.as_ref().map(Value::to_string)
+    }
+
+    /// Adds fields to a record's JSON. The stored bytes stay in it, so that `ottla produce` makes an exact copy.
+    pub(super) fn add_to(self, record: &mut Value, side: Side) {
+        let mut add = |suffix: &str, value| record[format!("{}_{suffix}", side.name())] = value;
+        if self.id.is_some() || self.format.is_some() {
+            let id = self.id.map(|id| match id {
+                SchemaId::Number(number) => Value::from(number),
+                SchemaId::Guid(_) => id.to_string().into(),
+            });
+            add(
+                "schema",
+                json!({ "id": id, "format": self.format.map(|it| it.to_string()) }),
+            );
+        }
+        match self.json {
+            // A browser would round numbers of more than 53 bits.
+            Some(json) if embedded::is_inside_node() => add("text", json.to_string().into()),
+            Some(json) => add("decoded", json),
+            None => {}
+        }
+        if let Some(problem) = self.problem {
+            add("error", problem.into());
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The schemas that a command has fetched, and the ids for which it got none. The oldest entries make room for new ones.
+
+use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
+
+use ottla_schema::Schema;
+use ottla_schema::id::SchemaId;
+use tokio::time::Instant;
+
+use super::{Framed, Reading, Side};
+use crate::consume::format::Shown;
+use crate::message;
+use crate::registry::{Refusal, Registry};
+
+const ENTRIES_MAX: usize = 2000;
+/// This counts the text of the schemas; parsed, they take several times as much.
+const BYTES_MAX: usize = 4 << 20;
+/// After a failure, the registry is not asked the same question again for this long.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// The outcome of asking for one id.
+pub(crate) struct Entry {
+    schema: Result<Schema, String>,
+    bytes: usize,
+    fetched_at: Instant,
+    /// Whether the failure would be the same for every id.
+    pub(crate) is_outage: bool,
+}
+
+impl Entry {
+    fn is_fresh(&self) -> bool {
+        self.schema.is_ok() || self.fetched_at.elapsed() < RETRY_AFTER
+    }
+}
+
+pub(crate) async fn fetch(registry: &mut Registry, id: SchemaId) -> Entry {
+    let fetched = match registry.by_id(id).await {
+        Ok(stored) => registry
+            .imports(&stored)
+            .await
+            .map(|imports| (imports.parse(&stored), imports.bytes)),
+        Err(error) => Err(error),
+    };
+    let is_general =
+        |it: &Refusal| !matches!(it.status, 403 | 404 | 422) || it.code == Refusal::DISABLED;
+    let is_outage = fetched
+        .as_ref()
+        .is_err_and(|error| error.downcast_ref().is_none_or(is_general));
+    let (schema, bytes) = fetched.unwrap_or_else(|error| (Err(error), 0));
+    Entry {
+        schema: schema.map_err(|error| format!("{:.500}", message(&error))),
+        bytes,
+        fetched_at: Instant::now(),
+        is_outage,
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Cache {
+    entries: HashMap<SchemaId, Entry>,
+    order: VecDeque<SchemaId>,
+    bytes: usize,
+    outage: Option<Entry>,
+}
+
+impl Cache {
+    pub(crate) fn insert(&mut self, id: SchemaId, entry: Entry) {
+        if entry.is_outage {
+            self.outage = Some(entry);
+            return;
+        }
+        self.bytes += entry.bytes;
+        match self.entries.insert(id, entry) {
+            Some(old) => self.bytes -= old.bytes,
+            None => self.order.push_back(id),
+        }
+        // One record may need two schemas, however large they are.
+        while self.order.len() > ENTRIES_MAX || (self.order.len() > 2 && self.bytes > BYTES_MAX) {
+            let oldest = self
+                .order
+                .pop_front()
+                .and_then(|id| self.entries.remove(&id));
+            self.bytes -= oldest.map_or(0, |it| it.bytes);
+        }
+    }
+
+    /// Decodes a key or a value, or returns the id that has to be fetched first.
+    pub(in crate::consume) fn read(
+        &self,
+        record: &Shown<'_>,
+        side: Side,
+    ) -> Result<Reading, SchemaId> {
+        let Some(framed) = Framed::of(record, side) else {
+            return Ok(Reading::default());
+        };
+        let id = framed.id;
+        let mut known = self.entries.get(&id).into_iter().chain(&self.outage);
+        Ok(
+            match &known.find(|entry| entry.is_fresh()).ok_or(id)?.schema {
+                Ok(schema) => Reading::new(Some(id), schema.format(), framed.decode(schema)),
+                Err(reason) => Reading {
+                    id: Some(id),
+                    problem: Some(format!("schema {id} is not available: {reason}")),
+                    ..Reading::default()
+                },
+            },
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn misses_and_large_schemas_do_not_accumulate() {
+        for (bytes, kept) in [(0, ENTRIES_MAX), (BYTES_MAX / 10, 10), (BYTES_MAX * 2, 2)] {
+            let mut cache = Cache::default();
+            for id in 0..10_000 {
+                let entry = Entry {
+                    schema: Err(String::new()),
+                    bytes,
+                    fetched_at: Instant::now(),
+                    is_outage: false,
+                };
+                cache.insert(SchemaId::Number(id / 2), entry);
+            }
+            assert_eq!((cache.entries.len(), cache.order.len()), (kept, kept));
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Encodes keys and values that are given as JSON, in the form that a registry's serializers write.
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use ottla_schema::id::{KEY_HEADER, SchemaId, VALUE_HEADER};
+use ottla_schema::{Format, Message, Schema};
+use serde_json::Value;
+
+use super::input::Parsing;
+use super::json::{Fields, Given};
+use crate::Connect;
+use crate::registry::{Location, Registry, UNEXPECTED, Version};
+
+const HEADING: &str = "Encoding by schema";
+/// The tree of a JSON text takes many times its size.
+const JSON_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Flags {
+    /// Encode JSON values with this subject's schema, by default its latest version
+    #[arg(long, value_name = "SUBJECT[:VERSION]", group = "of_value", help_heading = HEADING)]
+    value_schema: Option<String>,
+    /// Encode JSON values with the schema that has this id
+    #[arg(long, value_name = "ID", group = "of_value", help_heading = HEADING)]
+    value_schema_id: Option<i32>,
+    /// The Protobuf message of the values [default: the first in the schema]
+    #[arg(long, value_name = "NAME", requires = "of_value", help_heading = HEADING)]
+    value_message: Option<String>,
+    /// Encode JSON keys with this subject's schema, by default its latest version
+    #[arg(long, value_name = "SUBJECT[:VERSION]", group = "of_key", help_heading = HEADING)]
+    key_schema: Option<String>,
+    /// Encode JSON keys with the schema that has this id
+    #[arg(long, value_name = "ID", group = "of_key", help_heading = HEADING)]
+    key_schema_id: Option<i32>,
+    /// The Protobuf message of the keys [default: the first in the schema]
+    #[arg(long, value_name = "NAME", requires = "of_key", help_heading = HEADING)]
+    key_message: Option<String>,
+    #[command(flatten)]
+    location: Location,
+}
+
+impl Flags {
+    /// Returns `None` if no schema is named.
+    pub(super) async fn load(
+        &self,
+        connect: &Connect,
+        parsing: &Parsing,
+    ) -> Result<Option<Schemas>> {
+        let sides = [
+            (
+                "key",
+                &self.key_schema,
+                self.key_schema_id,
+                &self.key_message,
+            ),
+            (
+                "value",
+                &self.value_schema,
+                self.value_schema_id,
+                &self.value_message,
+            ),
+        ];
+        if sides
+            .iter()
+            .all(|(_, subject, id, _)| subject.is_none() && id.is_none())
+        {
+            return Ok(None);
+        }
+        let (mut registry, mut encoders) = (self.location.open(connect)?, [None, None]);
+        for (encoder, (side, subject, id, message)) in encoders.iter_mut().zip(sides) {
+            let loaded =
+                Encoder::load(&mut registry, subject.as_deref(), id, message.clone()).await;
+            *encoder = loaded.with_context(|| format!("cannot use the {side} schema"))?;
+        }
+        Ok(Some(Schemas {
+            encoders,
+            parsing: parsing.clone(),
+        }))
+    }
+}
+
+#[derive(Debug)]
+struct Encoder {
+    id: i32,
+    schema: Schema,
+    message: Message,
+}
+
+impl Encoder {
+    async fn load(
+        registry: &mut Registry,
+        subject: Option<&str>,
+        id: Option<i32>,
+        message: Option<String>,
+    ) -> Result<Option<Self>> {
+        let stored = match (subject, id) {
+            (None, None) => return Ok(None),
+            (_, Some(id)) => registry.by_id(SchemaId::Number(id)).await?,
+            (Some(text), None) => {
+                let split = text
+                    .rsplit_once(':')
+                    .and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
+                let (subject, version) = split.unwrap_or((text, Version::Latest));
+                registry.by_version(subject, version).await?
+            }
+        };
+        let has_rules = |kind: &&str| {
+            stored
+                .rules
+                .as_ref()
+                .is_some_and(|rules| !rules[*kind][0].is_null())
+        };
+        ensure!(
+            !["domainRules", "encodingRules"].iter().any(has_rules),
+            "the schema has rules, which may encrypt fields and which ottla does not run; write with a serializer that runs them"
+        );
+        let schema = registry.imports(&stored).await?.parse(&stored)?;
+        ensure!(
+            message.is_none() || schema.format() == Format::Protobuf,
+            "only a Protobuf schema has messages to choose from"
+        );
+        Ok(Some(Self {
+            id: id.or(stored.id).context(UNEXPECTED)?,
+            schema,
+            message: message.map_or(Message::First, Message::Named),
+        }))
+    }
+
+    fn encode(&self, json: &[u8]) -> Result<Vec<u8>> {
+        ensure!(
+            json.len() <= JSON_BYTES_MAX,
+            "it has more than {JSON_BYTES_MAX} bytes"
+        );
+        let value: Value = serde_json::from_slice(json).map_err(|error| {
+            let reason = error.to_string().replace(" at line 1 ", " at ");
+            anyhow!("it is not JSON ({reason}); write each record on one line, and put a string in double quotes")
+        })?;
+        let (indexes, payload) = self.schema.encode(&self.message, &value)?;
+        // The given text keeps numbers that the parser has rounded.
+        let payload = if self.schema.format() == Format::Json {
+            json.trim_ascii()
+        } else {
+            &payload
+        };
+        Ok([&[0][..], &self.id.to_be_bytes(), &indexes, payload].concat())
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Schemas {
+    /// For the key and for the value.
+    encoders: [Option<Encoder>; 2],
+    parsing: Parsing,
+}
+
+impl Schemas {
+    /// Returns `None` for a blank line, unless that stands for a null.
+    pub(super) fn line(&self, text: &[u8]) -> Result<Option<Given>> {
+        let line = self.parsing.line(text);
+        if text.trim_ascii().is_empty() && line.value.is_some() {
+            return Ok(None);
+        }
+        let given = Given {
+            key: line.key.map(<[u8]>::to_vec),
+            value: line.value.map(<[u8]>::to_vec),
+            ..Given::default()
+        };
+        self.encode(given, None).map(Some)
+    }
+
+    /// Whether keys, and whether values, are encoded.
+    pub(super) fn sides(&self) -> [bool; 2] {
+        self.encoders.each_ref().map(Option::is_some)
+    }
+
+    /// `fields` are those of the JSON record from which `given` was made. A null stays a null.
+    pub(super) fn encode(&self, mut given: Given, fields: Option<&Fields<'_>>) -> Result<Given> {
+        let sides = [
+            ("key", KEY_HEADER, &mut given.key),
+            ("value", VALUE_HEADER, &mut given.value),
+        ];
+        for (encoder, (side, header, bytes)) in self.encoders.iter().zip(sides) {
+            let json = fields
+                .and_then(|fields| fields.json_to_encode(side))
+                .or(bytes.as_deref());
+            if let (Some(encoder), Some(json)) = (encoder, json) {
+                *bytes = Some(encoder.encode(json).with_context(|| {
+                    format!("cannot encode the {side} with schema {}", encoder.id)
+                })?);
+                // Readers would prefer the id in this header to the new one.
+                given.headers.retain(|(name, _)| name != header.as_bytes());
+            }
+        }
+        Ok(given)
+    }
+}

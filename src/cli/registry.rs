@@ -1,0 +1,116 @@
+//! A client of a schema registry's REST API: the cluster's own through the Kafka port, or an outside one through HTTP.
+
+mod location;
+mod outside;
+mod stored;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use ottla_client::Client;
+use reqwest::Method;
+use serde_json::Value;
+use tokio::time::Instant;
+
+pub(crate) use self::location::{Location, check_url};
+use self::outside::Outside;
+pub(crate) use self::stored::{Reference, Stored, Version};
+
+/// A read that fails sooner than this is repeated once, because it may have used a connection that was closed while it was idle.
+const RETRY_WITHIN: Duration = Duration::from_secs(1);
+pub(crate) const UNEXPECTED: &str = "the answer is not that of a schema registry; check its URL";
+
+pub(crate) enum Registry {
+    Own(Client),
+    Outside(Outside),
+}
+
+/// The registry has answered with an error.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Refusal {
+    pub(crate) status: u16,
+    /// Confluent's `error_code`, or 0.
+    pub(crate) code: u64,
+    message: String,
+}
+
+impl Refusal {
+    pub(crate) const NO_SUBJECT: u64 = 40401;
+    pub(crate) const SOFTLY_DELETED: [u64; 2] = [40404, 40406];
+    pub(crate) const DISABLED: u64 = 40303;
+
+    pub(crate) fn code_of(error: &anyhow::Error) -> u64 {
+        error.downcast_ref().map_or(0, |it: &Self| it.code)
+    }
+
+    fn new(status: u16, body: &Value) -> Self {
+        let message = match body["message"].as_str() {
+            _ if status == 401 => "the registry needs a valid login: give --registry-user and --registry-password-file, or --registry-token-file".to_owned(),
+            Some(message) => format!("{message:.4000}"),
+            None => format!("the registry answered with HTTP status {status}; check its URL"),
+        };
+        Self {
+            status,
+            code: body["error_code"].as_u64().unwrap_or(0),
+            message,
+        }
+    }
+}
+
+impl Registry {
+    pub(crate) async fn get(&mut self, target: &str) -> Result<Value> {
+        let began = Instant::now();
+        match self.call(Method::GET, target, None).await {
+            Err(error) if !error.is::<Refusal>() && began.elapsed() < RETRY_WITHIN => {
+                self.call(Method::GET, target, None).await
+            }
+            answer => answer,
+        }
+    }
+
+    pub(crate) async fn call(
+        &mut self,
+        method: Method,
+        target: &str,
+        body: Option<Value>,
+    ) -> Result<Value> {
+        let body = body.map(|it| it.to_string()).unwrap_or_default();
+        let (status, answer) = match self {
+            Self::Own(client) => {
+                Box::pin(client.call_registry(method.as_str(), target, body.as_bytes()))
+                    .await
+                    .context(
+                        "cannot reach the cluster's schema registry (--registry names another one)",
+                    )?
+            }
+            Self::Outside(outside) => Box::pin(outside.call(method, target, body)).await?,
+        };
+        let answer = serde_json::from_slice(&answer).ok();
+        if !(200..300).contains(&status) {
+            return Err(Refusal::new(status, &answer.unwrap_or_default()).into());
+        }
+        answer.context(UNEXPECTED)
+    }
+}
+
+/// Encodes text for a URL.
+pub(crate) fn escaped(text: &str) -> String {
+    let piece = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    };
+    text.bytes().map(piece).collect()
+}
+
+/// A subject as a segment of a path. The refused names would vanish from the path, which would then address all subjects.
+pub(crate) fn segment(subject: &str) -> Result<String> {
+    ensure!(
+        !["", ".", ".."].contains(&subject),
+        "{subject:?} is not a valid name for a subject"
+    );
+    Ok(escaped(subject))
+}

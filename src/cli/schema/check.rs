@@ -1,0 +1,113 @@
+//! `ottla schema check`: asks the registry whether a subject's compatibility level admits a schema.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use reqwest::Method;
+use serde::Serialize;
+
+use super::{Common, file};
+use crate::output::{Report, printable};
+use crate::registry::{Refusal, UNEXPECTED, Version, segment};
+use crate::say;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The subject, such as orders-value
+    #[arg(value_name = "SUBJECT")]
+    subject: String,
+    /// The schema's file, or `-` for standard input
+    file: PathBuf,
+    #[command(flatten)]
+    flags: file::Flags,
+    /// Compare only with this version [default: the versions that a registration compares with]
+    #[arg(long, value_name = "N")]
+    version: Option<Version>,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Debug, Serialize)]
+struct Checked {
+    compatible: bool,
+    reasons: Vec<String>,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let (schema, name) = (options.flags.read(&options.file)?, options.file.display());
+    let (mut registry, subject) = (options.common.registry()?, &options.subject);
+    let failed = || format!("cannot check {name}");
+    let checked = match registry.versions(subject).await {
+        Err(error)
+            if Refusal::code_of(&error) == Refusal::NO_SUBJECT && options.version.is_none() =>
+        {
+            registry
+                .imports(&schema)
+                .await?
+                .parse(&schema)
+                .with_context(failed)?;
+            say(&format!(
+                "warning: subject {subject} does not exist, so any valid schema is compatible"
+            ));
+            Checked {
+                compatible: true,
+                reasons: Vec::new(),
+            }
+        }
+        Err(error) => return Err(error),
+        Ok(_) => {
+            let version = options
+                .version
+                .map(|it| format!("/{it}"))
+                .unwrap_or_default();
+            let target = format!(
+                "/compatibility/subjects/{}/versions{version}?verbose=true&normalize={}",
+                segment(subject)?,
+                options.flags.normalize
+            );
+            let answer = registry
+                .call(Method::POST, &target, Some(file::body(&schema)))
+                .await
+                .with_context(failed)?;
+            let reasons = answer["messages"].as_array().into_iter().flatten();
+            Checked {
+                compatible: answer["is_compatible"].as_bool().context(UNEXPECTED)?,
+                reasons: reasons
+                    .filter_map(|it| Some(it.as_str()?.to_owned()))
+                    .collect(),
+            }
+        }
+    };
+    // Registries call a malformed schema incompatible.
+    if !checked.compatible {
+        registry
+            .imports(&schema)
+            .await?
+            .parse(&schema)
+            .with_context(failed)?;
+    }
+    options.common.print(&checked)?;
+    ensure!(
+        checked.compatible,
+        "{name} is not compatible with subject {subject}; `ottla schema config {subject}` shows its compatibility level"
+    );
+    Ok(())
+}
+
+impl Report for Checked {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(
+            out,
+            "{}",
+            if self.compatible {
+                "compatible"
+            } else {
+                "incompatible"
+            }
+        )?;
+        self.reasons
+            .iter()
+            .try_for_each(|reason| writeln!(out, "  {}", printable(reason)))
+    }
+}

@@ -1,0 +1,117 @@
+//! `ottla schema enable`: turns on the cluster's registry, and can hand it the topic of an outside one.
+
+use std::io::{self, Write};
+
+use anyhow::{Result, ensure};
+use ottla_client::Topics;
+use ottla_config::registry::ENABLE;
+use ottla_metadata::record::SCHEMAS_SINCE;
+use ottla_metadata::schemas::{MANAGED, TOPIC, TOPIC_SETTINGS};
+use serde::Serialize;
+
+use crate::cluster::upgrade::levels;
+use crate::configs::{self, Change, Kind};
+use crate::output::{Report, print};
+use crate::{Reporting, confirm};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Take over the topic of an outside registry, which can no longer write to it afterwards
+    #[arg(long)]
+    take_over: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Enabled {
+    taken_over: bool,
+    /// Whether the topic still belongs to an outside registry.
+    left_alone: bool,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let (level, _) = levels(&mut client).await?;
+    // A cluster without a level is new.
+    ensure!(
+        !(1..SCHEMAS_SINCE.cast_signed()).contains(&level),
+        "the registry needs feature level {SCHEMAS_SINCE}, and the cluster works at level {level}: run `ottla cluster upgrade` first"
+    );
+    let metadata = client.metadata(Topics::All).await?;
+    let mut is_foreign = false;
+    if let Some(topic) = metadata.topics.get(TOPIC) {
+        let settings = configs::all(&mut client, Kind::Topic, TOPIC).await?;
+        is_foreign = !settings
+            .iter()
+            .any(|(key, value)| key == MANAGED && value.eq_ignore_ascii_case("true"));
+        ensure!(
+            !options.take_over || topic.partitions.len() == 1,
+            "{TOPIC} has several partitions, so it is not the topic of a schema registry; nothing was changed"
+        );
+    } else {
+        ensure!(
+            !options.take_over,
+            "there is no topic {TOPIC} to take over, or you may not describe it; leave out --take-over to start an empty registry"
+        );
+    }
+    let taken_over = is_foreign && options.take_over;
+    if taken_over && !options.yes {
+        let question = format!(
+            "The outside registry will no longer be able to write to {TOPIC}, so stop it first. Take over the topic?"
+        );
+        confirm::ask(&question, "nothing was changed")?;
+    }
+    let change = Change {
+        kind: Kind::Broker,
+        name: String::new(),
+        configs: vec![(ENABLE, Some("true".to_owned()))],
+    };
+    configs::alter(&mut client, &[change], false, ENABLE).await?;
+    if taken_over {
+        let configs = TOPIC_SETTINGS
+            .iter()
+            .map(|(key, value)| (*key, Some((*value).to_owned())))
+            .collect();
+        let change = Change {
+            kind: Kind::Topic,
+            name: TOPIC.to_owned(),
+            configs,
+        };
+        configs::alter(
+            &mut client,
+            &[change],
+            false,
+            "the registry is enabled, but cannot take over",
+        )
+        .await?;
+    }
+    print(
+        &Enabled {
+            taken_over,
+            left_alone: is_foreign && !taken_over,
+        },
+        options.reporting.format(),
+    )
+}
+
+impl Report for Enabled {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        writeln!(out, "the schema registry is enabled")?;
+        if self.taken_over {
+            writeln!(
+                out,
+                "it has taken over {TOPIC}, with all schemas and their ids"
+            )?;
+        } else if self.left_alone {
+            writeln!(
+                out,
+                "it is read-only, because {TOPIC} belongs to an outside registry and is left alone; to replace that registry, stop it and run `ottla schema enable --take-over`"
+            )?;
+        }
+        Ok(())
+    }
+}

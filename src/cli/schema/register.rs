@@ -1,0 +1,76 @@
+//! `ottla schema register`. A schema that the subject already has keeps its version and its id.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use reqwest::Method;
+use serde::Serialize;
+
+use super::{Common, file};
+use crate::output::{Report, Table, optional};
+use crate::registry::{UNEXPECTED, segment};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The subject; serializers use TOPIC-value and TOPIC-key
+    #[arg(value_name = "SUBJECT")]
+    subject: String,
+    /// The schema's file, or `-` for standard input
+    file: PathBuf,
+    #[command(flatten)]
+    flags: file::Flags,
+    /// Give the schema this id; this needs the mode IMPORT
+    #[arg(long, value_name = "ID")]
+    id: Option<u32>,
+    /// With --id, give the schema this version
+    #[arg(long, value_name = "N", requires = "id")]
+    version: Option<u32>,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Debug, Serialize)]
+struct Registered<'a> {
+    subject: &'a str,
+    version: Option<u64>,
+    id: u64,
+}
+
+pub(super) async fn run(options: Options) -> Result<()> {
+    let schema = options.flags.read(&options.file)?;
+    let mut body = file::body(&schema);
+    for (name, number) in [("id", options.id), ("version", options.version)] {
+        if let Some(number) = number {
+            body[name] = number.into();
+        }
+    }
+    let mut registry = options.common.registry()?;
+    let (subject, normalize) = (segment(&options.subject)?, options.flags.normalize);
+    let target = format!("/subjects/{subject}/versions?normalize={normalize}");
+    let answer = registry.call(Method::POST, &target, Some(body)).await;
+    let answer = answer.with_context(|| format!("cannot register {}", options.file.display()))?;
+    let id = answer["id"].as_u64().context(UNEXPECTED)?;
+    let mut version = answer["version"].as_u64();
+    // Older registries answer only with the id. The schema is registered even if this lookup fails.
+    if version.is_none() {
+        let target = format!("/subjects/{subject}?normalize={normalize}");
+        let found = registry
+            .call(Method::POST, &target, Some(file::body(&schema)))
+            .await;
+        version = found.ok().and_then(|found| found["version"].as_u64());
+    }
+    options.common.print(&Registered {
+        subject: &options.subject,
+        version,
+        id,
+    })
+}
+
+impl Report for Registered<'_> {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["SUBJECT", "VERSION", "ID"]);
+        table.row([&self.subject, &optional(self.version), &self.id]);
+        table.write(out)
+    }
+}
