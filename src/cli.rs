@@ -50,15 +50,18 @@ fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
         Err(error) => return Err(error.into()),
     };
     node.open_console(|command| {
-        Box::pin(ottla_cli::run_embedded(
-            command.arguments,
-            command.input,
-            Arc::new(command.relay),
+        let relay = Arc::new(command.relay);
+        Box::pin(ottla_cli::with_outside_registry(
+            command.registry_url.map(|url| url.expose().to_owned()),
+            ottla_cli::run_embedded(command.arguments, command.input, relay),
         ))
     });
     let dirs = node.config().storage.dirs.iter();
     for warning in dirs.filter_map(|dir| temporary_data_warning(&dir.canonicalize().ok()?)) {
         tracing::warn!(target: "ottla::cli::node", "{warning}");
+    }
+    if !ottla_platform::uses_linux_calls() {
+        tracing::info!(target: "ottla::cli::node", "this node uses portable system calls, which are meant for development: in production, use Linux without OTTLA_PORTABLE");
     }
     announce(&node)?;
     match node.wait() {

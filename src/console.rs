@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::LocalSet;
 
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, Secret};
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::security::ClientSecurity;
@@ -38,6 +38,8 @@ pub struct Invocation {
     pub input: Vec<u8>,
     /// Its way to the brokers.
     pub relay: Relay,
+    /// The outside schema registry that the operator has named. The URL may hold a password.
+    pub registry_url: Option<Secret>,
 }
 
 /// Runs a command. The command line lies above the node, so it is handed in.
@@ -50,6 +52,7 @@ pub struct Console {
     /// Connections to other nodes that no command uses now. Each command has its own: answers come in order, and a slow one would hold up the rest.
     idle: Mutex<Vec<Carriers>>,
     is_broker: bool,
+    registry_url: Option<Secret>,
     to_quorum: ClientSecurity,
     runner: OnceLock<Runner>,
     running: Arc<Semaphore>,
@@ -64,6 +67,7 @@ impl Console {
             monitor,
             idle: Mutex::default(),
             is_broker: config.roles.is_broker,
+            registry_url: config.registry.console_url.clone().map(Secret::from),
             to_quorum: to_quorum.clone(),
             runner: OnceLock::new(),
             running: Arc::new(Semaphore::new(RUNNING_MAX)),
@@ -108,6 +112,7 @@ impl Console {
             arguments,
             input,
             relay: Relay::new(broker.clone(), carriers.clone(), user),
+            registry_url: self.registry_url.clone(),
         };
         let (answer, answered) = oneshot::channel();
         let thread = self

@@ -31,7 +31,7 @@ pub struct Request {
 
 struct Allowed {
     command: &'static str,
-    /// The most positional arguments. A second one of `produce` would be a file.
+    /// The most positional arguments. A second one of `produce` or `schema diff` would be a file.
     names: usize,
     /// Flags that the page may give.
     flags: &'static str,
@@ -88,8 +88,13 @@ const ALLOWED: &[Allowed] = &[
     changes("topic restore", 1, "id as"),
     changes("topic purge", 1, "id").with(&["--yes"]),
     changes("topic trim", 1, "").with(&["--all", "--yes"]),
-    reads("find", 1, "key key-hex text field partition offset resume max-messages isolation"),
-    changes("produce", 1, "partition").with(&["--delivery-timeout=5s"]),
+    reads("find", 1, "key key-hex text field partition offset resume max-messages isolation decode"),
+    changes("produce", 1, "partition key-schema key-schema-id key-message value-schema value-schema-id value-message").with(&["--delivery-timeout=5s"]),
+    // None of these may be a change: an outside registry is called with the operator's login, not with the user's.
+    reads("schema list", 1, ""),
+    reads("schema show", 1, "version id"),
+    reads("schema diff", 1, "from to"),
+    reads("schema config", 1, ""),
     reads("producer list", 1, "partition"),
     reads("group list", 0, ""),
     reads("group describe", 1, ""),
@@ -109,8 +114,8 @@ const ALLOWED: &[Allowed] = &[
     changes("user delete", 1, "").with(&["--yes"]),
     reads("acl list", 0, ""),
     reads("acl check", 3, "host"),
-    changes("acl add", 0, "allow deny host operation topic group transactional-id cluster prefixed"),
-    changes("acl remove", 0, "allow deny host operation topic group transactional-id cluster prefixed").with(&["--yes"]),
+    changes("acl add", 0, "allow deny host operation topic group transactional-id subject cluster prefixed"),
+    changes("acl remove", 0, "allow deny host operation topic group transactional-id subject cluster prefixed").with(&["--yes"]),
     reads("quota list", 0, ""),
     changes("quota set", 2, "producer-byte-rate consumer-byte-rate request-percentage controller-mutation-rate connection-creation-rate"),
 ];
@@ -237,6 +242,9 @@ mod tests {
             ("log dump", &["x"][..], &[][..]),
             ("produce", &["t", "a-file"], &[]),
             ("topic list", &[], &["--bootstrap=other:1"]),
+            ("schema diff", &["s", "a-file"], &[]),
+            ("schema config", &[], &["--mode=IMPORT"]),
+            ("find", &["t"], &["--registry=http://127.0.0.1:1"]),
             ("topic list", &[], &["--"]),
             ("topic list", &[], &["-i"]),
             ("user create", &["u"], &["--new-password-file=x"]),

@@ -1,4 +1,4 @@
-//! The files of `web/`, built into the binary as they are. `vendor/` is protobuf.js 8.8.1 as it is published (BSD-3-Clause).
+//! The files of `web/`, built into the binary as they are.
 
 use std::sync::LazyLock;
 
@@ -13,8 +13,6 @@ const FILES: &[(&str, &[u8])] = files! {
     "icon.svg"
     "style.css"
     "api.js"
-    "avro.js"
-    "binary.js"
     "chart.js"
     "decode.js"
     "detect.js"
@@ -23,7 +21,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "format.js"
     "json.js"
     "main.js"
-    "protobuf.js"
+    "pasted.js"
     "table.js"
     "transfer.js"
     "units.js"
@@ -42,14 +40,13 @@ const FILES: &[(&str, &[u8])] = files! {
     "views/problems.js"
     "views/produce.js"
     "views/record.js"
+    "views/schemas.js"
     "views/search.js"
     "views/settings.js"
     "views/storage.js"
     "views/topic.js"
     "views/topics.js"
     "views/transactions.js"
-    "vendor/protobuf.min.js"
-    "vendor/protobuf.LICENSE"
 };
 
 /// The one file that is not in `web/`: it is made from the tables of settings.
@@ -78,10 +75,7 @@ mod tests {
     #[test]
     fn every_script_that_another_imports_is_built_in() {
         let mut count = 0;
-        for (name, bytes) in FILES
-            .iter()
-            .filter(|(name, _)| !name.starts_with("vendor/"))
-        {
+        for (name, bytes) in FILES {
             let text = std::str::from_utf8(bytes).unwrap();
             for line in text.lines().filter(|line| line.starts_with("import ")) {
                 let path = line.split('"').nth(1).unwrap();

@@ -1,12 +1,10 @@
-// Turns the bytes of a message into text. A schema is kept in this browser, one for each topic.
+// Turns the bytes of a message into text. Whatever needs a schema has been decoded by the node.
 
-import { avroDecoder } from "./avro.js";
 import { asFixed, asText, schemaIdOf } from "./detect.js";
-import { h } from "./dom.js";
-import { dialog, field } from "./form.js";
 import { fromBase64, reason, toHex } from "./format.js";
 import { indented } from "./json.js";
-import { protobufDecoder } from "./protobuf.js";
+
+/** @import { Message } from "./reports" */
 
 /**
  * @typedef {object} Decoded
@@ -14,11 +12,11 @@ import { protobufDecoder } from "./protobuf.js";
  * @property {string} format
  * @property {boolean} [isJson] The text is JSON, whatever the bytes were.
  * @property {boolean} [isGuess] Only the length of the bytes speaks for this format.
- * @property {number} [schemaId] From the header of a schema registry's serializer.
+ * @property {number | string} [schemaId] From the header of a schema registry's serializer.
+ * @property {boolean} [isUnverified] The text may come from the wrong schema.
  * @property {string} [problem]
  */
 /** @typedef {(data: Uint8Array, isLine: boolean) => Decoded} Decoder With `isLine` the text is not laid out, and hex is cut short. */
-/** @typedef {{ text: string, message: string }} Schema */
 
 /** @type {[string, string][]} */
 export const FORMATS = [["", "Auto"], ["json", "JSON"], ["text", "Text"], ["hex", "Hex"], ["avro", "Avro"], ["protobuf", "Protobuf"]];
@@ -57,24 +55,17 @@ function json(data, isLine) {
   return { text: isLine ? source : indented(source), format: "JSON", isJson: true, schemaId: schemaIdOf(data) };
 }
 
-const protobufByNumbers = structured("Protobuf", await protobufDecoder("", ""));
-const avroString = structured("Avro", avroDecoder('"string"'));
-
 /**
  * What can be read of data behind a registry's header without its schema.
  * @type {Decoder}
  */
 function framed(data, isLine) {
-  const attempts = [/^[[{]/.test(String.fromCharCode(data[5] ?? 0)) && json, data[5] === 0 && data.length > 6 && protobufByNumbers, avroString];
-  for (const attempt of attempts) {
-    try {
-      if (attempt) return attempt(data, isLine);
-    } catch {
-      // The next format may fit.
-    }
+  try {
+    if (/^[[{]/.test(String.fromCharCode(data[5] ?? 0))) return json(data, isLine);
+  } catch {
+    // Binary data may start with a bracket too.
   }
-  const schemaId = schemaIdOf(data);
-  return { ...hex(isLine ? data.subarray(5) : data, isLine), schemaId, problem: `This was written with schema ${schemaId} of a schema registry. To decode values, enter that schema under Filters > Schema.` };
+  return { ...hex(isLine ? data.subarray(5) : data, isLine), schemaId: schemaIdOf(data) };
 }
 
 /**
@@ -98,87 +89,44 @@ export function plain(data, isLine) {
  * A binary key that has the length of an integer or a UUID usually is one.
  * @type {Decoder}
  */
-export function keyDecoder(data, isLine) {
+function keyDecoder(data, isLine) {
   const decoded = plain(data, isLine);
   const fixed = decoded.format === "Hex" && !decoded.schemaId && asFixed(data);
   return fixed ? { ...fixed, isGuess: true } : decoded;
 }
 
+/** @param {string} format As a registry spells it. */
+export const formatName = (format) => new Map([["AVRO", "Avro"], ["PROTOBUF", "Protobuf"], ["JSON", "JSON Schema"]]).get(format) ?? format;
+
 /**
- * @param {string} format
- * @param {(data: Uint8Array) => unknown} read
+ * The message without the fields that decoding has added.
+ * @param {Message} message
+ */
+export const storedJson = (message) => JSON.stringify(message, (name, value) => (/^(key|value)_(schema|text|error)$/.test(name) ? undefined : value));
+
+/**
+ * The decoder for the key or the value of one message. What does not fit the format is shown as it is, with the reason.
+ * @param {Message} message
+ * @param {"key" | "value"} side
+ * @param {string} [format] One of FORMATS.
  * @returns {Decoder}
  */
-function structured(format, read) {
-  const exact = (/** @type {string} */ _, /** @type {unknown} */ value) => {
-    if (typeof value === "bigint") return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
-    return typeof value === "number" && !Number.isFinite(value) ? String(value) : value;
-  };
-  return (data, isLine) => ({ text: JSON.stringify(read(data), exact, isLine ? 0 : 2), format, isJson: true, schemaId: schemaIdOf(data) });
-}
-
-/** @param {Schema} schema */
-const isAvro = (schema) => /^\s*["[{]/.test(schema.text);
-
-/** @param {Schema} schema */
-const compile = async (schema) => (isAvro(schema) ? structured("Avro", avroDecoder(schema.text)) : structured("Protobuf", await protobufDecoder(schema.text, schema.message)));
-
-/**
- * @param {string} topic
- * @returns {Schema | null}
- */
-const schemaOf = (topic) => JSON.parse(localStorage.getItem(`schema ${topic}`) ?? "null");
-
-/**
- * What does not fit the format is shown as it is, with the reason.
- * @param {string} topic
- * @param {string} format One of FORMATS.
- * @returns {Promise<Decoder>}
- */
-export async function decoderFor(topic, format) {
-  /** @returns {Promise<Decoder>} */
-  async function choose() {
-    const schema = schemaOf(topic);
-    if (schema && ["", isAvro(schema) ? "avro" : "protobuf"].includes(format)) return compile(schema);
-    if (format === "protobuf") return compile({ text: "", message: "" });
-    if (format === "avro") throw new Error("Avro can't be read without its schema: enter it under Filters > Schema");
-    return new Map([["json", json], ["text", text], ["hex", hex]]).get(format) ?? plain;
-  }
-  const decode = await choose().catch((error) => /** @type {Decoder} */ (() => {
-    throw error;
-  }));
+export function decoderFor(message, side, format = "") {
+  const [schema, source, error] = [message[`${side}_schema`], message[`${side}_text`], message[`${side}_error`]];
+  const [chosen, detect] = [new Map([["json", json], ["text", text], ["hex", hex]]).get(format), side === "key" ? keyDecoder : plain];
+  const schemaId = schema?.id ?? undefined;
   return (data, isLine) => {
     try {
-      return decode(data, isLine);
-    } catch (error) {
-      return { ...plain(data, isLine), problem: `Not decoded: ${reason(error)}` };
+      if (chosen) return chosen(data, isLine);
+    } catch (failure) {
+      return { ...detect(data, isLine), problem: `Not decoded: ${reason(failure)}` };
     }
+    if (source !== undefined) {
+      const doubt = error ? { isUnverified: true, problem: `Unverified: ${error}` } : {};
+      return { text: isLine ? source : indented(source), format: formatName(schema?.format ?? ""), isJson: true, schemaId, ...doubt };
+    }
+    const why = error ?? (format === "avro" && "Avro can't be read without its schema: enter it under Filters > Schema");
+    const detected = detect(data, isLine);
+    return why ? { ...detected, schemaId: detected.isGuess ? undefined : schemaId, problem: `Not decoded: ${why}` } : detected;
   };
-}
-
-/**
- * Asks for the schema of a topic's values.
- * @param {string} topic
- * @param {() => void} changed
- */
-export function chooseSchema(topic, changed) {
-  const known = schemaOf(topic);
-  const source = field("An Avro schema (.avsc) or Protobuf definitions (.proto); empty for none", "text", { rows: 12, value: known?.text ?? "" });
-  const file = h("input", { type: "file", "aria-label": "Read the schema from a file" });
-  file.addEventListener("change", async () => {
-    const [area, chosen] = [source.querySelector("textarea"), file.files?.[0]];
-    if (area && chosen) area.value = await chosen.text();
-  });
-  const message = field("Protobuf message", "message", { value: known?.message ?? "", placeholder: "the first one" });
-  const about = h("p", { class: "dim" }, "It stays in this browser. The header that a schema registry's serializer puts before a value is skipped.");
-  dialog({ title: `Schema of ${topic}`, action: "Use", isChange: false }, [source, file, message, about], async (value) => {
-    const schema = { text: value("text").trim(), message: value("message").trim() };
-    if (schema.text) {
-      await compile(schema);
-      localStorage.setItem(`schema ${topic}`, JSON.stringify(schema));
-    } else {
-      localStorage.removeItem(`schema ${topic}`);
-    }
-    changed();
-  });
 }

@@ -1,6 +1,5 @@
 // Recognises what bytes hold when nobody has said so: text, a number, a UUID, or the header of a schema registry.
 
-import { utf8 } from "./binary.js";
 import { fromHex, toHex } from "./format.js";
 
 /** @param {Uint8Array} data */
@@ -17,7 +16,7 @@ export function asText(data) {
   const controls = data.subarray(0, 1000).filter((byte) => byte < 32 && ![9, 10, 13, 27].includes(byte)).length;
   if (data[0] === 0 || controls > Math.min(1000, data.length) / 10) return null;
   try {
-    return utf8(data);
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(data);
   } catch {
     return null;
   }

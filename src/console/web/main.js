@@ -12,6 +12,7 @@ import { groups } from "./views/groups.js";
 import { mirror, mirrors } from "./views/mirrors.js";
 import { overview } from "./views/overview.js";
 import { problem } from "./views/problems.js";
+import { schemas, subject } from "./views/schemas.js";
 import { storage } from "./views/storage.js";
 import { topic } from "./views/topic.js";
 import { topics } from "./views/topics.js";
@@ -23,6 +24,7 @@ import { transaction, transactions } from "./views/transactions.js";
 const VIEWS = [
   { title: "Overview", all: overview, one: problem },
   { title: "Topics", all: topics, one: topic },
+  { title: "Schemas", all: schemas, one: subject },
   { title: "Groups", all: groups, one: group },
   { title: "Transactions", all: transactions, one: transaction },
   { title: "Brokers", all: brokers, one: broker },

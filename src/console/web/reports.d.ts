@@ -55,7 +55,11 @@ export interface Transfers {
 export interface Backup { moment_ms: number; bytes: number }
 export interface Quota { entity: Record<string, string | null>; key: string; value: number | null }
 
+export interface Subject { subject: string; version: number; id: number; format: string }
+export interface WrittenWith { id: number | string | null; format: string | null }
+
 export interface Message {
+  key_schema?: WrittenWith; key_text?: string; key_error?: string; value_schema?: WrittenWith; value_text?: string; value_error?: string;
   topic: string; partition: number; offset: number; timestamp: number; truncated?: boolean;
   key: string | null; key_base64?: string; value: string | null; value_base64?: string;
   headers: { key: string; value: string | null; value_base64?: string }[];
@@ -86,9 +90,13 @@ export interface Reports {
   "topic describe": { topics: [Description, ...Description[]] };
   find: {
     records: Message[]; searched: number; timed_out: boolean; has_more: boolean; resume: string;
-    leaderless: number[]; unreadable: { partition: number; offset: number; reason: string }[]; uncommitted: number[];
+    leaderless: number[]; unreadable: { partition: number; offset: number; reason: string }[]; uncommitted: number[]; undecoded?: { records: number; reason: string };
   };
   produce: { partitions: { partition: number; first_offset: number | null }[] };
+  "schema list": { subjects: Subject[]; has_more: boolean };
+  "schema show": Subject & { schema: string; versions: number[]; references: { name: string; subject: string; version: number }[]; used_by: { subject: string; version: number }[] };
+  "schema diff": { lines: string[]; backward_problems: string[]; forward_problems: string[] };
+  "schema config": { compatibility: string | null; mode: string | null };
   "producer list": { producers: Producer[] };
   "group describe": { groups: [Counts & { state: string; type: string; members: Member[]; coordinator: { id: number }; lag: number | null; partitions: Progress[]; problems?: string[] }] };
   "group config list": { settings: Setting[] };

@@ -37,11 +37,11 @@ def give_schema(tab: Tab, file: str, message: str = "") -> None:
 
 
 def avro(tab: Tab, lab: Lab) -> None:
-    as_it_is = {"id": 0, "paid": True, "weight": 0.25, "ratio": -1e-9, "state": "SENT", "note": None, "coupon": "T\u00e9",
+    as_it_is = {"id": 0, "large": -2**63, "paid": True, "weight": 0.25, "ratio": -1e-9, "state": "SENT", "note": None, "coupon": "T\u00e9",
                 "lines": [{"item": "tea", "count": -3}, {"item": "cup", "count": 2**31 - 1}], "gift": {"item": "spoon", "count": 1},
                 "stock": {"north": [1, 2], "__proto__": []}, "chain": {"next": {"next": None}}}
     at = datetime.datetime(2026, 1, 31, 8, 0, 0, 123000, datetime.UTC)
-    converted = {"large": (-2**63, str(-2**63)), "digest": (b"\xca\xfe", "ca fe"), "raw": (b"\0\xff", "00 ff"),
+    converted = {"digest": (b"\xca\xfe", "yv4="), "raw": (b"\0\xff", "AP8="),
                  "price": (decimal.Decimal("-0.05"), "-0.05"), "day": (at.date(), "2026-01-31"), "at": (at, "2026-01-31T08:00:00.123Z"),
                  "exactly": (at.replace(microsecond=123456), "2026-01-31T08:00:00.123456Z"), "token": (uuid.UUID(int=7), str(uuid.UUID(int=7)))}
     written, shown = ({**as_it_is, **{name: pair[side] for name, pair in converted.items()}} for side in (0, 1))
@@ -56,7 +56,8 @@ def avro(tab: Tab, lab: Lab) -> None:
     tab.says("Avro can't be read without its schema")
     give_schema(tab, "order.avsc")
     shown_value(tab, "cut")
-    tab.says("Not decoded: the bytes end")
+    tab.says("Not decoded: ")
+    tab.says("the record ends")
     expect(tab, "bare", shown)
     tab.page.reload()
     expect(tab, "registry", shown)
@@ -74,9 +75,11 @@ def protobuf(tab: Tab, lab: Lab) -> None:
         return bytes(json_format.ParseDict(fields, kind()).SerializeToString())
 
     line, refund = {"item": "tea", "count": -3}, {"reason": "cold", "cents": 250}
-    order = {"id": str(2**64 - 1), "debt": -7, "paid": True, "weight": 0.25, "ratio": -1e-9, "state": "SENT", "lines": [line, {"item": "T\u00e9"}],
-             "sizes": [1, -2, 300], "history": ["SENT", "OPEN"], "stock": {"north": 4, "south": 0}, "by_number": {"0": line, "7": {}},
-             "card": "visa", "check_sum": 2**32 - 1, "previous": {"debt": 1}}
+    # These are not in the bytes, but they are shown.
+    defaults = {"id": 0, "paid": False, "weight": 0, "ratio": 0, "state": "OPEN", "lines": [], "sizes": [], "history": [], "stock": {}, "by_number": {}, "check_sum": 0}
+    order = {"id": 2**64 - 1, "debt": -7, "paid": True, "weight": 0.25, "ratio": -1e-9, "state": "SENT", "lines": [line, {"item": "T\u00e9", "count": 0}],
+             "sizes": [1, -2, 300], "history": ["SENT", "OPEN"], "stock": {"north": 4, "south": 0}, "by_number": {"0": line, "7": {"item": "", "count": 0}},
+             "card": "visa", "check_sum": 2**32 - 1, "previous": defaults | {"debt": 1}}
     value, other = encoded(types["shop.Order"], order), encoded(types["shop.Refund"], refund)
     lab.ottla("topic create protobuf -p 1")
     # After the id comes the path to the message: its length and the indexes, in zigzag. A lone zero is the first message.

@@ -15,7 +15,7 @@ const options = (...words) => words.map((word) => /** @type {[string, string]} *
 const flag = (/** @type {string} */ name) => name.replace(/(?<=[a-z])(?=[A-Z])|_/g, "-").toLowerCase();
 
 const OPERATIONS = options("read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action", "idempotent-write", "all");
-const RESOURCES = options("topic", "group", "transactional-id", "cluster");
+const RESOURCES = options("topic", "group", "transactional-id", "subject", "cluster");
 const LIMITS = options("producer-byte-rate", "consumer-byte-rate", "request-percentage", "controller-mutation-rate", "connection-creation-rate");
 
 /** @param {Place} place */
@@ -73,7 +73,8 @@ const removeAcl = (acl) => run("acl remove", [], {
 
 /** @param {Place} place */
 function acls(place) {
-  const resource = (/** @type {Acl} */ acl) => `${acl.resource_type} ${acl.name}${flag(acl.pattern_type) === "prefixed" ? " (prefix)" : ""}`;
+  const named = (/** @type {Acl} */ acl) => `${acl.resource_type} ${acl.name}`.replace(/^Topic @subject:/, "Subject ");
+  const resource = (/** @type {Acl} */ acl) => `${named(acl)}${flag(acl.pattern_type) === "prefixed" ? " (prefix)" : ""}`;
   const list = table((/** @type {Acl} */ acl) => JSON.stringify(acl), [
     { title: "Principal", value: (acl) => acl.principal },
     { title: "Operation", value: (acl) => `${acl.permission} ${acl.operation}`, show: (acl) => [badge(acl.permission, flag(acl.permission) === "allow" ? "good" : "bad"), ` ${acl.operation}`] },

@@ -1,9 +1,9 @@
 // The message browser: a search, page by page, or a live tail. The search stands in the address, so it can be passed on.
 
 import { commandLine, poll, run } from "../api.js";
-import { chooseSchema, decoderFor } from "../decode.js";
 import { button, fill, h, href, notice, row, sentence } from "../dom.js";
 import { clip, count, reason } from "../format.js";
+import { chooseSchema, pasted } from "../pasted.js";
 import { exportMessages } from "./export.js";
 import { record } from "./record.js";
 import { searchForm } from "./search.js";
@@ -19,7 +19,8 @@ const TAIL_MAX = 200;
  * Says which parts of the topic the search could not read. It is empty if there are none.
  * @param {Reports["find"]} found
  */
-const unsearched = ({ leaderless, unreadable }) => [
+const unsearched = ({ leaderless, unreadable, undecoded }) => [
+  undecoded && `A match may be missing, because ${count(undecoded.records)} of the messages could not be decoded with certainty: ${undecoded.reason}.`,
   leaderless.length > 0 && `Partitions without a leader were not searched: ${leaderless.join(", ")}.`,
   ...unreadable.map(({ partition, offset, reason: why }) => `Partition ${partition} could not be read at offset ${offset}: ${why}.`),
 ].filter(Boolean).join(" ");
@@ -37,21 +38,25 @@ function conclusion(found) {
  */
 export function messages({ signal, query }, topic) {
   const live = button("Live", () => (live.ariaPressed === "true" ? stop() : tail()));
-  const save = button("Export", () => exportMessages(topic, last.flags.offset ? shown : shown.toReversed(), decoder));
-  const form = searchForm(query, [live, save], button("Schema\u2026", () => chooseSchema(topic, redraw)));
+  const save = button("Export", () => exportMessages(topic, last.flags.offset ? shown : shown.toReversed(), form.format()));
+  const form = searchForm(query, [live, save], button("Schema\u2026", () => chooseSchema(topic, restart)));
   const [trouble, list, status, command] = [notice(), h("div"), h("span", { class: "dim", role: "status" }), h("code", { class: "command" })];
   const more = button("", () => search(true));
   /** @type {Message[]} */
   let shown = [];
-  let decoder = decoderFor(topic, form.format());
+  let input = "";
   let running = new AbortController();
   /** @type {{ flags: Flags, resume: string, searched: number }} */
   let last = { flags: {}, resume: "", searched: 0 };
 
+  function restart() {
+    if (live.ariaPressed === "true") tail();
+    else void search(false);
+  }
+
   function redraw() {
-    decoder = decoderFor(topic, form.format());
     const isOpen = [...list.children].map((node) => node.hasAttribute("open"));
-    list.replaceChildren(...shown.map((message, at) => record(message, decoder, Boolean(isOpen[at]))));
+    list.replaceChildren(...shown.map((message, at) => record(message, form.format(), Boolean(isOpen[at]))));
   }
 
   /** Ends what runs; the signal is that of what runs next. */
@@ -72,6 +77,7 @@ export function messages({ signal, query }, topic) {
     shown = [];
     list.replaceChildren();
     save.disabled = true;
+    input = pasted(topic, form.format());
     return form.flags();
   }
 
@@ -83,10 +89,10 @@ export function messages({ signal, query }, topic) {
     fill(command, clip(commandLine("find", [topic], last.flags)));
     fill(status, "Searching\u2026");
     try {
-      const found = await run("find", [topic], { ...last.flags, resume: last.resume });
+      const found = await run("find", [topic], { ...last.flags, resume: last.resume }, input);
       if (own.aborted) return;
       last = { flags: last.flags, resume: found.resume, searched: last.searched + found.searched };
-      list.append(...found.records.map((message, at) => record(message, decoder, Boolean(last.flags.key) && shown.length + at === 0)));
+      list.append(...found.records.map((message, at) => record(message, form.format(), Boolean(last.flags.key) && shown.length + at === 0)));
       shown.push(...found.records);
       save.disabled = shown.length === 0;
       fill(status, `${count(shown.length)} found in ${count(last.searched)} searched. ${conclusion(found)}`);
@@ -109,17 +115,17 @@ export function messages({ signal, query }, topic) {
     // The tail lists the newest message first, as a search without a start does.
     last = { flags: {}, resume: "", searched: 0 };
     live.ariaPressed = "true";
-    fill(command, clip(commandLine("consume", [topic])));
+    fill(command, clip(commandLine("consume", [topic], { decode: true })));
     fill(status, "Waiting for new messages\u2026");
     void poll(own, 1000, async () => {
       try {
-        const found = await run("find", [topic], { ...flags, resume });
+        const found = await run("find", [topic], { ...flags, resume }, input);
         if (own.aborted) return;
         // A topic that is faster than the page is followed at its end.
         resume = found.has_more ? (await run("find", [topic], flags)).resume : found.resume;
         if (own.aborted) return;
         const fresh = found.records.reverse();
-        list.prepend(...fresh.map((message) => record(message, decoder, false)));
+        list.prepend(...fresh.map((message) => record(message, form.format(), false)));
         shown = [...fresh, ...shown].slice(0, TAIL_MAX);
         save.disabled = shown.length === 0;
         while (list.children.length > TAIL_MAX) list.lastElementChild?.remove();
@@ -135,7 +141,7 @@ export function messages({ signal, query }, topic) {
     event.preventDefault();
     void search(false);
   });
-  form.formatField.addEventListener("change", redraw);
+  form.formatField.addEventListener("change", () => (input === pasted(topic, form.format()) ? redraw() : restart()));
   // A message that was just produced shows on the first page of the newest ones.
   addEventListener("changed", () => live.ariaPressed !== "true" && !last.flags.offset && shown.length <= Number(last.flags["max-messages"]) && search(false), { signal });
   addEventListener("emptied", () => search(false), { signal });

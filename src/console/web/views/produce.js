@@ -7,11 +7,12 @@ import { fill, h } from "../dom.js";
 import { choice, dialog, field, valuesOf } from "../form.js";
 import { fromHex, toBase64, toHex, visible } from "../format.js";
 
+/** @import { Flags } from "../api.js" */
 /** @import { Values } from "../form.js" */
 /** @import { Message } from "../reports" */
 
 /** @type {[string, string][]} */
-const ENCODINGS = [["text", "Text"], ["hex", "Hex"], ["null", "Null"]];
+const ENCODINGS = [["text", "Text"], ["hex", "Hex"], ["schema", "By schema"], ["null", "Null"]];
 
 /**
  * A key or a value as its two fields hold it.
@@ -24,6 +25,25 @@ function editable(data) {
 }
 
 /**
+ * The fields for the key or the value of a found message. Only Avro and JSON are offered as JSON, because a Protobuf schema may have several messages.
+ * @param {Message} message
+ * @param {"key" | "value"} name
+ */
+function prefilled(message, name) {
+  const [schema, text] = [message[`${name}_schema`], message[`${name}_text`]];
+  if (text && typeof schema?.id === "number" && schema.format !== "PROTOBUF" && !message[`${name}_error`]) return { text, encoding: "schema", schema: String(schema.id) };
+  return { ...editable(bytesOf(message[name], message[`${name}_base64`])), schema: "" };
+}
+
+/**
+ * @param {"key" | "value"} name
+ * @param {string} value
+ */
+const schemaFields = (name, value) => h("div", { class: "split" },
+  field(`Schema of the JSON ${name}: a subject, SUBJECT:VERSION or an ID`, `${name}_schema`, { value, placeholder: `TOPIC-${name}` }),
+  field("Protobuf message", `${name}_message`, { placeholder: "the first one" }));
+
+/**
  * A key or a value as `ottla produce --json` takes it.
  * @param {"key" | "value"} name
  * @param {string} text
@@ -32,6 +52,8 @@ function editable(data) {
 function encoded(name, text, encoding) {
   if (encoding === "null" || (name === "key" && !text)) return { [name]: null };
   if (encoding === "text") return { [name]: text };
+  // As bytes, the JSON reaches the node with its long numbers intact.
+  if (encoding === "schema") return { [`${name}_base64`]: toBase64(new TextEncoder().encode(text)) };
   const digits = text.replace(/\s/g, "");
   if (digits.length % 2 > 0 || /[^0-9a-f]/i.test(digits)) throw new Error(`A ${name} in hex consists of pairs of the digits 0-9 and a-f.`);
   return { [name]: null, [`${name}_base64`]: toBase64(fromHex(digits)) };
@@ -66,11 +88,19 @@ function headersOf(text, originals) {
  * @param {Message} [original]
  */
 function contentOf(now, initial, original) {
+  /** @type {Flags} */
+  const flags = { partition: now("partition") };
   const part = (/** @type {"key" | "value"} */ name, /** @type {string} */ encoding) => {
-    if (!original || now(name) !== initial(name) || now(encoding) !== initial(encoding)) return encoded(name, now(name), now(encoding));
-    return { [name]: original[name], [`${name}_base64`]: original[`${name}_base64`] };
+    const isEdited = [name, encoding, `${name}_schema`].some((one) => now(one) !== initial(one));
+    if (original && !isEdited) return { [name]: original[name], [`${name}_base64`]: original[`${name}_base64`] };
+    if (now(encoding) === "schema") {
+      const schema = now(`${name}_schema`).trim() || `${now("topic")}-${name}`;
+      flags[/^\d+$/.test(schema) ? `${name}-schema-id` : `${name}-schema`] = schema;
+      flags[`${name}-message`] = now(`${name}_message`);
+    }
+    return encoded(name, now(name), now(encoding));
   };
-  return { ...part("key", "key_encoding"), ...part("value", "encoding"), headers: headersOf(now("headers"), original?.headers ?? []) };
+  return { flags, record: { ...part("key", "key_encoding"), ...part("value", "encoding"), headers: headersOf(now("headers"), original?.headers ?? []) } };
 }
 
 /**
@@ -78,27 +108,36 @@ function contentOf(now, initial, original) {
  * @param {Message} [original]
  */
 export function produce(topic, original) {
-  const blank = { text: "", encoding: "text" };
-  const key = original && (original.key !== null || original.key_base64) ? editable(bytesOf(original.key, original.key_base64)) : blank;
-  const value = original ? editable(bytesOf(original.value, original.value_base64)) : blank;
+  const blank = { text: "", encoding: "text", schema: "" };
+  const key = original && (original.key !== null || original.key_base64) ? prefilled(original, "key") : blank;
+  const value = original ? prefilled(original, "value") : blank;
   const outcome = h("p", { class: "good", role: "status" });
   const partition = field("Partition", "partition", { type: "number", min: 0, placeholder: "Auto", value: original?.partition ?? "" });
+  const [keySchema, valueSchema] = [schemaFields("key", key.schema), schemaFields("value", value.schema)];
   const children = [
-    h("div", { class: "split" }, field("Key (optional)", "key", { value: key.text }), choice("Key format", "key_encoding", ENCODINGS.slice(0, 2), key.encoding)),
+    h("div", { class: "split" }, field("Key (optional)", "key", { value: key.text }), choice("Key format", "key_encoding", ENCODINGS.slice(0, 3), key.encoding)),
+    keySchema,
     field("Value", "value", { rows: 7, value: value.text }),
     choice("Value format", "encoding", ENCODINGS, value.encoding),
+    valueSchema,
     field("Headers, one NAME=VALUE per line", "headers", { rows: 3, value: original?.headers.map(headerLine).join("\n") ?? "" }),
     h("div", { class: "split" }, field("Topic", "topic", { value: topic, required: true }), partition),
     outcome,
   ];
   const { fields } = dialog({ title: original ? "Send the message again" : "Produce a message", action: "Send" }, children, async (now) => {
     fill(outcome);
-    const record = JSON.stringify(contentOf(now, initial, original));
-    const [written] = (await run("produce", [now("topic")], { partition: now("partition") }, record)).partitions;
+    const { flags, record } = contentOf(now, initial, original);
+    const [written] = (await run("produce", [now("topic")], flags, JSON.stringify(record))).partitions;
     fill(outcome, `Written to partition ${written?.partition} at offset ${written?.first_offset}.`);
     return "stay";
   });
   const initial = valuesOf(fields);
+  const adjust = () => {
+    const now = valuesOf(fields);
+    [keySchema.hidden, valueSchema.hidden] = [now("key_encoding") !== "schema", now("encoding") !== "schema"];
+  };
+  adjust();
+  fields.addEventListener("input", adjust);
   fields.addEventListener("input", ({ target }) => {
     const { name } = /** @type {HTMLInputElement} */ (target);
     const [number, encoding] = [partition.querySelector("input"), fields.querySelector("select[name=encoding]")];

@@ -1,14 +1,15 @@
 // One message: a line, and all of it when it is opened.
 
 import { user } from "../api.js";
-import { bytesOf, keyDecoder, plain, wholeText } from "../decode.js";
+import { bytesOf, decoderFor, plain, storedJson, wholeText } from "../decode.js";
 import { button, fill, h, row, stack } from "../dom.js";
 import { bytes, clip, count, time, toHex } from "../format.js";
 import { coloured, tree } from "../json.js";
 import { copyButton, download } from "../transfer.js";
 import { produce } from "./produce.js";
+import { schemaLink } from "./schemas.js";
 
-/** @import { Decoded, Decoder } from "../decode.js" */
+/** @import { Decoder } from "../decode.js" */
 /** @import { Message } from "../reports" */
 
 /** More is drawn on request: a browser takes long to lay out a megabyte. */
@@ -16,18 +17,16 @@ const SHOWN_MAX = 20_000;
 /** Longer JSON is shown without colours and folds, which take several elements a line. */
 const COLOURED_MAX = 300_000;
 
-/** @param {Decoded} decoded */
-const formatOf = ({ format, schemaId }) => (schemaId ? `${format}, schema ID ${schemaId}` : format);
-
 /**
  * Bytes that are not plainly text or JSON carry the name of their format.
  * @param {Uint8Array | null} data
  * @param {Decoder} decode
  */
 function line(data, decode) {
-  if (!data?.length) return h("span", { class: "dim" }, data ? "empty" : "null");
-  const { text, format, schemaId, isJson } = decode(data, true);
-  const tag = schemaId ? `schema ${schemaId}` : !["Text", "JSON"].includes(format) && format;
+  if (!data) return h("span", { class: "dim" }, "null");
+  const { text, format, schemaId, isJson, isUnverified } = decode(data, true);
+  if (!text) return h("span", { class: "dim" }, "empty");
+  const tag = schemaId ? `schema ${clip(String(schemaId), 10)}${isUnverified ? ", unverified" : ""}` : !["Text", "JSON"].includes(format) && format;
   return h("span", { "data-format": tag }, isJson ? coloured(clip(text)) : clip(text));
 }
 
@@ -39,16 +38,16 @@ function line(data, decode) {
 function part(title, data, decode) {
   if (data === null) return h("p", { class: "dim" }, `${title}: null`);
   const decoded = decode(data, false);
-  const { text, format, problem, isJson, isGuess } = decoded;
+  const { text, format, problem, isJson, isGuess, schemaId } = decoded;
   const content = (/** @type {string} */ shown) => (isJson && shown.length <= COLOURED_MAX ? tree(shown) : shown);
   const body = h("pre", { class: isJson ? "json" : format === "Hex" && "hex", tabindex: 0 }, content(clip(text, SHOWN_MAX)));
   const all = button(`Show all ${count(text.length)} characters`, () => {
     fill(body, content(text));
     all.remove();
   });
-  const about = [title, bytes(data.length), formatOf(decoded), isGuess && `hex ${toHex(data)}`].filter(Boolean).join(" \u00b7 ");
+  const about = [title, bytes(data.length), format, isGuess && `hex ${toHex(data)}`].filter(Boolean).join(" \u00b7 ");
   return stack(
-    row(h("span", { class: "dim grow" }, about), copyButton(`Copy ${title.toLowerCase()}`, () => wholeText(decoded, data))),
+    row(h("span", { class: "dim grow" }, about, schemaId ? [", ", schemaLink(schemaId)] : []), copyButton(`Copy ${title.toLowerCase()}`, () => wholeText(decoded, data))),
     problem && h("p", { class: "warn" }, problem),
     body,
     text.length > SHOWN_MAX && h("div", {}, all),
@@ -66,24 +65,24 @@ function headers({ headers: all }) {
 
 /**
  * @param {Message} message
- * @param {Promise<Decoder>} decoder
+ * @param {string} format
  * @param {boolean} isOpen
  */
-export function record(message, decoder, isOpen) {
+export function record(message, format, isOpen) {
   const { topic, partition, offset } = message;
   const [key, value] = [bytesOf(message.key, message.key_base64), bytesOf(message.value, message.value_base64)];
-  const valueLine = h("span", { class: "mono" });
+  const [keyDecoder, valueDecoder] = [decoderFor(message, "key"), decoderFor(message, "value", format)];
+  const valueLine = h("span", { class: "mono" }, line(value, valueDecoder));
   const where = h("span", { class: "dim", title: "partition and offset" }, `${partition} @ ${offset}`);
   const summary = h("summary", {}, where, h("span", { class: "dim" }, time(message.timestamp)), h("span", { class: "mono" }, line(key, keyDecoder)), valueLine);
   const node = h("details", { class: "record" }, summary);
-  void decoder.then((decode) => fill(valueLine, line(value, decode)));
-  node.addEventListener("toggle", async () => {
+  node.addEventListener("toggle", () => {
     const actions = message.truncated ? h("p", { class: "warn" }, "Only the beginning of this message is shown; ottla consume prints all of it.") : row(
       user.may_change && button("Send again", () => produce(topic, message)),
-      copyButton("Copy message", () => JSON.stringify(message)),
+      copyButton("Copy message", () => storedJson(message)),
       value && button("Download value", () => download(`${topic}-${partition}-${offset}.bin`, value)),
     );
-    node.append(stack(actions, part("Key", key, keyDecoder), part("Value", value, await decoder), headers(message)));
+    node.append(stack(actions, part("Key", key, keyDecoder), part("Value", value, valueDecoder), headers(message)));
   }, { once: true });
   node.open = isOpen;
   return node;

@@ -73,7 +73,7 @@ export function searchForm(query, buttons, schema) {
       const value = valuesOf(node);
       const starts = new Map([["start", "start"], ["offset", value("offset") || "0"], ["time", `@${new Date(value("time")).getTime() || 0}`]]);
       const same = Object.fromEntries(["key", "text", "field", "partition", "isolation"].map((name) => [name, value(name)]));
-      return { ...same, "key-hex": binaryKeys(value("key")), offset: starts.get(value("from")), "max-messages": value("limit") || PAGE };
+      return { ...same, "key-hex": binaryKeys(value("key")), offset: starts.get(value("from")), "max-messages": value("limit") || PAGE, decode: true };
     },
   };
 }
