@@ -11,6 +11,7 @@ mod operator;
 mod pairs;
 mod plan;
 mod readers;
+mod registry;
 mod shrink;
 mod topics;
 
@@ -317,9 +318,12 @@ fn retry<T>(seconds: u32, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         match attempt() {
             // A second read could find that wrong bytes have been repaired.
             Err(error)
-                if error
-                    .downcast_ref::<Finding>()
-                    .is_some_and(|found| found.rule == Rule::RecordChanged) =>
+                if error.downcast_ref::<Finding>().is_some_and(|found| {
+                    matches!(
+                        found.rule,
+                        Rule::RecordChanged | Rule::SchemaChanged | Rule::SchemaIdReused
+                    )
+                }) =>
             {
                 return Err(error);
             }

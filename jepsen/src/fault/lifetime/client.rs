@@ -76,12 +76,18 @@ impl Client {
         version: i16,
         request: &R,
     ) -> Result<R::Response> {
+        let answer = self
+            .call_raw(node, &frames::encode(request, version, 0)?)
+            .with_context(|| format!("node {node} does not answer API {}", R::KEY))?;
+        frames::decode::<R>(version, 0, answer)
+    }
+
+    pub(super) fn call_raw(&mut self, node: i32, frame: &[u8]) -> Result<Bytes> {
         let mut stream = self
             .connections
             .remove(&node)
             .map_or_else(|| self.connect(node), Ok)?;
-        let response = exchange(&mut stream, version, request)
-            .with_context(|| format!("node {node} does not answer API {}", R::KEY))?;
+        let response = exchange_raw(&mut stream, frame)?;
         self.connections.insert(node, stream);
         Ok(response)
     }
@@ -102,7 +108,7 @@ impl Client {
         Ok(stream)
     }
 
-    fn next_node(&mut self) -> i32 {
+    pub(super) fn next_node(&mut self) -> i32 {
         self.turn += 1;
         self.addresses
             .keys()
@@ -261,14 +267,19 @@ impl Client {
 }
 
 fn exchange<R: Request>(stream: &mut TcpStream, version: i16, request: &R) -> Result<R::Response> {
-    stream.write_all(&frames::encode(request, version, 0)?)?;
+    let answer = exchange_raw(stream, &frames::encode(request, version, 0)?)?;
+    frames::decode::<R>(version, 0, answer)
+}
+
+fn exchange_raw(stream: &mut TcpStream, frame: &[u8]) -> Result<Bytes> {
+    stream.write_all(frame)?;
     let mut size = [0; 4];
     stream.read_exact(&mut size)?;
     let mut answer = Vec::new();
     stream
         .take(u32::from_be_bytes(size).into())
         .read_to_end(&mut answer)?;
-    frames::decode::<R>(version, 0, answer.into())
+    Ok(answer.into())
 }
 
 pub(super) fn accepted(code: i16) -> Result<()> {

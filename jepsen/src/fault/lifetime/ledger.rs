@@ -5,6 +5,7 @@
 //! forced promotion all take a cluster back to some moment within a known period, so one rule covers them: a fact that was the same
 //! during the whole period has that value again, and every other fact is uncertain until the next audit has seen it.
 
+mod schemas;
 #[cfg(test)]
 mod tests;
 
@@ -12,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::{Range, RangeInclusive};
 
-use super::topics::{Topic, has_old_records};
+use super::topics::{SCHEMAS, Topic, has_old_records};
+pub(super) use schemas::Listed;
 
 /// The ledger's time, which advances with each change.
 pub(super) type Tick = u64;
@@ -23,6 +25,8 @@ pub(super) type RecordId = usize;
 pub(super) enum Fact {
     /// The record is committed, and nobody has deleted it.
     Record(Topic, RecordId),
+    /// The registry has the schema with this number.
+    Schema(usize),
     Exists(Topic),
     Compacted(Topic),
     ShortRetention(Topic),
@@ -48,6 +52,7 @@ impl Fact {
             | Self::Compacted(topic)
             | Self::ShortRetention(topic)
             | Self::Committed(topic, ..) => Some(topic),
+            Self::Schema(_) => Some(SCHEMAS),
             Self::MayRead { .. } | Self::OpensLogin { .. } => None,
         }
     }
@@ -72,6 +77,9 @@ pub(super) enum Rule {
     RecordLost,
     RecordChanged,
     RecordSkipped,
+    SchemaLost,
+    SchemaChanged,
+    SchemaIdReused,
     LossUnnamed,
     BackupLost,
     MetadataLost,
@@ -139,6 +147,8 @@ pub(super) struct Ledger {
     /// The changes of each fact. A fact is false before its first one.
     facts: BTreeMap<Fact, Vec<(Tick, Truth)>>,
     entries: Vec<Entry>,
+    /// The id of each schema that was sent, once it has been acknowledged or listed.
+    schema_ids: Vec<Option<i32>>,
     /// The topics of which a fault may have destroyed every copy.
     pub(super) endangered: BTreeSet<Topic>,
     /// The end of the last audit, when all replicas had everything.

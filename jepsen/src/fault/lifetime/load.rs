@@ -1,4 +1,4 @@
-//! The producer that writes while faults and actions happen, and books every request in the ledger.
+//! The clients that write records and register schemas while faults and actions happen, and book every request in the ledger.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +19,7 @@ use crate::rng::Rng;
 
 const TRANSACTIONAL_ID: &str = "cashier";
 const PAUSE_MS: u64 = 60;
+const SCHEMA_PAUSE_MS: u64 = 300;
 
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -136,36 +137,49 @@ impl Writer {
     }
 }
 
-/// A writer on a thread of its own. Once this is dropped, the ledger has the outcome of its last request.
-#[derive(Debug)]
+/// Clients on threads of their own. Once this is dropped, the ledger has the outcomes of their last requests.
+#[derive(Debug, Default)]
 pub(super) struct Load {
     stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Load {
-    pub(super) fn start(mut writer: Writer, has_transactions: bool) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
-        let is_stopped = Arc::clone(&stop);
-        let thread = thread::spawn(move || {
+    /// `registrar` is the client that registers schemas, if the cluster has a registry.
+    pub(super) fn start(
+        mut writer: Writer,
+        has_transactions: bool,
+        registrar: Option<Client>,
+    ) -> Self {
+        let mut load = Self::default();
+        if let Some(mut client) = registrar {
+            let ledger = Arc::clone(&writer.ledger);
+            load.repeat(SCHEMA_PAUSE_MS, move || client.register(&ledger));
+        }
+        load.repeat(PAUSE_MS, move || writer.work(has_transactions));
+        load
+    }
+
+    fn repeat(&mut self, pause_ms: u64, mut work: impl FnMut() -> Result<()> + Send + 'static) {
+        let is_stopped = Arc::clone(&self.stop);
+        self.threads.push(thread::spawn(move || {
             while !is_stopped.load(Ordering::Relaxed) {
                 // Requests fail under faults. The audits check that they succeed afterwards.
-                let _ = writer.work(has_transactions);
-                pause(PAUSE_MS);
+                let _ = work();
+                pause(pause_ms);
             }
-        });
-        Self {
-            stop,
-            thread: Some(thread),
-        }
+        }));
     }
 }
 
 impl Drop for Load {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        if let Some(Err(panic)) = self.thread.take().map(JoinHandle::join) {
-            std::panic::resume_unwind(panic);
+        for handle in self.threads.drain(..) {
+            handle.thread().unpark();
+            if let Err(panic) = handle.join() {
+                std::panic::resume_unwind(panic);
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ mod cures;
 mod faults;
 mod mirrors;
 mod nodes;
+mod schemas;
 mod sites;
 mod topics;
 
@@ -45,6 +46,7 @@ pub(super) struct Outcome {
     pub(super) played: Plan,
     pub(super) pairs: Pairs,
     pub(super) acknowledged: usize,
+    schemas: usize,
     steps_done: usize,
     seconds: u64,
 }
@@ -62,12 +64,13 @@ impl fmt::Display for Outcome {
             steps_done,
             seconds,
             acknowledged,
+            schemas,
             ..
         } = self;
         match (&self.result, self.finding()) {
             (Ok(()), _) => write!(
                 f,
-                "valid, with {steps_done} steps and {acknowledged} records in {seconds} s"
+                "valid, with {steps_done} steps, {acknowledged} records and {schemas} schemas in {seconds} s"
             ),
             (Err(error), Some(finding)) => write!(
                 f,
@@ -89,12 +92,14 @@ pub(super) fn live(machine: &Machine, plan: &Plan, dir: &Path) -> Outcome {
         played,
         pairs: Pairs::default(),
         acknowledged: 0,
+        schemas: 0,
         steps_done: 0,
         seconds: 0,
     };
     outcome.result = Operator::new(machine, plan, dir).and_then(|mut operator| {
         let result = operator.play(&mut outcome);
         outcome.acknowledged = operator.ledger().acknowledged;
+        outcome.schemas = operator.ledger().known_schemas().count();
         // A node that has crashed explains a failure better than its consequences do.
         let result = operator
             .check_nodes()
@@ -128,6 +133,8 @@ struct Operator<'a> {
     mirror: Mirror,
     faults: Faults,
     is_upgraded: bool,
+    /// Whether the release under test has a schema registry.
+    knows_schemas: bool,
     /// The topics that certainly exist on the active site.
     topics: BTreeMap<Topic, Uuid>,
     /// The deleted topics that the active site has promised to keep, each with its last moment.
@@ -156,6 +163,7 @@ impl<'a> Operator<'a> {
             mirror: Mirror::default(),
             faults: Faults::default(),
             is_upgraded: !plan.has(Feature::OlderRelease),
+            knows_schemas: false,
             topics: BTreeMap::new(),
             kept: BTreeMap::new(),
             deleted_ids: BTreeSet::new(),
@@ -244,6 +252,7 @@ impl<'a> Operator<'a> {
     }
 
     fn begin(&mut self) -> Result<()> {
+        self.knows_schemas = self.knows("schema")?;
         self.write_secrets()?;
         self.found(self.active)?;
         self.create_topics()?;
@@ -296,6 +305,7 @@ impl<'a> Operator<'a> {
             self.load = Some(Load::start(
                 self.writer(),
                 self.plan.has(Feature::Transactions),
+                self.has_registry().then(|| self.client(self.active)),
             ));
         }
     }

@@ -8,6 +8,8 @@ pub(super) const PROFILES: &str = "profiles";
 pub(super) const JOBS: &str = "jobs";
 /// The topic with one replica.
 pub(super) const SCRATCH: &str = "scratch";
+/// The topic of the schema registry. It is not in [`ALL`], because only the registry writes to it.
+pub(super) const SCHEMAS: &str = "_schemas";
 
 /// The records of some topics are a month old when they are written. The nodes keep records for a year, and the operator may lower
 /// that to a day. The ledger therefore needs no clock to know which records may expire.

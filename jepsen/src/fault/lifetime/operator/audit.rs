@@ -61,6 +61,9 @@ impl Operator<'_> {
             }
             logs.push(log);
         }
+        if self.has_registry() {
+            self.audit_schemas().map_err(as_finding)?;
+        }
         self.check_kept_topics()?;
         self.cure(self.active)?;
         for (index, site) in self.sites.iter().enumerate() {
@@ -183,6 +186,9 @@ impl Operator<'_> {
                     let position = position(&mut client, &copy)?;
                     self.ledger().judge_position(&copy, position)?;
                 }
+            }
+            if self.has_registry() {
+                self.check_standby_schemas()?;
             }
             self.ottla(
                 site,

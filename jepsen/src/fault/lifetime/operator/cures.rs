@@ -244,12 +244,21 @@ impl Operator<'_> {
                 problem.split([' ', ':', ',']).any(|word| word == name)
                     && problem.contains("delete")
             });
+            if !is_stopped && !is_gone {
+                continue;
+            }
             // A new copy would hide a mirror that has diverged without a reason.
+            if name == topics::SCHEMAS {
+                if self.ledger().schemas_went_back_since(self.mirror.synced_at) {
+                    self.delete_standby_schemas()?;
+                }
+                continue;
+            }
             let has_reason = topics::find(name).is_none_or(|topic| {
                 let ledger = self.ledger();
                 ledger.may_shrink(topic) || !ledger.is_continuous(topic, self.mirror.synced_at)
             });
-            if has_reason && (is_stopped || is_gone) {
+            if has_reason {
                 self.ottla(site, &format!("topic delete {name} --yes"))?;
             }
         }

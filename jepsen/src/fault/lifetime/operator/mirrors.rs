@@ -6,12 +6,13 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::access::{PROPERTIES, READERS, revocation};
+use super::schemas::named_ids;
 use super::{Operator, PATIENCE};
 use crate::fault::lifetime::command::items;
-use crate::fault::lifetime::ledger::{Entry, Fact, Rule, Tick, Truth};
+use crate::fault::lifetime::ledger::{Entry, Fact, Listed, Rule, Tick, Truth};
 use crate::fault::lifetime::plan::Feature;
 use crate::fault::lifetime::retry;
-use crate::fault::lifetime::topics::names;
+use crate::fault::lifetime::topics::{SCHEMAS, names};
 
 /// The mirror has this name in both directions.
 pub(super) const MIRROR: &str = "standby";
@@ -39,6 +40,8 @@ struct Failover {
     at: Tick,
     /// The acknowledged records that the new site lacks. The reversal has to name them.
     lost: Vec<Entry>,
+    /// The same for schemas. It is `None` if the registry's topic had not reached the new site.
+    lost_schemas: Option<Vec<Listed>>,
     /// The commands that remove from the old site the topics and ACLs that may never have reached the new one. A reversal keeps those.
     cleanup: Vec<String>,
 }
@@ -75,7 +78,7 @@ impl Operator<'_> {
 
     fn mirror_creation(&self) -> String {
         let selection = if self.plan.has(Feature::MirrorPattern) {
-            "--pattern [a-z].*"
+            "--pattern [a-z].*|_schemas"
         } else {
             ""
         };
@@ -192,6 +195,12 @@ impl Operator<'_> {
         self.mirror.state = State::Absent;
         self.active = self.standby();
         self.cure_errors(self.active)?;
+        // The promotion must keep the schemas that the standby serves. A standby that has no registry yet promises nothing.
+        let served = self
+            .has_registry()
+            .then(|| self.client(self.active).schemas().ok())
+            .flatten()
+            .unwrap_or_default();
         let receipt = self.insist(
             self.active,
             &format!("mirror promote {MIRROR} --force --yes"),
@@ -208,10 +217,13 @@ impl Operator<'_> {
                 [usize::try_from(entry.partition).ok()?]
             .as_i64()
         };
+        let mut due_schemas = ledger.schemas(Truth::Yes);
+        let copied_schemas = served.iter().filter(|one| due_schemas.contains(one));
         let copied: BTreeSet<_> = due
             .iter()
             .filter(|entry| !entry.is_transactional && entry.offset < end(entry))
             .map(Entry::fact)
+            .chain(copied_schemas.map(|one| Fact::Schema(one.number)))
             .collect();
         due.retain(|entry| !ledger.may_shrink(entry.topic));
         let period = synced_at..=ledger.now();
@@ -233,10 +245,12 @@ impl Operator<'_> {
 
         self.audit()?;
         due.retain(|entry| self.ledger().truth(entry.fact()) != Truth::Yes);
+        due_schemas.retain(|one| self.ledger().truth(Fact::Schema(one.number)) != Truth::Yes);
         let at = self.ledger().now();
         self.mirror.state = State::Promoted(Failover {
             at,
             lost: due,
+            lost_schemas: topic_in(&receipt, SCHEMAS).map(|_| due_schemas),
             cleanup,
         });
         Ok(true)
@@ -253,6 +267,9 @@ impl Operator<'_> {
             self.cure(self.standby())?;
             for command in &failover.cleanup {
                 self.insist(self.standby(), command)?;
+            }
+            if self.has_registry() && failover.lost_schemas.is_none() {
+                self.delete_standby_schemas()?;
             }
             let receipt = if self.knows("mirror switch")? && self.rng.chance(60) {
                 self.insist(self.active, &self.mirror_switch())?["reversal"].take()
@@ -280,6 +297,10 @@ impl Operator<'_> {
     }
 
     fn check_losses_are_named(&self, failover: &Failover, receipt: &Value) -> Result<()> {
+        if let Some(lost) = &failover.lost_schemas {
+            self.ledger()
+                .judge_named_schemas(lost, &named_ids(receipt))?;
+        }
         for entry in failover
             .lost
             .iter()

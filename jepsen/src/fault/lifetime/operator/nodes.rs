@@ -9,7 +9,7 @@ use super::Operator;
 use crate::fault::lifetime::command::{each, items, string};
 use crate::fault::lifetime::ledger::{Fact, Rule, Truth};
 use crate::fault::lifetime::plan::Feature;
-use crate::fault::lifetime::topics::{self, PARTITIONS, SCRATCH};
+use crate::fault::lifetime::topics::{self, PARTITIONS, SCHEMAS, SCRATCH};
 
 impl Operator<'_> {
     /// Moves a topic's replicas to other nodes and directories, and does not wait for them.
@@ -51,9 +51,16 @@ impl Operator<'_> {
         if self.mirror.has_standby() {
             sites.insert(self.rng.index(2), self.standby());
         }
-        for site in sites {
+        for &site in &sites {
             self.roll(site)?;
             self.insist(site, "cluster upgrade")?;
+        }
+        if self.has_registry() {
+            for site in sites {
+                self.insist(site, "schema enable")?;
+            }
+            // The next load registers schemas too.
+            self.stop_load();
         }
         Ok(true)
     }
@@ -169,7 +176,7 @@ impl Operator<'_> {
         for name in items(&report["plan"]["unknown"]).filter_map(|one| one["adopted_as"].as_str()) {
             let is_wanted = topics::find(name)
                 .is_some_and(|topic| self.ledger().truth(Fact::Exists(topic)) == Truth::Yes);
-            if !is_wanted && !name.starts_with("__") {
+            if !is_wanted && name != SCHEMAS && !name.starts_with("__") {
                 self.insist(
                     self.active,
                     &format!("topic delete {name} --if-exists --yes"),
