@@ -147,13 +147,13 @@ def tools() -> None:
     once("tools-archive", [f"{path} {path.stat().st_mtime_ns}" for path in sources], archive)
 
 
-def go_build(program: str, source: Path | str) -> None:
+def go_build(program: str, source: Path | str, module: Path = CLIENTS / "go") -> None:
     # From version 1.21 on, Go fetches the toolchain that go.mod names. Debian 12's own Go is older than that.
     need("go", "golang-go")
     # Inlining and debug information cost compile time, and a driver needs neither.
     options = ["-buildvcs=false", "-gcflags=all=-l -dwarf=false", "-ldflags=-w"]
-    once(program.replace("/", "-"), [*files(CLIENTS / "go", "*"), source, *options],
-         lambda: output("go", "build", *options, "-o", WORK / program, source, cwd=CLIENTS / "go"))
+    once(program.replace("/", "-"), [*files(module, "*.go", "go.*"), source, *options],
+         lambda: output("go", "build", *options, "-o", WORK / program, source, cwd=module))
 
 
 def python() -> None:
@@ -161,16 +161,17 @@ def python() -> None:
          CLIENTS / "python/requirements.in")
 
 
-def node() -> None:
+def npm(name: str, project: Path) -> None:
+    """Installs the locked dependencies of a project into tests/.work/NAME."""
     def fetch() -> None:
-        shutil.rmtree(WORK / "node", ignore_errors=True)
-        (WORK / "node").mkdir()
+        shutil.rmtree(WORK / name, ignore_errors=True)
+        (WORK / name).mkdir()
         for manifest in manifests:
-            shutil.copy(manifest, WORK / "node")
-        output("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", cwd=WORK / "node")
+            shutil.copy(manifest, WORK / name)
+        output("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", cwd=WORK / name)
     need("npm", "nodejs", "npm")
-    manifests = files(CLIENTS / "node", "package*.json")
-    once("node", manifests, fetch)
+    manifests = files(project, "package*.json")
+    once(name, manifests, fetch)
 
 
 def azurite() -> None:
@@ -227,6 +228,10 @@ def queues() -> None:
     go_build("queues/worker", CLIENTS / "queues/worker.go")
 
 
+def python_serializers() -> None:
+    venv("serializers-python", f"confluent-kafka[avro,json,protobuf]=={VERSIONS['confluent_kafka']}", CLIENTS / "serializers/requirements.in")
+
+
 PARTS: dict[str, Callable[[], None]] = {
     "java": java,
     "tools": tools,
@@ -235,7 +240,7 @@ PARTS: dict[str, Callable[[], None]] = {
     "kafka-3": lambda: jars(CLIENTS / "kafka-3/pom.xml", "kafka-3"),
     "go": lambda: go_build("go/interop", "."),
     "python": python,
-    "node": node,
+    "node": lambda: npm("node", CLIENTS / "node"),
     "rust": lambda: rust(RUST_DRIVER, CFLAGS="-O0 -g0", CXXFLAGS="-O0 -g0", CARGO_PROFILE_DEV_DEBUG="0", CARGO_INCREMENTAL="0"),
     "rust-release": lambda: rust(RUST_RELEASE, "--release"),
     "kcat": kcat,
@@ -248,6 +253,9 @@ PARTS: dict[str, Callable[[], None]] = {
     "azurite": azurite,
     "kafka-tiered": lambda: jars(CLIENTS / "kafka-tiered/pom.xml", "kafka-tiered"),
     "queues": queues,
+    "serializers-python": python_serializers,
+    "serializers-node": lambda: npm("serializers-node", CLIENTS / "serializers"),
+    "serializers-go": lambda: go_build("serializers-go", ".", CLIENTS / "serializers"),
 }
 
 
