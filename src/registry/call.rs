@@ -322,7 +322,7 @@ fn offer(body: &[u8]) -> Result<Offer> {
         document.version.filter(|it| *it > 0),
     );
     let mut content = document.into_content().map_err(invalid)?;
-    if content.annotations().len() > ANNOTATION_BYTES_MAX {
+    if content.annotations.size() > ANNOTATION_BYTES_MAX {
         return Err(invalid(format!(
             "its metadata and rules may have at most {ANNOTATION_BYTES_MAX} bytes"
         )));

@@ -6,6 +6,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use crate::annotations::Annotations;
+
 /// A schema that another one uses under `name`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub(crate) struct Reference {
@@ -20,9 +22,7 @@ pub(crate) struct Content {
     pub(crate) format: Format,
     pub(crate) text: String,
     pub(crate) references: Vec<Reference>,
-    /// Only clients interpret the metadata and the rules.
-    pub(crate) metadata: Option<Box<Value>>,
-    pub(crate) rule_set: Option<Box<Value>>,
+    pub(crate) annotations: Annotations,
 }
 
 /// The JSON of a schema, both in a request and in the topic.
@@ -31,26 +31,19 @@ pub(crate) struct Content {
 pub(crate) struct Document {
     pub(crate) id: Option<i32>,
     pub(crate) version: Option<i32>,
-    pub(crate) guid: Option<String>,
+    pub(crate) md5: Option<String>,
     pub(crate) deleted: Option<bool>,
     pub(crate) schema_tags_to_add: Option<Vec<Value>>,
     pub(crate) schema_tags_to_remove: Option<Vec<Value>>,
     schema: Option<String>,
     schema_type: Option<String>,
     references: Option<Vec<Reference>>,
-    metadata: Option<Box<Value>>,
-    rule_set: Option<Box<Value>>,
+    metadata: Option<Value>,
+    rule_set: Option<Value>,
 }
 
 impl Document {
     pub(crate) fn into_content(self) -> Result<Content, String> {
-        if [&self.metadata, &self.rule_set]
-            .into_iter()
-            .flatten()
-            .any(|it| !it.is_object())
-        {
-            return Err("the fields \"metadata\" and \"ruleSet\" must be objects".to_owned());
-        }
         Ok(Content {
             format: self
                 .schema_type
@@ -60,8 +53,7 @@ impl Document {
                 "the field \"schema\" is missing: it must hold the schema's text as a JSON string",
             )?,
             references: self.references.unwrap_or_default(),
-            metadata: self.metadata,
-            rule_set: self.rule_set,
+            annotations: Annotations::new(self.metadata, self.rule_set)?,
         })
     }
 }
@@ -79,26 +71,15 @@ impl Content {
                 .map(|it| json!({ "name": it.name, "subject": it.subject, "version": it.version }))
                 .collect();
         }
-        for (name, value) in [("metadata", &self.metadata), ("ruleSet", &self.rule_set)] {
-            if let Some(value) = value {
-                object[name] = Value::clone(value);
-            }
-        }
+        self.annotations.write_into(object);
         object["schema"] = self.text.as_str().into();
     }
 
-    /// The metadata and the rules as one text, whatever the order of their keys.
-    pub(crate) fn annotations(&self) -> String {
-        let mut text = String::new();
-        for mut value in [&self.metadata, &self.rule_set]
-            .into_iter()
-            .flatten()
-            .cloned()
-        {
-            value.sort_all_objects();
-            text += &value.to_string();
-        }
-        text
+    /// Whether the two differ at most in their annotations.
+    pub(crate) fn has_source_of(&self, other: &Self) -> bool {
+        self.format == other.format
+            && self.text == other.text
+            && self.references == other.references
     }
 
     /// The MD5 sum that Confluent uses as a schema's GUID. Two contents can have the same sum, so it never decides their equality.
@@ -109,7 +90,7 @@ impl Content {
             sum.update(&it.subject);
             sum.update(it.version.to_be_bytes());
         }
-        sum.update(self.annotations());
+        self.annotations.hash_into(&mut sum);
         Uuid::from_bytes(sum.finalize().into())
     }
 }

@@ -1,5 +1,6 @@
 //! Answers a call from the committed state. A call that changes the registry also yields the records to write.
 
+mod candidate;
 mod delete;
 mod read;
 mod register;

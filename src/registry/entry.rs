@@ -1,6 +1,7 @@
 //! The records of `_schemas`, which docs/formats/schemas.md describes. Compaction compares the bytes of keys, so their fields keep
 //! Confluent's order.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -31,8 +32,8 @@ pub(crate) struct Registration {
 pub(crate) enum Entry {
     Version(String, i32, Option<Registration>),
     Setting(Setting, Option<String>, Option<Value>),
-    /// Softly deletes a subject's versions up to this one.
-    DeleteSubject(String, Option<i32>),
+    /// Softly deletes a subject's versions up to this one. It never gets a tombstone, which Karapace would reject.
+    DeleteSubject(String, i32),
     /// Forgets the softly deleted versions of one subject, or of all.
     ClearSubject(Option<String>),
     /// No new schema gets this id or a lower one. This record ends every batch that ottla writes.
@@ -47,42 +48,46 @@ pub(crate) fn in_default_context(subject: &str) -> Option<&str> {
 }
 
 impl Entry {
-    pub(crate) fn encode(&self) -> (String, Option<String>) {
-        let key = |kind: &str, subject: Option<&str>| json!({ "keytype": kind, "subject": subject, "magic": 0 });
-        let (key, value) = match self {
-            Self::Version(subject, version, registration) => (
-                json!({ "keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1 }),
-                registration.as_ref().map(|it| {
-                    let mut value = json!({ "subject": subject, "version": version, "id": it.id });
-                    if it.guid != it.content.digest() {
-                        value["guid"] = it.guid.to_string().into();
-                    }
-                    it.content.write_into(&mut value);
-                    value["deleted"] = it.is_deleted.into();
-                    value
-                }),
-            ),
-            Self::Setting(Setting::Config, subject, value) => {
-                (key("CONFIG", subject.as_deref()), value.clone())
-            }
-            Self::Setting(Setting::Mode, subject, value) => {
-                (key("MODE", subject.as_deref()), value.clone())
-            }
-            Self::DeleteSubject(subject, version) => (
-                key("DELETE_SUBJECT", Some(subject)),
-                version.map(|it| json!({ "subject": subject, "version": it })),
-            ),
-            Self::ClearSubject(subject) => (
-                key("CLEAR_SUBJECT", subject.as_deref()),
-                Some(json!({ "subject": subject })),
-            ),
-            Self::HighestId(id) => (key("NOOP", Some(HIGHEST_ID)), Some(json!({ "id": id }))),
-            Self::RetiredId(id, digest) => (
-                key("NOOP", Some(&format!("{RETIRED_ID}{id}"))),
-                Some(json!({ "id": id, "digest": digest.to_string() })),
-            ),
+    pub(crate) fn key(&self) -> String {
+        let key = |kind: &str, subject: Option<&str>| match subject {
+            Some(subject) => json!({ "keytype": kind, "subject": subject, "magic": 0 }),
+            None => json!({ "keytype": kind, "magic": 0 }),
         };
-        (key.to_string(), value.map(|it| it.to_string()))
+        let key = match self {
+            Self::Version(subject, version, _) => {
+                json!({ "keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1 })
+            }
+            Self::Setting(Setting::Config, subject, _) => key("CONFIG", subject.as_deref()),
+            Self::Setting(Setting::Mode, subject, _) => key("MODE", subject.as_deref()),
+            Self::DeleteSubject(subject, _) => key("DELETE_SUBJECT", Some(subject)),
+            Self::ClearSubject(subject) => key("CLEAR_SUBJECT", subject.as_deref()),
+            Self::HighestId(_) => key("NOOP", Some(HIGHEST_ID)),
+            Self::RetiredId(id, _) => key("NOOP", Some(&format!("{RETIRED_ID}{id}"))),
+        };
+        key.to_string()
+    }
+
+    pub(crate) fn value(&self) -> Option<String> {
+        let value = match self {
+            Self::Version(subject, version, registration) => {
+                let it = registration.as_ref()?;
+                let mut value = json!({ "subject": subject, "version": version, "id": it.id });
+                if it.guid != it.content.digest() {
+                    value["md5"] = BASE64_STANDARD.encode(it.guid).into();
+                }
+                it.content.write_into(&mut value);
+                value["deleted"] = it.is_deleted.into();
+                value
+            }
+            Self::Setting(_, _, value) => value.clone()?,
+            Self::DeleteSubject(subject, version) => {
+                json!({ "subject": subject, "version": version })
+            }
+            Self::ClearSubject(subject) => json!({ "subject": subject }),
+            Self::HighestId(id) => json!({ "id": id }),
+            Self::RetiredId(id, digest) => json!({ "id": id, "digest": digest.to_string() }),
+        };
+        Some(value.to_string())
     }
 
     /// Returns `None` for a record that means nothing to this registry, and the reason for one that it cannot use.
@@ -110,10 +115,10 @@ impl Entry {
                 number(&key, "version")?,
                 value.map(registration).transpose()?,
             )),
-            ("DELETE_SUBJECT", Some(subject)) => Some(Self::DeleteSubject(
-                subject,
-                object()?.map(|it| number(&it, "version")).transpose()?,
-            )),
+            ("DELETE_SUBJECT", Some(subject)) => object()?
+                .map(|it| number(&it, "version"))
+                .transpose()?
+                .map(|last| Self::DeleteSubject(subject, last)),
             ("SCHEMA" | "DELETE_SUBJECT", None) => return Err("its key has no subject".to_owned()),
             ("CONFIG", subject) => Some(Self::Setting(Setting::Config, subject, object()?)),
             ("MODE", subject) => Some(Self::Setting(Setting::Mode, subject, object()?)),
@@ -162,7 +167,10 @@ fn registration(value: &[u8]) -> Result<Registration, String> {
         document.id.ok_or("it has no id")?,
         document.deleted == Some(true),
     );
-    let guid = document.guid.as_ref().and_then(|it| it.parse().ok());
+    let guid = document
+        .md5
+        .as_ref()
+        .and_then(|it| Uuid::from_slice(&BASE64_STANDARD.decode(it).ok()?).ok());
     let content = document.into_content()?;
     Ok(Registration {
         id,

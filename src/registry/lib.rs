@@ -8,6 +8,7 @@
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
+mod annotations;
 mod call;
 mod content;
 mod decide;

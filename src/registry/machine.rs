@@ -98,9 +98,9 @@ fn why_read_only(image: &MetadataImage) -> Option<String> {
     Some(format!("The schema registry is read-only {reason}."))
 }
 
-fn batch_of(entries: &[Entry], timestamp: WallMillis) -> Option<Vec<u8>> {
+fn batch_of(records: &[(String, Option<String>)], timestamp: WallMillis) -> Option<Vec<u8>> {
     let mut batch = BatchBuilder::new();
-    for (key, value) in entries.iter().map(Entry::encode) {
+    for (key, value) in records {
         batch
             .append(&NewRecord {
                 timestamp,
@@ -191,8 +191,9 @@ impl RegistryMachine {
             self.answer(ask, reply);
             return Ok(());
         }
-        let (record_count, max) = (entries.len(), cx.settings.batch_bytes_max);
-        let bytes = batch_of(&entries, cx.wall).filter(|it| it.len() <= max);
+        let records = self.registry.records(&entries);
+        let (record_count, max) = (records.len(), cx.settings.batch_bytes_max);
+        let bytes = batch_of(&records, cx.wall).filter(|it| it.len() <= max);
         let bytes = bytes.ok_or_else(|| Code::SchemaTooLarge.because(format!("The change does not fit into {max} bytes: raise max.message.bytes of the topic _schemas.")))?;
         let id = self.uncommitted.push((), record_count);
         self.uncommitted.wait(id, until, (ask, reply));

@@ -31,7 +31,7 @@ pub(crate) struct Stored {
     pub(crate) id: i32,
     pub(crate) guid: Uuid,
     pub(crate) content: Content,
-    /// The checksum of the normalized text, once a lookup has needed it.
+    /// The checksum that all spellings of the schema share, once a lookup has needed it.
     pub(crate) checksum: OnceLock<u32>,
 }
 
@@ -68,7 +68,7 @@ impl Version {
         OVERHEAD_BYTES
             + self.subject.len()
             + content.text.len()
-            + content.annotations().len()
+            + content.annotations.size()
             + references.sum::<usize>()
     }
 }
@@ -98,6 +98,8 @@ pub struct Registry {
     ambiguous: BTreeSet<i32>,
     /// The reasons, by the checksums of the records' keys.
     unusable: BTreeMap<u32, String>,
+    /// ottla's spelling of a key, with another spelling under which the topic has a value.
+    spellings: BTreeSet<(String, String)>,
     size: usize,
 }
 
@@ -114,6 +116,10 @@ impl Registry {
         if batch.header().attributes().is_control() {
             return Ok(());
         }
+        // `ottla log repair --skip-lost` puts an empty batch in the place of lost records.
+        if batch.header().record_count() == 0 {
+            self.ids.doubt();
+        }
         let leader_epoch = batch.header().leader_epoch().map_or(0, LeaderEpoch::get);
         for record in &batch.records(BATCH_BYTES_MAX)? {
             let record = record?;
@@ -121,7 +127,10 @@ impl Registry {
             let checksum = crc32fast::hash(key);
             self.unusable.remove(&checksum);
             match Entry::decode(key, record.value) {
-                Ok(Some(entry)) => self.apply(entry, leader_epoch),
+                Ok(Some(entry)) => {
+                    self.note_spelling(entry.key(), key, record.value.is_some());
+                    self.apply(entry, leader_epoch);
+                }
                 Err(reason) if record.value.is_some() => {
                     self.ids.doubt();
                     if self.unusable.len() < UNUSABLE_MAX {
@@ -135,6 +144,33 @@ impl Registry {
         Ok(())
     }
 
+    fn note_spelling(&mut self, own: String, found: &[u8], has_value: bool) {
+        if own.as_bytes() == found {
+            return;
+        }
+        let pair = (own, String::from_utf8_lossy(found).into_owned());
+        if has_value {
+            self.spellings.insert(pair);
+        } else {
+            self.spellings.remove(&pair);
+        }
+    }
+
+    /// The keys and values to write. Each spelling of a key needs its own tombstone, or compaction would bring its value back.
+    pub(crate) fn records(&self, entries: &[Entry]) -> Vec<(String, Option<String>)> {
+        let mut records = Vec::new();
+        for entry in entries {
+            let (key, value) = (entry.key(), entry.value());
+            if value.is_none() {
+                let from = self.spellings.range((key.clone(), String::new())..);
+                let others = from.take_while(|(own, _)| *own == key);
+                records.extend(others.map(|(_, other)| (other.clone(), None)));
+            }
+            records.push((key, value));
+        }
+        records
+    }
+
     fn apply(&mut self, entry: Entry, leader_epoch: i32) {
         match entry {
             Entry::Version(subject, number, registration) => {
@@ -144,12 +180,12 @@ impl Registry {
                 }
             }
             Entry::Setting(kind, subject, Some(value)) => {
-                drop(self.settings.insert((kind, subject), value))
+                self.settings.insert((kind, subject), value);
             }
             Entry::Setting(kind, subject, None) => drop(self.settings.remove(&(kind, subject))),
             Entry::DeleteSubject(subject, last) => {
                 for version in self.subjects.get_mut(&*subject).into_iter().flatten() {
-                    version.is_deleted |= Some(version.number) <= last;
+                    version.is_deleted |= version.number <= last;
                 }
             }
             Entry::ClearSubject(subject) => {

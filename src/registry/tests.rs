@@ -1,5 +1,6 @@
 //! Runs the machine on a log in memory. After each call, a second machine loads the compacted log and must agree with the first.
 
+mod annotations;
 mod api;
 mod log;
 

@@ -28,10 +28,9 @@ impl Case<'_> {
         }
         let doomed: Vec<_> = self.versions(is_permanent).collect();
         let mut entries = self.remove(&doomed, is_permanent)?;
-        entries.push(Entry::DeleteSubject(
-            subject.to_owned(),
-            (!is_permanent).then_some(last.number),
-        ));
+        if !is_permanent {
+            entries.push(Entry::DeleteSubject(subject.to_owned(), last.number));
+        }
         Ok(Decision {
             entries,
             reply: Reply::json(&doomed.iter().map(|it| it.number).collect()),
@@ -98,7 +97,7 @@ impl Case<'_> {
                 }
             }
         }
-        if !self.versions(is_permanent).any(stays) {
+        if is_permanent && !self.versions(true).any(stays) {
             let own = [Setting::Config, Setting::Mode]
                 .into_iter()
                 .filter(|it| self.registry.setting(*it, Some(subject)).is_some());

@@ -195,15 +195,19 @@ impl<'a> Case<'a> {
     pub(super) fn get_by_metadata(&self) -> Result<Reply> {
         let with_deleted = self.query().flag("deleted");
         self.find(Which::Latest, with_deleted)?;
-        let has_all = |metadata: &Value| {
+        let has_all = |properties: &Value| {
             self.query()
                 .all("key")
                 .zip(self.query().all("value"))
-                .all(|(key, value)| metadata["properties"][key] == value)
+                .all(|(key, value)| properties[key] == value)
         };
-        let found = self
-            .versions(with_deleted)
-            .rfind(|it| it.schema.content.metadata.as_deref().is_some_and(has_all));
+        let found = self.versions(with_deleted).rfind(|it| {
+            it.schema
+                .content
+                .annotations
+                .properties()
+                .is_some_and(has_all)
+        });
         self.show(
             found.ok_or_else(|| Code::UnknownSchema.because("Schema not found."))?,
             Shape::Object,

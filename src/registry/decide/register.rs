@@ -5,112 +5,40 @@ use ottla_schema::id::SchemaId;
 use serde_json::json;
 use uuid::Uuid;
 
+use super::candidate::{Candidate, Parsed};
 use super::resolve::invalid;
 use super::{Case, Decision};
+use crate::annotations::Annotations;
 use crate::call::{Offer, Shape, Which};
 use crate::content::Content;
 use crate::entry::{Entry, Registration};
 use crate::reply::{Code, Refusal, Reply, Result};
-use crate::state::{Stored, Version};
-
-/// An offered schema in the form in which it would be stored.
-struct Candidate {
-    content: Content,
-    schema: Schema,
-    is_normalized: bool,
-    checksum: u32,
-}
-
-fn checksum(schema: &Schema) -> u32 {
-    crc32fast::hash(schema.normalized().as_bytes())
-}
-
-/// Brings a content into the form in which equal schemas have equal texts.
-fn reprint(content: &mut Content, schema: &Schema, normalizes: bool) {
-    if normalizes {
-        content.text = schema.normalized();
-        content.references.sort();
-        content.references.dedup();
-    } else {
-        content.text = schema.canonical().to_owned();
-    }
-}
+use crate::state::Version;
 
 fn not_permitted(message: String) -> Refusal {
     Code::NotPermitted.because(message)
 }
 
-impl<'a> Case<'a> {
-    fn candidate(&self, offer: &Offer) -> Result<Candidate> {
-        let mut content = offer.content.clone();
-        for reference in content.references.iter_mut().filter(|it| it.version == -1) {
-            let latest = self
-                .registry
-                .versions(&reference.subject)
-                .iter()
-                .rfind(|it| !it.is_deleted);
-            reference.version = latest.map_or(-1, |it| it.number);
-        }
-        let schema = self.parse_offered(&content)?;
-        let is_normalized = self.query().flag("normalize") || self.config("normalize") == true;
-        reprint(&mut content, &schema, is_normalized);
-        Ok(Candidate {
-            content,
-            checksum: checksum(&schema),
-            schema,
-            is_normalized,
-        })
-    }
-
-    /// Another registry prints a schema differently, so two texts that differ are compared in ottla's form too.
-    fn is_same(&self, stored: &Stored, new: &Candidate) -> bool {
-        if stored.content == new.content {
-            return true;
-        }
-        if stored.checksum.get().is_some_and(|it| *it != new.checksum) {
-            return false;
-        }
-        self.parse_stored(&stored.content).is_ok_and(|schema| {
-            stored.checksum.get_or_init(|| checksum(&schema));
-            let mut content = stored.content.clone();
-            reprint(&mut content, &schema, new.is_normalized);
-            content == new.content
-        })
-    }
-
-    /// The newest version of the subject that has this schema, and this id and number if the caller names them.
-    fn existing(&self, new: &Candidate, offer: &Offer, with_deleted: bool) -> Option<&'a Version> {
-        let fits = |it: &&Version| {
-            offer.id.is_none_or(|id| id == 0 || id == it.schema.id)
-                && offer.version.is_none_or(|number| number == it.number)
-        };
-        let versions = || self.versions(with_deleted).filter(fits);
-        versions()
-            .rfind(|it| it.schema.content == new.content)
-            .or_else(|| versions().rfind(|it| self.is_same(&it.schema, new)))
-    }
-
+impl Case<'_> {
     /// A version without metadata or rules keeps those of the latest one. Clients encrypt fields by these rules.
-    fn inherit(&self, new: &mut Candidate) {
+    fn inherited(&self, own: &Annotations) -> Annotations {
+        let mut all = own.clone();
         if let Some(latest) = self.versions(false).next_back() {
-            let (old, new) = (&latest.schema.content, &mut new.content);
-            new.metadata = new.metadata.take().or_else(|| old.metadata.clone());
-            new.rule_set = new.rule_set.take().or_else(|| old.rule_set.clone());
+            all.inherit(&latest.schema.content.annotations);
         }
+        all
     }
 
     pub(super) fn look_up(&self, offer: &Offer) -> Result<Reply> {
         let with_deleted = self.query().flag("deleted");
         self.find(Which::Latest, with_deleted)?;
-        let mut new = self.candidate(offer)?;
-        let found = self.existing(&new, offer, with_deleted).or_else(|| {
-            self.inherit(&mut new);
-            self.existing(&new, offer, with_deleted)
-        });
-        self.show(
-            found.ok_or_else(|| Code::UnknownSchema.because("Schema not found."))?,
-            Shape::Object,
-        )
+        let (new, own) = (Candidate::new(self, offer), &offer.content.annotations);
+        let find = |annotations: &Annotations| new.find(annotations, own.version(), with_deleted);
+        if let Some(found) = find(own).or_else(|| find(&self.inherited(own))) {
+            return self.show(found, Shape::Object);
+        }
+        new.parsed()?;
+        Err(Code::UnknownSchema.because("Schema not found."))
     }
 
     pub(super) fn check(&self, which: Option<Which>, offer: &Offer) -> Result<Reply> {
@@ -124,7 +52,7 @@ impl<'a> Case<'a> {
         };
         self.check_supported()?;
         let is_verbose = self.query().flag("verbose");
-        let reasons = match self.candidate(offer) {
+        let reasons = match Candidate::new(self, offer).parsed() {
             Ok(new) => self.incompatibilities(&new.schema, &earlier),
             Err(refusal) if is_verbose && refusal.code == Code::InvalidSchema => {
                 vec![refusal.message]
@@ -175,32 +103,38 @@ impl<'a> Case<'a> {
     }
 
     pub(super) fn register(&self, offer: &Offer) -> Result<Decision> {
-        let (mut new, is_import) = (self.candidate(offer)?, self.mode() == "IMPORT");
-        // Every producer registers its schema when it starts, so this has to succeed in a read-only registry too.
-        let mut known = self.existing(&new, offer, false);
-        if known.is_none() && !is_import {
-            self.inherit(&mut new);
-            known = self.existing(&new, offer, false);
-        }
-        if let Some(known) = known {
-            return self.show(known, Shape::Object).map(Decision::from);
-        }
-        self.check_writable()?;
-        self.check_room()?;
+        let (new, own) = (Candidate::new(self, offer), &offer.content.annotations);
+        let is_import = self.mode() == "IMPORT";
         let next = self
             .versions(true)
             .next_back()
             .map_or(Some(1), |it| it.number.checked_add(1));
+        // Every producer registers its schema when it starts, so this has to succeed in a read-only registry too.
+        let mut known = new.find(own, own.version(), false);
+        if known.is_none() && !is_import {
+            // The next number asks for a new version. Any other gets replaced, so a repeated call must match without it.
+            let label = own.version().filter(|it| it.parse().ok() == next);
+            known = new.find(&self.inherited(own), label, false);
+        }
+        if let Some(known) = known {
+            return self.show(known, Shape::Object).map(Decision::from);
+        }
+        let parsed = new.parsed()?;
+        self.check_writable()?;
+        self.check_room()?;
         let number = offer.version.or(next).ok_or_else(|| {
             not_permitted(
                 "The subject has used up its version numbers: use another subject.".to_owned(),
             )
         })?;
         let registration = if is_import {
-            self.import(offer, new, number)?
+            self.import(offer, &new, number)?
         } else {
-            self.check_successor(offer, &new, next)?;
-            self.assign(new)?
+            self.check_successor(offer, parsed, next)?;
+            let mut content = parsed.content.clone();
+            content.annotations = self.inherited(own);
+            content.annotations.renumber(number);
+            self.assign(content)?
         };
         let Registration {
             id, guid, content, ..
@@ -216,7 +150,7 @@ impl<'a> Case<'a> {
         })
     }
 
-    fn check_successor(&self, offer: &Offer, new: &Candidate, next: Option<i32>) -> Result<()> {
+    fn check_successor(&self, offer: &Offer, new: &Parsed, next: Option<i32>) -> Result<()> {
         let subject = self.subject();
         if self.call.chooses_id() {
             return Err(not_permitted(format!(
@@ -268,7 +202,7 @@ impl<'a> Case<'a> {
         (guid, None)
     }
 
-    fn assign(&self, Candidate { content, .. }: Candidate) -> Result<Registration> {
+    fn assign(&self, content: Content) -> Result<Registration> {
         let (guid, known) = self.identify(&content);
         let id = known.or_else(|| self.used_up.checked_add(1));
         let id = id.ok_or_else(|| {
@@ -286,8 +220,8 @@ impl<'a> Case<'a> {
     }
 
     /// Takes the caller's id and version without a check of compatibility, unless another schema has or had them (G2).
-    fn import(&self, offer: &Offer, new: Candidate, number: i32) -> Result<Registration> {
-        let subject = self.subject();
+    fn import(&self, offer: &Offer, new: &Candidate<'_>, number: i32) -> Result<Registration> {
+        let (subject, content) = (self.subject(), &new.parsed()?.content);
         let id = offer.id.ok_or_else(|| not_permitted(format!("Subject {subject} is in import mode: give the schema's id, or set the mode READWRITE.")))?;
         if self
             .registry
@@ -299,13 +233,16 @@ impl<'a> Case<'a> {
             )));
         }
         let was_another =
-            |digest: &Uuid| ![new.content.digest(), offer.content.digest()].contains(digest);
+            |digest: &Uuid| ![content.digest(), offer.content.digest()].contains(digest);
         let (guid, content) = match self.registry.with_number(id).next() {
-            Some(it) if self.is_same(&it.schema, &new) => {
+            Some(it)
+                if it.schema.content.annotations == content.annotations
+                    && new.is_spelling_of(&it.schema) =>
+            {
                 (it.schema.guid, it.schema.content.clone())
             }
             None if !self.registry.ids.retired.get(&id).is_some_and(was_another) => {
-                (self.identify(&new.content).0, new.content)
+                (self.identify(content).0, content.clone())
             }
             _ => {
                 return Err(not_permitted(format!(

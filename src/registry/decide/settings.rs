@@ -58,7 +58,7 @@ pub(crate) fn checked(kind: Setting, body: &Value) -> Result<Value> {
     {
         match name.as_str() {
             "compatibility" | LEVEL => {
-                fields[LEVEL] = one_of(value, LEVELS, Code::InvalidLevel, "compatibility level")?
+                fields[LEVEL] = one_of(value, LEVELS, Code::InvalidLevel, "compatibility level")?;
             }
             "normalize" if value.is_boolean() => fields[name] = value.clone(),
             "compatibilityPolicy" if value == "STRICT" => {}
@@ -215,6 +215,10 @@ impl<'a> Case<'a> {
             self.own(kind).cloned().unwrap_or_else(|| json!({})),
             json!({}),
         );
+        // Karapace needs a level in every value. A subject's cannot get one, because it would stop following the registry's.
+        if kind == Setting::Config && self.call.subject.is_none() {
+            value[LEVEL] = self.level().into();
+        }
         for (name, field) in fields.as_object().into_iter().flatten() {
             value[name] = field.clone();
             echo[if name == LEVEL { "compatibility" } else { name }] = field.clone();

@@ -254,7 +254,7 @@ fn modes_limit_changes_and_an_import_keeps_ids() {
 fn a_new_version_keeps_the_rules_and_normalization_ignores_the_order_of_keys() {
     let (mut world, rules) = (
         World::new(),
-        json!({ "domainRules": [{ "name": "encrypt" }] }),
+        json!({ "domainRules": [{ "name": "encrypt", "kind": "TRANSFORM", "mode": "WRITE", "disabled": false }] }),
     );
     world.register(
         "a",
@@ -305,4 +305,38 @@ fn a_caller_learns_nothing_about_a_hidden_subject() {
     assert_eq!(world.register("a", &user_of("secret")), -40301);
     world.register("a", &record("Part", &json!([])));
     assert_eq!(world.get("/schemas/ids/1/subjects"), json!(["a"]));
+}
+
+#[test]
+fn an_avro_schema_with_inline_types_matches_the_version_with_references() {
+    let mut world = World::new();
+    world.register(
+        "part",
+        &record(
+            "Part",
+            &json!([{ "name": "n", "type": "int", "x": 1, "y": 2 }]),
+        ),
+    );
+    assert_eq!(world.register("a", &user_of("part")), 2);
+    let inline = |kind: &str| {
+        let field = json!({ "name": "n", "type": kind, "y": 2, "x": 1 });
+        let part = json!({ "type": "record", "name": "Part", "fields": [field] });
+        record("User", &json!([{ "name": "part", "type": part }]))
+    };
+    assert_eq!(world.register("a", &inline("long")), 3);
+    assert_eq!(world.call("POST /subjects/a", &inline("int"))["id"], 2);
+    assert_eq!(world.register("a", &inline("int")), 2);
+}
+
+#[test]
+fn only_a_permanent_deletion_drops_a_subjects_settings() {
+    for target in ["/subjects/a", "/subjects/a/versions/1"] {
+        let mut world = World::new();
+        world.register("a", &primitive("int"));
+        world.call("PUT /config/a", &json!({ "compatibility": "FULL" }));
+        world.delete(target);
+        assert_eq!(world.get("/config/a")["compatibilityLevel"], "FULL");
+        world.delete(&format!("{target}?permanent=true"));
+        assert_eq!(world.get("/config/a")["error_code"], 40408);
+    }
 }

@@ -30,7 +30,7 @@ fn the_records_have_confluents_bytes() {
         lines,
         [
             r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1} {"subject":"a","version":1,"id":1,"schema":"\"int\"","deleted":false}"#,
-            r#"{"keytype":"CONFIG","subject":null,"magic":0} {"compatibilityLevel":"FULL"}"#,
+            r#"{"keytype":"CONFIG","magic":0} {"compatibilityLevel":"FULL"}"#,
             r#"{"keytype":"MODE","subject":"b","magic":0} {"mode":"READONLY"}"#,
             r#"{"keytype":"DELETE_SUBJECT","subject":"a","magic":0} {"subject":"a","version":1}"#,
             r#"{"keytype":"NOOP","subject":"__ottla_highest_id","magic":0} {"id":1}"#,
@@ -155,4 +155,70 @@ fn another_registrys_records_keep_their_ids_and_their_faults_are_reported() {
     world.delete("/subjects/b");
     world.delete("/subjects/b?permanent=true");
     assert_eq!(world.get("/schemas/ids/8/schema"), "long");
+}
+
+#[test]
+fn a_schema_that_ottla_cannot_parse_is_found_by_its_text() {
+    let mut world = World::loading(vec![foreign("a", 1, 7, r#""odd""#)], 0);
+    for line in [
+        "POST /subjects/a",
+        "POST /subjects/a?normalize=true",
+        "POST /subjects/a/versions",
+    ] {
+        assert_eq!(world.call(line, &primitive("odd"))["id"], 7);
+        assert_eq!(world.call(line, &primitive("other"))["error_code"], 42201);
+    }
+}
+
+#[test]
+fn a_stored_md5_is_the_guid_and_is_written_again() {
+    let (_, key, _) = foreign("a", 1, 7, "");
+    let value = json!({ "id": 7, "md5": "AAECAwQFBgcICQoLDA0ODw==", "schema": r#""int""# });
+    let mut world = World::loading(vec![(0, key, Some(value.to_string()))], 0);
+    assert_eq!(world.delete("/subjects/a/versions/1"), 1);
+    assert_eq!(
+        world.get("/schemas/ids/7")["guid"],
+        "00010203-0405-0607-0809-0a0b0c0d0e0f"
+    );
+}
+
+#[test]
+fn compaction_does_not_bring_back_a_value_whose_key_was_spelled_differently() {
+    let level = json!({ "compatibilityLevel": "NONE" });
+    let config = json!({ "keytype": "CONFIG", "subject": null, "magic": 0 });
+    let schema = json!({ "subject": "a", "version": 1, "magic": 1, "keytype": "SCHEMA" });
+    let mut world = World::loading(
+        vec![
+            (0, config.to_string(), Some(level.to_string())),
+            (0, schema.to_string(), foreign("a", 1, 7, r#""int""#).2),
+        ],
+        0,
+    );
+    for target in ["/config", "/subjects/a", "/subjects/a?permanent=true"] {
+        world.delete(target);
+    }
+    let mut world = world.reloaded(0);
+    assert_eq!(world.get("/config")["compatibilityLevel"], "BACKWARD");
+    assert_eq!(world.get("/subjects?deleted=true"), json!([]));
+}
+
+#[test]
+fn karapace_finds_the_values_that_it_needs() {
+    let mut world = World::new();
+    world.call("PUT /config", &json!({ "normalize": true }));
+    assert_eq!(
+        world.log[0].2.as_deref(),
+        Some(r#"{"compatibilityLevel":"BACKWARD","normalize":true}"#)
+    );
+    world.register("a", &primitive("int"));
+    world.delete("/subjects/a");
+    world.delete("/subjects/a?permanent=true");
+    assert!(
+        world
+            .log
+            .iter()
+            .all(|(_, key, value)| value.is_some() || !key.contains("DELETE_SUBJECT"))
+    );
+    world.register("a", &primitive("int"));
+    assert_eq!(world.reloaded(0).get("/subjects/a/versions"), json!([1]));
 }
