@@ -114,9 +114,11 @@ impl Form {
         match (self, value) {
             (_, Value::String(text)) => sum.update(text),
             (_, Value::Bool(true)) => sum.update([1]),
-            (Self::Set, Value::Array(items)) => items.iter().for_each(|it| TEXT.hash(it, sum)),
+            (Self::Set, _) => Self::List(&TEXT).hash(value, sum),
             (Self::List(form), Value::Array(items)) => {
-                items.iter().for_each(|it| form.hash(it, sum))
+                for it in items {
+                    form.hash(it, sum);
+                }
             }
             (Self::Map(form), Value::Object(members)) => {
                 for (key, it) in members {
