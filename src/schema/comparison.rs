@@ -80,6 +80,19 @@ impl Comparison {
         self.reasons.drain(before..).len() == 0
     }
 
+    /// Runs a check, and withdraws its reasons if the alternative holds.
+    pub(crate) fn unless(
+        &mut self,
+        alternative: impl FnOnce(&mut Self) -> bool,
+        check: impl FnOnce(&mut Self),
+    ) {
+        let before = self.reasons.len();
+        check(self);
+        if self.reasons.len() > before && alternative(self) {
+            self.reasons.truncate(before);
+        }
+    }
+
     /// Runs a check unless the verdict for the pair is known.
     pub(crate) fn once(&mut self, pair: Pair, check: impl FnOnce(&mut Self)) {
         if !self.spend(if self.depth < WALK_DEPTH_MAX {

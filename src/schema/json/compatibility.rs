@@ -64,17 +64,15 @@ impl Sides<'_> {
     fn rules(&self, check: &mut Comparison, read: usize, written: usize) {
         match (&self.reader.rules[read], &self.writer.rules[written]) {
             (Rule::Any, _) | (_, Rule::Never) | (Rule::Conditional(_), Rule::Conditional(_)) => {}
-            (Rule::Combined(new, read), Rule::Combined(old, written))
+            (Rule::Combined(new, readers), Rule::Combined(old, writers))
                 if new == old || *new == Combination::Any =>
             {
-                self.branches(check, (*new, read), (*old, written));
+                check.unless(
+                    |check| self.one_branch_suffices(check, read, written),
+                    |check| self.branches(check, (*new, readers), (*old, writers)),
+                );
             }
-            (Rule::Combined(Combination::Any | Combination::One, branches), _)
-                if branches
-                    .iter()
-                    .any(|&branch| self.passes(check, branch, written)) => {}
-            (_, Rule::Combined(Combination::All, parts))
-                if parts.iter().any(|&part| self.passes(check, read, part)) => {}
+            _ if self.one_branch_suffices(check, read, written) => {}
             (Rule::Enum(read), Rule::Enum(written)) => {
                 for value in written {
                     if check.spend_on(value) && !read.contains(value) {
@@ -111,6 +109,20 @@ impl Sides<'_> {
                 describe(writer)
             )),
         }
+    }
+
+    /// Whether one alternative of the reader, or one constraint of the writer, matches the whole other side.
+    fn one_branch_suffices(&self, check: &mut Comparison, read: usize, written: usize) -> bool {
+        if let Rule::Combined(Combination::Any | Combination::One, branches) =
+            &self.reader.rules[read]
+            && branches
+                .iter()
+                .any(|&branch| self.passes(check, branch, written))
+        {
+            return true;
+        }
+        matches!(&self.writer.rules[written], Rule::Combined(Combination::All, parts)
+            if parts.iter().any(|&part| self.passes(check, read, part)))
     }
 
     fn branches(
