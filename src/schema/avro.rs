@@ -1,16 +1,18 @@
 //! Avro. The types of a schema and its references form one table, in which they refer to each other by index.
 //!
-//! `apache-avro` is not used: it adds a minute of CPU time to the build, rejects schemas that
-//! Confluent's registry accepts, reports no lines, and copies a type once for each of its aliases.
+//! `apache-avro` decodes records. Decision 0050 explains why it does not parse the schemas.
 
 mod canonical;
 mod compatibility;
 mod decode;
 mod encode;
+mod expand;
 mod logical;
 mod parse;
+mod read;
 
 use std::collections::HashSet;
+use std::sync::OnceLock;
 
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
@@ -21,6 +23,10 @@ use self::logical::Logical;
 pub(crate) struct Avro {
     types: Vec<Type>,
     root: usize,
+    /// The texts of the references.
+    imports: Vec<String>,
+    /// This is built for the first record, because the registry never needs it.
+    layout: OnceLock<apache_avro::AvroResult<read::Layout>>,
 }
 
 struct Type {

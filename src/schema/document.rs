@@ -19,7 +19,7 @@ impl<'a> Document<'a> {
     pub(crate) fn parse(text: &'a str) -> Result<Self, SchemaError> {
         Ok(Self {
             text,
-            root: convert(syntax(text)?, nearest),
+            root: strict(text)?,
         })
     }
 
@@ -37,15 +37,15 @@ pub(crate) fn read_record(payload: &[u8]) -> Result<Value, RecordError> {
     Budget::default().spend(payload.len() + values * Budget::VALUE_BYTES)?;
     let text =
         str::from_utf8(payload).map_err(|_| RecordError::new("the record is not UTF-8 text"))?;
-    Ok(convert(
-        syntax(text).map_err(|error| RecordError::new(error.to_string()))?,
-        exact,
-    ))
+    strict(text)
+        .map(drop)
+        .and_then(|()| syntax(text))
+        .map(convert)
+        .map_err(|error| RecordError::new(error.to_string()))
 }
 
-/// `serde_json` checks the grammar and the nesting, but has no positions and can misread the last bit of a number.
-fn syntax(text: &str) -> Result<ast::Value<'_>, SchemaError> {
-    if let Err(error) = serde_json::from_str::<Value>(text) {
+fn strict(text: &str) -> Result<Value, SchemaError> {
+    serde_json::from_str(text).map_err(|error| {
         let message = error.to_string();
         let reason = match message.split(" at line ").next().unwrap_or_default() {
             "recursion limit exceeded" => {
@@ -53,12 +53,12 @@ fn syntax(text: &str) -> Result<ast::Value<'_>, SchemaError> {
             }
             other => format!("invalid JSON: {other}"),
         };
-        return Err(SchemaError::new(
-            error.line(),
-            error.column().max(1),
-            &reason,
-        ));
-    }
+        SchemaError::new(error.line(), error.column().max(1), &reason)
+    })
+}
+
+/// The positions and the digits that `serde_json` drops. The text must have passed [`strict`], which limits the nesting.
+fn syntax(text: &str) -> Result<ast::Value<'_>, SchemaError> {
     let parsed =
         jsonc_parser::parse_to_ast(text, &CollectOptions::default(), &ParseOptions::default());
     parsed
@@ -67,17 +67,9 @@ fn syntax(text: &str) -> Result<ast::Value<'_>, SchemaError> {
         .ok_or_else(|| SchemaError::whole("invalid JSON"))
 }
 
-fn nearest(number: &str) -> Value {
-    number
-        .parse::<i64>()
-        .map(Value::from)
-        .or_else(|_| number.parse::<u64>().map(Value::from))
-        .unwrap_or_else(|_| number.parse::<f64>().ok().into())
-}
-
 /// Keeps a number as a string if it has more digits than a double.
 fn exact(number: &str) -> Value {
-    let value = nearest(number);
+    let value: Value = number.parse().unwrap_or_default();
     let digits = number
         .split(['e', 'E'])
         .next()
@@ -90,21 +82,17 @@ fn exact(number: &str) -> Value {
     }
 }
 
-fn convert(tree: ast::Value<'_>, number: fn(&str) -> Value) -> Value {
+fn convert(tree: ast::Value<'_>) -> Value {
     match tree {
         ast::Value::NullKeyword(_) => Value::Null,
         ast::Value::BooleanLit(literal) => literal.value.into(),
-        ast::Value::NumberLit(literal) => number(literal.value),
+        ast::Value::NumberLit(literal) => exact(literal.value),
         ast::Value::StringLit(literal) => literal.value.into(),
-        ast::Value::Array(array) => array
-            .elements
-            .into_iter()
-            .map(|item| convert(item, number))
-            .collect(),
+        ast::Value::Array(array) => array.elements.into_iter().map(convert).collect(),
         ast::Value::Object(object) => object
             .properties
             .into_iter()
-            .map(|member| (member.name.into_string(), convert(member.value, number)))
+            .map(|member| (member.name.into_string(), convert(member.value)))
             .collect(),
     }
 }

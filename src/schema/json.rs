@@ -113,7 +113,15 @@ fn identity(value: &Value) -> String {
             .iter()
             .map(|(key, value)| format!("{key:?}:{}", identity(value)))
             .collect(),
-        other => return other.to_string().trim_end_matches(".0").to_owned(),
+        other => {
+            return match other.as_f64() {
+                // Adding zero removes the sign of a negative zero.
+                Some(whole) if other.is_f64() && whole.fract() == 0.0 && whole.abs() < 1e20 => {
+                    format!("{:.0}", whole + 0.0)
+                }
+                _ => other.to_string(),
+            };
+        }
     };
     if value.is_array() {
         return format!("[{}]", parts.join(","));

@@ -129,6 +129,17 @@ impl Schema {
         sorted.unwrap_or_else(|_| self.canonical.clone())
     }
 
+    /// For Avro, the normalized text with each referenced type defined where it is first used.
+    ///
+    /// A schema with references and its inlined form have the same text. There is none if the types
+    /// are nested too deeply to have an inlined form.
+    pub fn expanded(&self) -> Option<String> {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.expanded(&self.canonical),
+            _ => None,
+        }
+    }
+
     /// For Protobuf, the `FileDescriptorProto` in base64.
     pub fn serialized(&self) -> Option<String> {
         match &self.parsed {

@@ -103,10 +103,7 @@ impl Budget {
 
     pub(crate) fn check(&self) -> Result<(), RecordError> {
         if self.0 > DECODED_BYTES_MAX {
-            return Err(RecordError::new(format!(
-                "the record exceeds the limit of {} MiB in decoded form",
-                DECODED_BYTES_MAX >> 20
-            )));
+            return Err(Self::too_large());
         }
         Ok(())
     }
@@ -114,10 +111,21 @@ impl Budget {
     /// Accounts for one value inside `depth` arrays and objects.
     pub(crate) fn value(&mut self, depth: usize) -> Result<(), RecordError> {
         if depth > RECORD_NESTING_MAX {
-            return Err(RecordError::new(format!(
-                "the record exceeds the limit of {RECORD_NESTING_MAX} levels of nesting"
-            )));
+            return Err(Self::too_deep());
         }
         self.spend(Self::VALUE_BYTES)
+    }
+
+    pub(crate) fn too_large() -> RecordError {
+        RecordError::new(format!(
+            "the record exceeds the limit of {} MiB in decoded form",
+            DECODED_BYTES_MAX >> 20
+        ))
+    }
+
+    pub(crate) fn too_deep() -> RecordError {
+        RecordError::new(format!(
+            "the record exceeds the limit of {RECORD_NESTING_MAX} levels of nesting"
+        ))
     }
 }

@@ -46,8 +46,7 @@ pub(crate) fn double(value: &Value) -> Result<f64, RecordError> {
 
 pub(crate) fn float(value: &Value) -> Result<f32, RecordError> {
     let wide = double(value)?;
-    // Reading JSON can change the last bits of a double.
-    let same = |other: f64| other.to_bits().abs_diff(wide.to_bits()) <= 2;
+    let same = |other: f64| other.to_bits() == wide.to_bits();
     wide.to_string()
         .parse::<f32>()
         .ok()

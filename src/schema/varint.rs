@@ -8,7 +8,7 @@ pub(crate) fn read_unsigned(bytes: &mut &[u8]) -> Result<u64, RecordError> {
     decode_varint(bytes).map_err(|_| RecordError::new("an integer is truncated or too long"))
 }
 
-pub(crate) fn read_signed(bytes: &mut &[u8]) -> Result<i64, RecordError> {
+fn read_signed(bytes: &mut &[u8]) -> Result<i64, RecordError> {
     read_unsigned(bytes).map(|zigzag| (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
 }
 

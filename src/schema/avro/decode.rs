@@ -1,132 +1,85 @@
 //! Shows an Avro record as JSON.
 
+use apache_avro::types::Value as Datum;
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use super::{Avro, Field, Kind, Logical, Type, tagged};
+use super::{Avro, Kind, Logical, Type, tagged};
 use crate::limits::Budget;
-use crate::varint::{read_length, read_signed, take};
 use crate::{RecordError, scalar};
 
-type Decoded = Result<Value, RecordError>;
+type Shown = Result<Value, RecordError>;
 
 impl Avro {
-    pub(crate) fn decode(&self, payload: &[u8]) -> Decoded {
-        let mut decoder = Decoder {
+    pub(crate) fn decode(&self, payload: &[u8]) -> Shown {
+        let mut converter = Converter {
             types: &self.types,
-            rest: payload,
             budget: Budget::default(),
         };
         let root = &self.types[self.root];
         // Confluent's serializers write a record of type `bytes` without its length.
-        let value = if matches!(root.kind, Kind::Bytes) {
-            decoder.bytes(root, payload.len())
-        } else {
-            decoder.value(self.root, 0)
-        }?;
-        match decoder.rest.len() {
-            0 => Ok(value),
-            left => Err(RecordError::new(format!(
-                "{left} bytes are left over; the record may have been written with another schema"
-            ))),
+        if matches!(root.kind, Kind::Bytes) {
+            return converter.bytes(root, payload);
         }
+        converter.value(self.root, self.read(payload)?, 0)
     }
 }
 
-struct Decoder<'a> {
+struct Converter<'a> {
     types: &'a [Type],
-    rest: &'a [u8],
     budget: Budget,
 }
 
-impl Decoder<'_> {
-    fn value(&mut self, id: usize, depth: usize) -> Decoded {
+impl Converter<'_> {
+    fn value(&mut self, id: usize, datum: Datum, depth: usize) -> Shown {
         self.budget.value(depth)?;
         let item = &self.types[id];
-        match &item.kind {
-            Kind::Null => Ok(Value::Null),
-            Kind::Boolean => self.chunk().and_then(|[byte]| match byte {
-                0 | 1 => Ok(Value::Bool(byte == 1)),
-                _ => Err(RecordError::new(format!("{byte} is not a boolean"))),
-            }),
-            Kind::Int | Kind::Long => self.integer(item),
-            Kind::Float => self
-                .chunk()
-                .map(|bytes| scalar::show_float(f32::from_le_bytes(bytes))),
-            Kind::Double => self
-                .chunk()
-                .map(|bytes| scalar::show_double(f64::from_le_bytes(bytes))),
-            Kind::Bytes => read_length(&mut self.rest).and_then(|length| self.bytes(item, length)),
-            Kind::Fixed(length) => self.bytes(item, *length),
-            Kind::String => self.string().map(Value::String),
-            Kind::Enum { symbols, .. } => {
-                let symbol = &symbols[self.index(symbols.len(), "the enum has no symbol")?];
-                self.budget
-                    .spend(symbol.len())
-                    .map(|()| symbol.as_str().into())
+        match (datum, &item.kind) {
+            (Datum::Null, _) => Ok(Value::Null),
+            (Datum::Boolean(flag), _) => Ok(flag.into()),
+            (Datum::Int(number), _) => Ok(integer(item, number.into())),
+            (Datum::Long(number), _) => Ok(integer(item, number)),
+            (Datum::Float(number), _) => Ok(scalar::show_float(number)),
+            (Datum::Double(number), _) => Ok(scalar::show_double(number)),
+            (Datum::Bytes(bytes) | Datum::Fixed(_, bytes), _) => self.bytes(item, &bytes),
+            (Datum::String(text), _) => self.text(text),
+            (Datum::Enum(index, _), Kind::Enum { symbols, .. }) => {
+                self.text(symbols[index as usize].clone())
             }
-            Kind::Array(inner) => {
-                let mut items = Vec::new();
-                self.blocks(&mut |this| {
-                    items.push(
-                        this.value(*inner, depth + 1)
-                            .map_err(|error| error.within(&items.len()))?,
-                    );
-                    Ok(())
-                })
-                .map(|()| Value::Array(items))
+            (Datum::Array(items), Kind::Array(inner)) => items
+                .into_iter()
+                .map(|item| self.value(*inner, item, depth + 1))
+                .collect(),
+            (Datum::Map(entries), Kind::Map(inner)) => {
+                // The library does not keep the order of the keys.
+                let mut entries: Vec<_> = entries.into_iter().collect();
+                entries.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+                let members = entries.into_iter().map(|(key, datum)| (key, *inner, datum));
+                self.object(members, depth)
             }
-            Kind::Map(inner) => {
-                let mut members = Map::new();
-                self.blocks(&mut |this| {
-                    let key = this.string()?;
-                    let value = this
-                        .value(*inner, depth + 1)
-                        .map_err(|error| error.within(&key))?;
-                    members.insert(key, value);
-                    Ok(())
-                })
-                .map(|()| Value::Object(members))
+            (Datum::Record(values), Kind::Record(fields)) => {
+                let members = fields
+                    .iter()
+                    .zip(values)
+                    .map(|((name, field), (_, datum))| (name.clone(), field.id, datum));
+                self.object(members, depth)
             }
-            Kind::Union(branches) => self.union(branches, depth),
-            Kind::Record(fields) => self.record(fields, depth),
+            (Datum::Union(index, inner), Kind::Union(branches)) => {
+                self.union(branches, branches[index as usize], *inner, depth)
+            }
+            _ => Err(RecordError::new(format!(
+                "the value is not of type {}",
+                item.name
+            ))),
         }
     }
 
-    fn chunk<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
-        take(&mut self.rest, N).map(|bytes| std::array::from_fn(|index| bytes[index]))
+    fn text(&mut self, text: String) -> Shown {
+        self.budget.spend(text.len()).map(|()| text.into())
     }
 
-    fn index(&mut self, count: usize, problem: &str) -> Result<usize, RecordError> {
-        match read_length(&mut self.rest)? {
-            index if index < count => Ok(index),
-            index => Err(RecordError::new(format!("{problem} {index}"))),
-        }
-    }
-
-    fn integer(&mut self, item: &Type) -> Decoded {
-        let number = read_signed(&mut self.rest)?;
-        match (&item.kind, item.logical) {
-            (Kind::Int, _) if i32::try_from(number).is_err() => {
-                Err(RecordError::new(format!("{number} does not fit an int")))
-            }
-            (_, Some(Logical::Time(time))) => Ok(time
-                .show(number)
-                .map_or_else(|| number.into(), Value::String)),
-            _ => Ok(number.into()),
-        }
-    }
-
-    fn string(&mut self) -> Result<String, RecordError> {
-        let length = read_length(&mut self.rest)?;
-        let bytes = take(&mut self.rest, length)?;
-        self.budget.spend(length)?;
-        String::from_utf8(bytes.to_vec()).map_err(|_| RecordError::new("the string is not UTF-8"))
-    }
-
-    fn bytes(&mut self, item: &Type, length: usize) -> Decoded {
-        let bytes = take(&mut self.rest, length)?;
-        self.budget.spend(length * 2)?;
+    fn bytes(&mut self, item: &Type, bytes: &[u8]) -> Shown {
+        self.budget.spend(bytes.len() * 2)?;
         match (item.logical, uuid::Uuid::from_slice(bytes)) {
             (Some(Logical::Decimal { scale, .. }), _) => {
                 self.budget.spend(scale)?;
@@ -142,45 +95,31 @@ impl Decoder<'_> {
         }
     }
 
-    fn blocks(
+    fn object(
         &mut self,
-        item: &mut dyn FnMut(&mut Self) -> Result<(), RecordError>,
-    ) -> Result<(), RecordError> {
-        loop {
-            let count = read_signed(&mut self.rest)?;
-            if count == 0 {
-                return Ok(());
-            }
-            // A negative count is followed by the size of the block.
-            if count < 0 {
-                read_length(&mut self.rest)?;
-            }
-            for _ in 0..count.unsigned_abs() {
-                item(self)?;
-            }
-        }
-    }
-
-    fn record(&mut self, fields: &IndexMap<String, Field>, depth: usize) -> Decoded {
-        let mut members = Map::new();
-        for (name, field) in fields {
+        members: impl Iterator<Item = (String, usize, Datum)>,
+        depth: usize,
+    ) -> Shown {
+        let mut shown = Map::new();
+        for (name, id, datum) in members {
             self.budget.spend(name.len())?;
-            members.insert(
-                name.clone(),
-                self.value(field.id, depth + 1)
-                    .map_err(|error| error.within(name))?,
-            );
+            shown.insert(name, self.value(id, datum, depth + 1)?);
         }
-        Ok(Value::Object(members))
+        Ok(Value::Object(shown))
     }
 
     /// Names the branch only if the plain value could be mistaken for another one.
-    fn union(&mut self, branches: &IndexMap<String, usize>, depth: usize) -> Decoded {
-        let id = branches[self.index(branches.len(), "the union has no branch")?];
+    fn union(
+        &mut self,
+        branches: &IndexMap<String, usize>,
+        id: usize,
+        datum: Datum,
+        depth: usize,
+    ) -> Shown {
         let name = &self.types[id].name;
         self.budget.spend(branches.len() + name.len())?;
         // The name may add a level of nesting.
-        let value = self.value(id, depth + 1)?;
+        let value = self.value(id, datum, depth + 1)?;
         let ambiguous = tagged(branches, &value).is_some()
             || (name == "float" && branches.contains_key("double"))
             || branches
@@ -191,6 +130,15 @@ impl Decoder<'_> {
         } else {
             value
         })
+    }
+}
+
+fn integer(item: &Type, number: i64) -> Value {
+    match item.logical {
+        Some(Logical::Time(time)) => time
+            .show(number)
+            .map_or_else(|| number.into(), Value::String),
+        _ => number.into(),
     }
 }
 

@@ -214,17 +214,20 @@ impl Encoder<'_> {
         depth: usize,
     ) -> Encoded {
         self.budget.spend(branches.len())?;
-        let types = self.types;
+        let (types, in_default) = (self.types, self.in_default);
         // A number goes to the branch that keeps most of it, and null is no candidate for other values.
         let rank = |index: usize| match types[branches[index]].kind {
             Kind::Null if !value.is_null() => None,
+            _ if in_default => Some(0),
+            // Many ordinary words are valid base64.
+            Kind::Bytes | Kind::Fixed(_) if types[branches[index]].logical.is_none() => Some(2),
             Kind::Double => Some(1),
             Kind::Float => Some(2),
             _ => Some(0),
         };
         let plain = (0..3)
             .flat_map(|turn| (0..branches.len()).filter(move |&index| rank(index) == Some(turn)));
-        let named = tagged(branches, value).filter(|_| !self.in_default);
+        let named = tagged(branches, value).filter(|_| !in_default);
         let start = self.out.len();
         let mut deepest: Option<RecordError> = None;
         for (index, value) in named.into_iter().chain(plain.map(|index| (index, value))) {

@@ -1,6 +1,7 @@
 //! Checks an Avro schema and builds its table of types.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::OnceLock;
 
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
@@ -25,6 +26,8 @@ impl Avro {
             Self {
                 types: parser.types,
                 root,
+                imports: imports.iter().map(|it| it.text.to_owned()).collect(),
+                layout: OnceLock::new(),
             },
             canonical::text(document.root, false),
         ))

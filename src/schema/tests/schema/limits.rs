@@ -136,6 +136,10 @@ fn chains_of_named_types() {
     assert!(long.incompatibilities(&long)[0].contains("limit"));
     fails(short.decode(&First, b""), "MiB");
     fails(long.decode(&First, b""), "nesting");
+    // This is the deepest schema whose records, after the first, are decoded on the caller's stack.
+    let shallow = doubling(14);
+    let decode = || shallow.decode(&First, b"").unwrap();
+    assert_eq!(decode(), decode());
 }
 
 #[test]
@@ -181,6 +185,11 @@ fn deep_records() {
         bytes(49)
     );
     fails(list.decode(&First, &bytes(100_000)), "nesting");
+    let arrays = nest(r#"{"type":"array","items":"#, "\"int\"", "}", 127);
+    let arrays = Schema::parse(Avro, &arrays, &[]).unwrap();
+    let nested = |depth| arrays.decode(&First, &[vec![2; depth], vec![0; depth + 1]].concat());
+    nested(100).unwrap();
+    fails(nested(101), "nesting");
     let mut endless = record("R", &json!("R"));
     endless["fields"][0]["default"] = json!({});
     fails(avro(&endless).encode(&First, &json!({})), "nesting");
@@ -217,7 +226,7 @@ fn large_records() {
         avro(&json!({"type": "array", "items": "null"})).decode(&First, huge),
         "MiB",
     );
-    fails(avro(&json!("string")).decode(&First, huge), "ends within");
+    fails(avro(&json!("string")).decode(&First, huge), "MiB");
     fails(
         proto3("message M { repeated M m = 1; }").decode(&First, &b"\x0a\0".repeat(200_000)),
         "MiB",

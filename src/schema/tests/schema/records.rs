@@ -66,13 +66,48 @@ fn avro_values() {
         let schema = avro(&record("R", &field));
         both_ways(&schema, &json!({"a": value}), bytes);
         fails(schema.decode(&First, &[bytes, b"\0"].concat()), "left over");
-        fails(schema.decode(&First, &bytes[..bytes.len() - 1]), "/a: ");
+        fails(
+            schema.decode(&First, &bytes[..bytes.len() - 1]),
+            "ends within",
+        );
     }
     both_ways(&avro(&json!("bytes")), &json!("/w=="), b"\xff");
     assert_eq!(
         avro(&map).decode(&First, b"\x01\x06\x02k\x04\0").unwrap(),
         json!({"k": 2})
     );
+}
+
+#[test]
+fn avro_names_need_not_suit_the_library() {
+    let state = json!({"type": "enum", "name": "State", "symbols": ["neuf", "pay\u{e9}"]});
+    let inner = record("Inner", &json!(["Value", state]));
+    let schema = avro(&record("db-1.Value", &inner));
+    both_ways(
+        &schema,
+        &json!({"a": {"a": {"a": {"a": "pay\u{e9}"}}}}),
+        b"\0\x02\x02",
+    );
+    for bytes in [&b"\x04"[..], b"\x02\x04", b"\x02\x01"] {
+        fails(schema.decode(&First, bytes), "does not match");
+    }
+}
+
+#[test]
+fn a_double_keeps_its_last_bit() {
+    for schema in [
+        avro(&record("R", &json!("double"))),
+        proto3("message M { double a = 1; }"),
+        json_schema(&json!(true)),
+    ] {
+        let spread = (1..500_u64).map(|n| f64::from_bits(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+        for number in spread.filter(|it| it.is_finite()).chain([f64::MAX, 5e-324]) {
+            let typed = format!(r#"{{"a":{number:e}}}"#).parse().unwrap();
+            let (_, bytes) = schema.encode(&First, &typed).unwrap();
+            let shown = schema.decode(&First, &bytes).unwrap()["a"].to_string();
+            assert_eq!(shown.parse().map(f64::to_bits), Ok(number.to_bits()));
+        }
+    }
 }
 
 #[test]
@@ -88,12 +123,25 @@ fn avro_takes_tags_and_defaults() {
 }
 
 #[test]
+fn avro_text_prefers_a_string_and_a_default_takes_the_first_branch() {
+    let schema = avro(&json!({"type": "record", "name": "R", "fields": [
+        {"name": "a", "type": ["bytes", "string"], "default": "x"},
+        {"name": "b", "type": ["float", "double"], "default": 0},
+    ]}));
+    let encode = |value| schema.encode(&First, &value).unwrap().1;
+    assert_eq!(encode(json!({"a": "test"})), b"\x02\x08test\0\0\0\0\0");
+    assert_eq!(encode(json!({})), b"\0\x02x\0\0\0\0\0");
+}
+
+#[test]
 fn avro_neither_rounds_nor_drops() {
     let optional = json!(["null", record("R", &json!("int"))]);
     for (schema, value, reason) in [
         (json!("int"), json!(1_u64 << 31), "type int"),
         (json!("long"), json!(1.5), "type long"),
         (json!("float"), json!(16_777_217), "rounding"),
+        (json!("float"), json!(f64::MAX), "rounding"),
+        (json!("float"), json!(0.1_f64.next_up()), "rounding"),
         (json!("double"), json!(i64::MAX), "rounding"),
         (logical("bytes", "decimal"), json!("1.005"), "scale 2"),
         (logical("bytes", "decimal"), json!(100), "precision 4"),
@@ -143,6 +191,15 @@ fn protobuf_values() {
         both_ways(&proto3(&format!("import 'google/protobuf/timestamp.proto'; import 'google/protobuf/wrappers.proto';
                 import 'confluent/types/decimal.proto'; enum E {{ X = 0; }} message M {{ {field} a = 1; }}")), &json!({"a": value}), bytes);
     }
+}
+
+#[test]
+fn an_enum_number_with_aliases_gets_its_first_name() {
+    let schema = proto3(
+        "message M { repeated E a = 1; }
+        enum E { option allow_alias = true; A = 0; B = 0; C = 1; D = 1; F = 1; G = 0; }",
+    );
+    both_ways(&schema, &json!({"a": ["A", "C"]}), b"\x0a\x02\0\x01");
 }
 
 #[test]
@@ -206,6 +263,7 @@ fn json_values_are_validated() {
         [{"if": {"minimum": 5}, "then": {"enum": [7]}}, 1, 6, "listed"],
         [{"items": {"required": ["a"]}}, [{"a": 1}], [{}], "/0/a: this required"],
         [{"uniqueItems": true}, [1, "1"], [1, 1.0], "unique"],
+        [{"items": {"enum": [0, 1e18]}}, [-0.0, 10_u64.pow(18)], [1], "listed"],
         [{"contains": {"const": 1}}, [2, 1], [2], "contains"],
         [{"dependencies": {"a": ["b"]}}, {}, {"a": 1}, "/b: "],
         [{"patternProperties": {"^a": true}, "additionalProperties": false}, {"ab": 1}, {"b": 1}, "/b: "],
