@@ -14,6 +14,7 @@ mod source;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
+use self::print::Style;
 pub use self::raw::decode_raw_protobuf;
 use crate::{Import, Message, RecordError, SchemaError};
 
@@ -31,13 +32,18 @@ impl Protobuf {
     /// Returns the schema and its canonical text.
     pub(crate) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Self, String), SchemaError> {
         let mut file = load::load(text, imports)?;
-        let canonical = print::print(&file, false)?;
+        let style = if source::spells_entries(text) {
+            Style::SpelledEntries
+        } else {
+            Style::Usual
+        };
+        let canonical = print::print(&file, style)?;
         if canonical != text {
             // A descriptor can say things that source text cannot, and only the text is stored.
             let reason = "the schema cannot be written as canonical text";
             file = load::load(&canonical, imports)
                 .map_err(|error| SchemaError::whole(&format!("{reason} ({error})")))?;
-            if print::print(&file, false)? != canonical {
+            if print::print(&file, style)? != canonical {
                 return Err(SchemaError::whole(reason));
             }
         }
@@ -45,7 +51,7 @@ impl Protobuf {
     }
 
     pub(crate) fn normalized(&self) -> Result<String, SchemaError> {
-        print::print(&self.file, true)
+        print::print(&self.file, Style::Normalized)
     }
 
     pub(crate) fn serialized(&self) -> String {

@@ -1,7 +1,7 @@
 //! Prints a resolved file as canonical source text.
 //!
 //! Records select their message by position, so every message keeps its position. Among nested
-//! messages, each `map` field takes one position for its implicit entry type.
+//! messages, the entry type of a map takes a position too, but Java counts it only if the text spells it out.
 
 use std::collections::HashSet;
 
@@ -17,12 +17,22 @@ use crate::SchemaError;
 
 type Printed = Result<(), SchemaError>;
 
-pub(super) fn print(file: &FileDescriptor, sorted: bool) -> Result<String, SchemaError> {
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Style {
+    /// Maps are `map` fields, which is the only form that Protobuf compilers accept.
+    Usual,
+    /// An entry type that precedes a declared message is spelled out, so that Java counts it.
+    SpelledEntries,
+    /// Sorted, with the maps after the nested messages. A Java client that normalizes counts no entry types.
+    Normalized,
+}
+
+pub(super) fn print(file: &FileDescriptor, style: Style) -> Result<String, SchemaError> {
     let mut printer = Printer {
         out: String::new(),
         depth: 0,
         proto2: file.syntax() == Syntax::Proto2,
-        sorted,
+        style,
     };
     printer.file(file)?;
     Ok(printer.out)
@@ -32,7 +42,7 @@ struct Printer {
     out: String,
     depth: usize,
     proto2: bool,
-    sorted: bool,
+    style: Style,
 }
 
 impl Printer {
@@ -96,7 +106,7 @@ impl Printer {
             };
             format!("import {kind}{};", quoted(path))
         });
-        if self.sorted {
+        if self.style == Style::Normalized {
             self.sorted_lines(imports.collect())?;
         } else {
             imports.try_for_each(|import| self.line(&import))?;
@@ -129,12 +139,12 @@ impl Printer {
                 .chain(message.reserved_names().map(reserved_name))
                 .collect(),
         )?;
-        let entries: HashSet<_> = message
-            .fields()
-            .filter_map(|field| implicit_entry(&field))
-            .map(|entry| entry.name().to_owned())
-            .collect();
-        let mut nested = message.child_messages();
+        let entries = self.hidden_entries(message);
+        let spelled = |inner: &MessageDescriptor| !entries.contains(inner.name());
+        let moves_maps = self.style == Style::Normalized;
+        let mut nested = message
+            .child_messages()
+            .filter(|inner| !moves_maps || spelled(inner));
         let mut oneofs = HashSet::new();
         for field in self.in_order(message.fields().collect()) {
             if let Some(oneof) = declared_oneof(&field) {
@@ -143,15 +153,14 @@ impl Printer {
                 }
                 continue;
             }
-            if implicit_entry(&field).is_some() {
-                for inner in nested
+            let entry = implicit_entry(&field).filter(|entry| entries.contains(entry.name()));
+            if entry.is_some() {
+                nested
                     .by_ref()
-                    .take_while(|inner| !entries.contains(inner.name()))
-                {
-                    self.message(&inner)?;
-                }
+                    .take_while(spelled)
+                    .try_for_each(|inner| self.message(&inner))?;
             }
-            self.member(&field)?;
+            self.member(&field, entry)?;
         }
         nested.try_for_each(|inner| self.message(&inner))?;
         message
@@ -163,10 +172,26 @@ impl Printer {
         self.close()
     }
 
+    /// The entry types that are printed as `map` fields.
+    fn hidden_entries(&self, message: &MessageDescriptor) -> HashSet<String> {
+        let entries: HashSet<_> = message
+            .fields()
+            .filter_map(|field| implicit_entry(&field))
+            .map(|entry| entry.name().to_owned())
+            .collect();
+        if self.style != Style::SpelledEntries {
+            return entries;
+        }
+        let nested = message.descriptor_proto().nested_type.iter().rev();
+        nested
+            .map_while(|inner| entries.get(inner.name()).cloned())
+            .collect()
+    }
+
     fn in_order(&self, mut fields: Vec<FieldDescriptor>) -> Vec<FieldDescriptor> {
         fields.sort_unstable_by_key(|field| {
             (
-                self.sorted.then(|| field.number()),
+                (self.style == Style::Normalized).then(|| field.number()),
                 field.path().last().copied(),
             )
         });
@@ -178,16 +203,16 @@ impl Printer {
         self.options(&oneof.options())?;
         self.in_order(oneof.fields().collect())
             .iter()
-            .try_for_each(|field| self.member(field))?;
+            .try_for_each(|field| self.member(field, None))?;
         self.close()
     }
 
-    fn member(&mut self, field: &FieldDescriptor) -> Printed {
+    fn member(&mut self, field: &FieldDescriptor, entry: Option<MessageDescriptor>) -> Printed {
         let default = Value::default_value_for_field(field);
         self.field(
             field.field_descriptor_proto(),
             &field.kind(),
-            implicit_entry(field),
+            entry,
             &default,
             &field.options(),
         )
@@ -255,7 +280,7 @@ impl Printer {
         values.sort_unstable_by_key(|value| {
             let position = value.path().last().copied();
             (
-                (self.sorted && position != Some(0)).then(|| value.number()),
+                (self.style == Style::Normalized && position != Some(0)).then(|| value.number()),
                 position,
             )
         });

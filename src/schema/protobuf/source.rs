@@ -28,10 +28,7 @@ fn screen(text: &str) -> Result<String, (usize, String)> {
         let offset = code.len();
         let token = token(&text[offset..])
             .ok_or_else(|| (offset, "this string or comment is not closed".to_owned()))?;
-        if matches!(
-            token.as_bytes(),
-            [b'#' | b' ' | b'\t'..=b'\r', ..] | [b'/', _, ..]
-        ) {
+        if is_blank(token) {
             code.extend(
                 token
                     .bytes()
@@ -71,6 +68,29 @@ fn screen(text: &str) -> Result<String, (usize, String)> {
         previous = token;
     }
     Ok(code)
+}
+
+/// Whether the text declares the entry type of a map as a message, as the Java client does.
+pub(super) fn spells_entries(mut text: &str) -> bool {
+    let mut previous = "";
+    while let Some(token) = token(text).filter(|token| !token.is_empty()) {
+        if (previous, token) == ("option", "map_entry") {
+            return true;
+        }
+        if !is_blank(token) {
+            previous = token;
+        }
+        text = &text[token.len()..];
+    }
+    false
+}
+
+/// Whether the token is white space or a comment.
+fn is_blank(token: &str) -> bool {
+    matches!(
+        token.as_bytes(),
+        [b'#' | b' ' | b'\t'..=b'\r', ..] | [b'/', _, ..]
+    )
 }
 
 pub(super) fn is_word(c: char) -> bool {

@@ -1,10 +1,11 @@
 //! Canonical text, and the errors for malformed schemas.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::json;
 
-use super::{fails, proto3};
+use super::{avro, fails, proto3, record};
 use ottla_schema::Format::{Avro, Json, Protobuf};
-use ottla_schema::Schema;
+use ottla_schema::{Import, Message, Schema};
 
 #[test]
 fn avro_loses_its_spelling_and_keeps_its_content() {
@@ -31,6 +32,51 @@ fn avro_loses_its_spelling_and_keeps_its_content() {
         format!(r#"{start}"connect.name":"v","z":1}}"#)
     );
     assert_eq!(schema.record_names(), ["db-1.public.Value"]);
+}
+
+#[test]
+fn avro_references_expand_to_the_inlined_form() {
+    let id = json!({"type": "fixed", "name": "Id", "namespace": "", "size": 1, "z": 1, "a": 2});
+    let item = |id| {
+        record(
+            "stock.Item",
+            &json!([id, {"type": "map", "values": "Item"}]),
+        )
+    };
+    let order = |item| {
+        record(
+            "shop.Order",
+            &json!([{"type": "array", "items": item}, "stock.Item"]),
+        )
+    };
+    let texts = [record("Unused", &id), item(json!("Id"))].map(|it| it.to_string());
+    let imports = texts.each_ref().map(|text| Import { name: text, text });
+    let referring = Schema::parse(Avro, &order(json!("stock.Item")).to_string(), &imports).unwrap();
+    let inlined = avro(&order(item(id)));
+    assert_eq!(referring.expanded(), Some(inlined.normalized()));
+    assert_eq!(referring.expanded(), inlined.expanded());
+    assert_eq!(proto3("").expanded(), None);
+}
+
+#[test]
+fn a_long_chain_of_avro_types_has_no_inlined_form() {
+    let mut chain = vec![record("T0", &json!("int"))];
+    chain.extend((1..5000).map(|n| record(&format!("T{n}"), &json!(format!("T{}", n - 1)))));
+    let text = &json!(chain).to_string();
+    let expanded = |root| {
+        Schema::parse(
+            Avro,
+            root,
+            &[Import {
+                name: "chain",
+                text,
+            }],
+        )
+        .unwrap()
+        .expanded()
+    };
+    assert!(expanded(r#""T126""#).is_some());
+    assert_eq!(expanded(r#""T4999""#), None);
 }
 
 #[test]
@@ -84,6 +130,38 @@ fn java_and_connect_have_spellings_of_their_own() {
         message M { map<string, M> a = 1 [(confluent.field_meta).doc = 'd']; }",
     );
     assert_eq!(java.canonical(), usual.canonical());
+}
+
+/// Java finds a nested message by counting the messages that the text declares.
+#[test]
+fn nested_messages_keep_the_positions_that_java_writes() {
+    let declared = |text: &str| -> Vec<String> {
+        let names = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("  message "));
+        names.map(|name| name.replace(" {", "")).collect()
+    };
+    for (syntax, label) in [(2, "optional"), (3, "")] {
+        let parse = |map: &str| {
+            let text = format!(
+                "syntax = 'proto{syntax}'; message M {{ {map} message Inner {{}} map<bool, M> z = 2; }}"
+            );
+            Schema::parse(Protobuf, &text, &[]).unwrap()
+        };
+        let java = parse(&format!("repeated AEntry a = 1;
+            message AEntry {{ option map_entry = true; {label} bool key = 1; {label} M value = 2; }}"));
+        assert_eq!(declared(java.canonical()), ["AEntry", "Inner"]);
+        assert_eq!(declared(&java.normalized()), ["Inner"]);
+        let again = Schema::parse(Protobuf, java.canonical(), &[]).unwrap();
+        assert_eq!(again.canonical(), java.canonical());
+        let usual = parse("/* option map_entry */ map<bool, M> a = 1;");
+        assert_eq!(declared(usual.canonical()), ["Inner"]);
+        assert_eq!(usual.normalized(), java.normalized());
+        let normalized = Schema::parse(Protobuf, &java.normalized(), &[]).unwrap();
+        let inner = Message::Named("M.Inner".to_owned());
+        let indexes = |schema: &Schema| schema.encode(&inner, &json!({})).unwrap().0;
+        assert_eq!([&java, &normalized].map(indexes), [[4, 0, 2], [4, 0, 0]]);
+    }
 }
 
 #[test]
