@@ -195,6 +195,7 @@ impl Raft {
         stood.map_err(|error| StartError::Engine(fatal(error)))?;
         tokio::spawn(elections.clone().run(engine.clone(), network.clone()));
         tokio::spawn(stand_still_while_blocked(engine.clone(), log.blocked()));
+        tokio::spawn(log.look_for_space());
         tokio::spawn(snapshot_when_due(engine.clone(), snapshot_due));
         let (leadership, fatal) = watch_engine(&engine, &log, elections.silence.leader_lost());
         let progress = Progress::start(&engine);

@@ -65,6 +65,10 @@ impl Room {
         self.is_blocked.subscribe()
     }
 
+    pub(super) fn next(&self) -> watch::Receiver<Next> {
+        self.next.subscribe()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         *self.next.borrow() == Next::Full || *self.is_blocked.borrow()
     }

@@ -29,6 +29,8 @@ use crate::fs::{Fs, is_full, list_if_there};
 use crate::snapshot::Coverage;
 use crate::types::NodeId;
 
+/// An attempt to make a segment briefly takes the disk's last space, so attempts are rare.
+const SPACE_CHECK_EVERY: Duration = Duration::from_secs(5);
 /// Bytes of entries that one call to a follower carries at most, but always one entry.
 const READ_SIZE_MAX: usize = 1 << 20;
 /// How long a committed index may wait for a write that carries it.
@@ -182,6 +184,14 @@ impl Shared {
     }
 }
 
+fn nudge(queue: &mpsc::Sender<Job>) {
+    // A full queue has the writer at work already.
+    let _ = queue.try_send(Job {
+        ops: Vec::new(),
+        done: Done::Nobody,
+    });
+}
+
 impl LogStore {
     /// Whether `dir` holds a log.
     pub(crate) fn is_begun(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
@@ -328,11 +338,19 @@ impl LogStore {
 
     /// Has the writer look for space again.
     pub(crate) fn nudge(&self) {
-        // A full queue has the writer at work already.
-        let _ = self.queue.try_send(Job {
-            ops: Vec::new(),
-            done: Done::Nobody,
-        });
+        nudge(&self.queue);
+    }
+
+    /// Looks for space whenever the log lacks its next segment, so that an idle quorum heals too. The future ends with the log.
+    pub(crate) fn look_for_space(&self) -> impl Future<Output = ()> + use<> {
+        let (mut next, queue) = (self.shared.room.next(), self.queue.downgrade());
+        async move {
+            while next.wait_for(|next| *next == Next::Full).await.is_ok() {
+                tokio::time::sleep(SPACE_CHECK_EVERY).await;
+                let Some(queue) = queue.upgrade() else { return };
+                nudge(&queue);
+            }
+        }
     }
 
     /// Changes whenever entries are appended or committed.

@@ -143,6 +143,21 @@ fn a_full_disk_refuses_commands_and_heals() {
     });
 }
 
+#[test]
+fn an_idle_quorum_notices_that_its_disk_has_space_again() {
+    runtime().block_on(async {
+        let disk = SimDisk::new();
+        let (raft, _) = begin(&disk, config()).await;
+        disk.limit_space(Some(0));
+        while raft.propose(vec![b'x'; 1000]).await.is_ok() {}
+        tokio::time::sleep(Duration::from_secs(12)).await;
+        assert!(raft.metrics().is_disk_full);
+        disk.limit_space(None);
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        assert!(!raft.metrics().is_disk_full);
+    });
+}
+
 /// openraft ends the node for a snapshot that could not be written, so one that finds no space is not reported as failed.
 #[test]
 fn a_snapshot_waits_for_space_and_the_node_lives_on() {
