@@ -206,9 +206,9 @@ pub enum TopicConfigError {
         "{key} needs feature level 18: upgrade all nodes, and then run `ottla cluster upgrade` and `ottla schema enable`."
     )]
     SchemasLevel { key: String },
-    /// Retention would delete schemas, and the registry reads only one partition.
+    /// Retention or a power cut would lose schemas, and the registry reads only one partition.
     #[error(
-        "With schema.registry.managed=true, the topic _schemas must have one partition and the setting cleanup.policy=compact."
+        "With schema.registry.managed=true, the topic _schemas must have one partition and the settings cleanup.policy=compact and flush.on.ack=true."
     )]
     RegistryTopic,
 }

@@ -199,8 +199,7 @@ pub fn decide(
         }
         Command::UpdateFeatures(command) => {
             let mut decision = features::update(image, command);
-            kept::turn_off_at_upgrade(settings, image, &mut decision.records);
-            schemas::turn_off_at_upgrade(settings, image, &mut decision.records);
+            features::turn_off_at_upgrade(settings, image, &mut decision.records);
             decision.map(Outcome::UpdateFeatures)
         }
         Command::AlterNodes(command) => {

@@ -6,15 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_config::agreement;
 use ottla_config::cordon::CORDONED_LOG_DIRS;
-use ottla_config::share;
+use ottla_config::{DELETED_TOPIC_RETENTION, agreement, registry, share};
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CHECKUPS_SINCE, CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FAILOVER_SINCE, FEATURE,
     FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE,
-    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SCHEMAS_SINCE, SECURITY_SINCE, SHARE_GROUPS_SINCE,
-    STAMPS_SINCE, TRANSACTIONS_SINCE,
+    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, Resource, SCHEMAS_SINCE, SECURITY_SINCE,
+    SHARE_GROUPS_SINCE, STAMPS_SINCE, TRANSACTIONS_SINCE,
 };
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
@@ -39,6 +38,34 @@ pub(super) fn first_level(
     }
     let is_complete = nodes.len() >= settings.founder_count;
     is_complete.then(|| level_of(nodes.into_values().fold(FEATURE_MAX, u16::min)))
+}
+
+/// If `records` raise the level, turns off the features that a new cluster has by default and that the operator has not asked for.
+/// Operators rely on a deletion to free the disks, and an upgrade must not open a new way to write.
+pub(super) fn turn_off_at_upgrade(
+    settings: &Settings,
+    image: &MetadataImage,
+    records: &mut Vec<Record>,
+) {
+    for (since, key, off) in [
+        (KEPT_TOPICS_SINCE, DELETED_TOPIC_RETENTION, "0"),
+        (SCHEMAS_SINCE, registry::ENABLE, "false"),
+    ] {
+        let enables = |record: &Record| matches!(record, Record::FeatureLevel { name, level } if name == FEATURE && *level >= since);
+        // One node's `false` does not reach the other nodes.
+        let is_chosen = settings.fixed.text(key).is_some_and(|it| it != "false")
+            || image
+                .cluster_overrides()
+                .is_some_and(|values| values.contains_key(key));
+        if image.feature_level() < since && !is_chosen && records.iter().any(enables) {
+            let off = Record::Config {
+                resource: Resource::Cluster,
+                key: key.to_owned(),
+                value: Some(off.to_owned()),
+            };
+            records.insert(0, off);
+        }
+    }
 }
 
 /// Sets levels, all or none.

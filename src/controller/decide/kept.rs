@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use ottla_config::{DELETED_TOPIC_RETENTION, Layers, agreement};
 use ottla_metadata::image::Deletion;
-use ottla_metadata::record::{
-    DeferredMarker, FEATURE, KEPT_TOPICS_SINCE, PartitionChange, Record, Resource,
-};
+use ottla_metadata::record::{DeferredMarker, KEPT_TOPICS_SINCE, PartitionChange, Record};
 use ottla_metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, is_internal,
 };
@@ -52,28 +50,6 @@ pub(super) fn keep(
         next_broker_epoch: image.next_broker_epoch().get(),
         next_producer_id: image.next_producer_id(),
     })
-}
-
-/// Sets the retention to 0 if `records` raise the level of a cluster that has not chosen one. Its operators rely on a deletion to
-/// free the disks.
-pub(super) fn turn_off_at_upgrade(
-    settings: &Settings,
-    image: &MetadataImage,
-    records: &mut Vec<Record>,
-) {
-    let enables = |record: &Record| matches!(record, Record::FeatureLevel { name, level } if name == FEATURE && *level >= KEPT_TOPICS_SINCE);
-    let is_chosen = settings.fixed.text(DELETED_TOPIC_RETENTION).is_some()
-        || image
-            .cluster_overrides()
-            .is_some_and(|values| values.contains_key(DELETED_TOPIC_RETENTION));
-    if image.feature_level() < KEPT_TOPICS_SINCE && !is_chosen && records.iter().any(enables) {
-        let off = Record::Config {
-            resource: Resource::Cluster,
-            key: DELETED_TOPIC_RETENTION.to_owned(),
-            value: Some("0".to_owned()),
-        };
-        records.insert(0, off);
-    }
 }
 
 /// The topics that the controller purges at `now`, or whose deletions it forgets.
