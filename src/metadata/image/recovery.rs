@@ -137,7 +137,9 @@ impl MetadataImage {
             level: self.feature_level().max(NODES_SINCE),
         });
         for topic in self.topics.iter() {
-            if recovery.keeps_records && !is_internal(topic.name()) {
+            let must_be_compacted =
+                is_internal(topic.name()) || self.is_registry_topic(topic.name());
+            if recovery.keeps_records && !must_be_compacted {
                 records.extend(configs(topic.id(), KEEPING_SETTINGS));
             }
         }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use ottla_metadata::image::{QuorumRecovery, SurvivingLog};
+use ottla_metadata::record::{Record, Resource};
+use ottla_metadata::schemas::{TOPIC, TOPIC_SETTINGS};
 use ottla_metadata::snapshot;
 use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::time::{MonoMillis, WallMillis};
@@ -24,6 +26,19 @@ type Log = (i32, i32, i64, bool);
 fn world(more: &[(&str, &str)]) -> World {
     let all = [&[("min.insync.replicas", "2")], more].concat();
     World::with_brokers(settings(), 3).with_settings(&[1, 2, 3], &all)
+}
+
+/// Node 1 recovers the quorum, and node 3 is lost.
+fn quorum_recovery(logs: Vec<SurvivingLog>) -> QuorumRecovery {
+    QuorumRecovery {
+        node: broker(1),
+        lost: [broker(3)].into(),
+        logs,
+        internal_topics: Vec::new(),
+        generation: 1,
+        keeps_records: false,
+        now: WallMillis::from_millis(0),
+    }
 }
 
 /// All three brokers have crashed and are back. Broker 1 left first, so only 2 and 3 are known to have had everything.
@@ -79,17 +94,8 @@ impl World {
         self.inquire(Inquiry::default(), logs, waited)
     }
 
-    /// Node 1 recovers the quorum, and node 3 is lost.
     fn recover_quorum(&mut self, logs: Vec<SurvivingLog>) {
-        let recovered = self.image.recovered(&QuorumRecovery {
-            node: broker(1),
-            lost: [broker(3)].into(),
-            logs,
-            internal_topics: Vec::new(),
-            generation: 1,
-            keeps_records: false,
-            now: WallMillis::from_millis(0),
-        });
+        let recovered = self.image.recovered(&quorum_recovery(logs));
         self.image = snapshot::decode(&snapshot::encode(&recovered.unwrap()).unwrap()).unwrap();
     }
 
@@ -108,6 +114,28 @@ impl World {
             Outcome::ElectReplica(result) => result,
             other => panic!("{other:?}"),
         }
+    }
+}
+
+#[test]
+fn a_recovery_that_keeps_records_leaves_the_registrys_topic_compacted() {
+    let mut world = world(&[]);
+    world.create_one(topic(TOPIC)).unwrap();
+    let resource = Resource::Topic(world.topic(TOPIC).id().to_bytes());
+    let managed = TOPIC_SETTINGS.map(|(key, value)| Record::Config {
+        resource: resource.clone(),
+        key: key.to_owned(),
+        value: Some(value.to_owned()),
+    });
+    world.image.apply_records(&managed).unwrap();
+    let recovery = QuorumRecovery {
+        keeps_records: true,
+        ..quorum_recovery(Vec::new())
+    };
+    let image = world.image.recovered(&recovery).unwrap();
+    for (name, policy) in [(TOPIC, "compact"), ("t", "delete")] {
+        let settings = image.topic_overrides(world.topic(name).id()).unwrap();
+        assert_eq!(settings["cleanup.policy"], policy);
     }
 }
 
