@@ -1,5 +1,6 @@
 //! What the metadata say about the schema registry: who writes its topic, and which ACLs cover a subject (decision 0050).
 
+use crate::acl::{Acl, ResourceType};
 use crate::{MetadataImage, Overrides};
 
 /// The topic that holds the registry's state.
@@ -20,6 +21,11 @@ pub const ACL_PREFIX: &str = "@subject:";
 /// The name of a subject in ACLs.
 pub fn acl_name(subject: &str) -> String {
     format!("{ACL_PREFIX}{subject}")
+}
+
+/// Whether an ACL covers only subjects.
+pub fn is_about_subjects(acl: &Acl) -> bool {
+    acl.resource_type == ResourceType::Topic && acl.name.starts_with(ACL_PREFIX)
 }
 
 /// If `resource` names the subject of a topic's keys or values, returns that topic, whose ACLs cover the subject too.

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use super::selection::Selection;
 use crate::metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use crate::metadata::image::AclsImage;
+use crate::metadata::is_internal;
 use crate::metadata::mirror::MirrorHistory;
-use crate::metadata::{is_internal, schemas};
+use crate::metadata::schemas::{self, is_about_subjects};
 use crate::security::principal::EVERYBODY;
 
 pub(super) type Names<'a> = BTreeSet<&'a str>;
@@ -52,7 +53,7 @@ impl Reach<'_> {
                 Operation::Write | Operation::IdempotentWrite | Operation::All
             )
         };
-        if is_denial && has_write(acl) && self.concerns(acl) {
+        if is_denial && has_write(acl) && !is_about_subjects(acl) && self.concerns(acl) {
             let limits_a_right = || {
                 chosen
                     .iter()
@@ -136,6 +137,7 @@ impl Reach<'_> {
                 && starting_with(&self.local, prefix).next().is_none()
                 && (self.owns(acl) || starting_with(&self.promoted, prefix).next().is_none())
         };
+        // An ACL of the schema registry goes wherever the registry's topic goes.
         let (name, prefix) = if is_about_subjects(acl) {
             (schemas::TOPIC, None)
         } else {
@@ -241,11 +243,6 @@ impl Reach<'_> {
         notes.extend(self.existing.iter().filter(is_local_right).map(|acl| format!("the ACL \"{acl}\" grants a right on a mirrored topic that the source does not grant: remove it here if it was revoked there")));
         chosen
     }
-}
-
-/// An ACL of the schema registry goes wherever the registry's topic goes.
-fn is_about_subjects(acl: &Acl) -> bool {
-    acl.resource_type == ResourceType::Topic && acl.name.starts_with(schemas::ACL_PREFIX)
 }
 
 /// The start of all names that an ACL covers, or `None` if it covers one name.

@@ -14,7 +14,7 @@ use ottla_metadata::acl::{
     Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD,
 };
 use ottla_metadata::image::AclsImage;
-use ottla_metadata::schemas::topic_of_subject;
+use ottla_metadata::schemas::{is_about_subjects, topic_of_subject};
 
 use super::principal::{self, EVERYBODY};
 
@@ -193,6 +193,8 @@ fn decides(acl: &Acl, operation: Operation) -> bool {
     acl.operation == All
         || acl.operation == operation
         || (is_implied && acl.permission == Permission::Allow)
+        // Describe is enough to read a subject, so a Deny of Read would otherwise have no effect.
+        || (is_implied && acl.operation == Read && is_about_subjects(acl))
 }
 
 #[cfg(test)]

@@ -48,6 +48,24 @@ fn local_and_excluded_topics_stay_closed() {
 }
 
 #[test]
+fn a_deny_on_a_subject_is_not_taken_for_a_fence() {
+    let [source, target] = [guarded(), guarded()];
+    run_all(
+        &source,
+        &[
+            "topic create t",
+            "acl add --allow app --operation write --topic t",
+            "acl add --deny User:* --operation write --subject t-value",
+        ],
+    );
+    target.run(&create(&source, ""), "");
+    verified(&target);
+    assert!(
+        allows(&target, "app write subject:t-key") && !allows(&target, "app write subject:t-value")
+    );
+}
+
+#[test]
 fn an_allow_comes_with_its_denies_and_the_audit_log_names_every_change() {
     let (source, mut target) = (guarded(), Lab::alone());
     target.listen(

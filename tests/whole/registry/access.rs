@@ -56,7 +56,7 @@ fn a1_acls_decide_by_subject_on_every_node_and_changes_are_audited() {
     );
     for line in [
         "user create app --new-password-file admin.txt",
-        "acl add --deny app --operation all --subject orders-key",
+        "acl add --deny app --operation read --subject orders-key",
         "acl add --allow app --operation write --topic orders",
         "acl add --allow app --operation describe --subject shared",
     ] {
