@@ -92,6 +92,8 @@ pub struct Learned {
     pub(crate) share_sessions: RefCell<Vec<Arc<crate::share::session::Lease>>>,
     /// For each partition, the first batch of a transaction, until it is in the log or refused for good.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
+    /// For each partition, the first batch that must be sent again because the schema registry was unavailable.
+    pub(crate) first_unchecked: RefCell<BTreeMap<ReplicaKey, Unsent>>,
 }
 
 /// A batch that may have to be sent again.
@@ -102,6 +104,13 @@ pub(crate) struct Unsent {
     pub(crate) sequence: Sequence,
     /// The outcome of its request, once the batch has been submitted to its partition.
     pub(crate) request: Weak<crate::wait::Wait>,
+}
+
+impl Unsent {
+    /// Whether this batch must reach the log before `other`.
+    pub(crate) fn precedes(&self, other: &Self) -> bool {
+        self.writer == other.writer && self.sequence < other.sequence
+    }
 }
 
 /// What a handler knows besides its request.

@@ -14,7 +14,7 @@ use ottla_metadata::{ImageVersion, schemas};
 use ottla_telemetry::problems::{Code, Listing, Problem, Problems, Reporter};
 
 use crate::members::node_id;
-use crate::{Broker, share};
+use crate::{Broker, registry, share};
 
 const SURVEY_EVERY: Duration = Duration::from_secs(5);
 
@@ -52,6 +52,7 @@ impl Broker {
             derived.extend(share::problems::of_settings(self, &image));
             if is_controller {
                 derived.extend(cluster::of_metadata(&image));
+                derived.extend(registry::unchecked_topics(self, &image));
                 derived.extend(settings::of_cluster(&image, |_| true));
             }
             survey.of_metadata.replace(derived, Vec::new());

@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
-use ottla_config::registry::is_enabled;
+use ottla_config::registry::{Strategy, is_enabled};
 use ottla_coordinator::{Coordinators, Job};
 use ottla_metadata::mirror::MirrorOptions;
 use ottla_metadata::record::SCHEMAS_SINCE;
@@ -20,6 +20,7 @@ use ottla_replica::Replicas;
 use ottla_security::audit::Act;
 use ottla_security::authorizer::Caller;
 use ottla_security::shortened;
+use ottla_telemetry::problems::{self, Problem};
 use ottla_wire::api::ApiKey;
 
 use crate::Broker;
@@ -219,9 +220,43 @@ fn check_enabled(broker: &Broker, image: &MetadataImage) -> Result<(), Refusal> 
     }
 }
 
+/// Whether the topic `name` must not be created automatically, because the registry would take it for another registry's.
+pub(crate) fn creates_itself(broker: &Broker, image: &MetadataImage, name: &str) -> bool {
+    name == TOPIC && check_enabled(broker, image).is_ok()
+}
+
+/// Reports the topics that require valid schema ids while no registry can confirm any.
+pub(crate) fn unchecked_topics(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
+    let cause = if check_enabled(broker, image).is_err() {
+        "the schema registry is turned off"
+    } else if image.topics().by_name(TOPIC).is_none()
+        && image.deletions().iter().any(|it| *it.name == *TOPIC)
+    {
+        "the topic _schemas was deleted"
+    } else {
+        return None;
+    };
+    let requires_ids = |id| {
+        image
+            .topic_overrides(id)
+            .is_some_and(|it| Strategy::required_by(it) != [None, None])
+    };
+    let mut topics = image
+        .topics()
+        .iter()
+        .filter(|it| requires_ids(it.id()))
+        .peekable();
+    topics.peek()?;
+    let message = format!("{cause}, so the topics that require valid schema ids reject records");
+    Some(
+        Problem::new(problems::Code::SchemasNotServed, message)
+            .affecting("topic", topics.map(|it| it.name().to_string())),
+    )
+}
+
 fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusal> {
     if call.change().is_some() && !origin.may_change {
-        return Err(Code::Denied.because("Other machines may only read this schema registry: set schema.registry.anonymous=write, or require logins."));
+        return Err(Code::Denied.because("Over HTTP, other machines may only read this schema registry: set schema.registry.anonymous=write, or require logins."));
     }
     let principal = &*origin.principal;
     let require = |operation, resource, what: &str| {
@@ -235,7 +270,7 @@ fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusa
         );
         is_allowed.then_some(()).ok_or_else(|| {
             Code::Denied.because(format!(
-                "{principal} needs an ACL that allows {operation} on {what}."
+                "{principal} needs an ACL that allows {operation} on {what}, and none that denies it."
             ))
         })
     };
@@ -253,7 +288,7 @@ fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusa
         require(
             Operation::AlterConfigs,
             Resource::Cluster,
-            "the cluster, in order to choose an id",
+            "the cluster in order to choose an id",
         )?;
     }
     // An outside registry has access rules of its own, which these calls must not go around.
@@ -262,7 +297,7 @@ fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusa
         require(
             Operation::Read,
             Resource::Topic(TOPIC),
-            "the topic _schemas, until `ottla schema enable --take-over` has been run",
+            "the topic _schemas until `ottla schema enable --take-over` has been run",
         )?;
     }
     Ok(())

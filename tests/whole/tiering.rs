@@ -8,12 +8,10 @@ use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use ottla_storage::batch::{BatchBuilder, NewRecord, ProducerStamp};
 use ottla_storage::time::WallMillis;
-use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 
 use crate::lab::problems::Health as _;
-use crate::lab::records::produce;
+use crate::lab::records::{idempotent, produce};
 use crate::lab::{Lab, assert_says, copy_directory, until, until_answer};
 use crate::repair::{all_but, consumed, create, damage, fill, until_in_sync};
 use crate::restore::files;
@@ -75,19 +73,12 @@ pub(crate) fn until_status_says(lab: &Lab, text: &str) {
 
 /// The batch of an idempotent producer whose one record holds its sequence number.
 pub(crate) fn numbered(sequence: i32, timestamp: WallMillis) -> Vec<u8> {
-    let mut builder = BatchBuilder::new().producer(ProducerStamp {
-        id: ProducerId::default(),
-        epoch: ProducerEpoch::default(),
-        base_sequence: Sequence::from_wire(sequence),
-    });
-    builder
-        .append(&NewRecord {
-            value: Some(sequence.to_string().as_bytes()),
-            timestamp,
-            ..NewRecord::default()
-        })
-        .unwrap();
-    builder.build().unwrap()
+    idempotent(
+        0,
+        sequence,
+        Some(sequence.to_string().as_bytes()),
+        timestamp,
+    )
 }
 
 #[test]

@@ -32,6 +32,7 @@ use crate::context::{Body, Context};
 use crate::handler::create_topics::{create_needed, may_create, with_defaults};
 use crate::handler::topic_view::{is_alive, offline_replicas, raw};
 use crate::partitions::{Named, is_shown};
+use crate::registry;
 use crate::reply::{CloseReason, Reply};
 
 /// Version 0 knows no null list and no empty answer: it means all topics by an empty list.
@@ -257,7 +258,8 @@ async fn create_missing(
     let (allowed, refused): (Vec<_>, Vec<_>) = missing.partition(|name| may_create(cx, name));
     let possible = allowed
         .into_iter()
-        .filter(|name| check_name(name).is_ok() && !is_internal(name));
+        .filter(|name| check_name(name).is_ok() && !is_internal(name))
+        .filter(|name| !registry::creates_itself(&cx.broker, &image, name));
     let topics: Vec<_> = possible.map(with_defaults).collect();
     let mut refusals = if topics.is_empty() {
         BTreeMap::new()

@@ -320,14 +320,14 @@ fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
     if checks.begin()
         && !must_pause
         && transaction::is_verified(&plan)
-        && !schemas::is_required(&plan)
+        && !schemas::is_required(&cx, &plan)
     {
         return append(cx, plan, checks);
     }
     Reply::held(async move {
         let start = clock::mono();
         let mut checks = checks.finish(&cx.broker.workers).await;
-        if schemas::is_required(&plan) {
+        if schemas::is_required(&cx, &plan) {
             Box::pin(schemas::verify(&cx, &mut plan, &mut checks)).await;
         }
         if must_pause {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_config::registry::Strategy;
-use ottla_registry::{Call, Reply};
+use ottla_registry::{Call, Code, Reply};
 use ottla_schema::id::SchemaId;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
@@ -92,8 +92,8 @@ async fn ask(node: Context, target: String) -> Result<(), (ErrorCode, String)> {
         admitted.insert(request.target, clock::mono());
         return Ok(());
     }
-    let (_, message) = reply.error().unwrap_or_default();
-    if reply.status >= 500 {
+    let (code, message) = reply.error().unwrap_or_default();
+    if reply.status >= 500 || code == Code::Disabled as u64 {
         // Every producer sends the batch again after this error.
         return Err((ErrorCode::NotEnoughReplicas, message));
     }

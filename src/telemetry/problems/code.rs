@@ -93,7 +93,7 @@ codes! {
         DiskStalled "disk-stalled"
             "check the disk and the kernel's log; the replicas return when the disk responds";
         QuorumDiskFull "quorum-disk-full"
-            "free some space on the disk of the quorum's log; the next change of the metadata ends this problem";
+            "free some space on the disk of the quorum's log";
         DescriptorsLow "descriptors-low"
             "raise the hard limit and restart the node: LimitNOFILE=1048576 under systemd, --ulimit nofile=1048576 in Docker";
         CompactionStuck "compaction-stuck"
@@ -161,7 +161,7 @@ codes! {
         MirrorIncomplete "mirror-incomplete"
             "see `ottla mirror status`; the mirror fetches lost records again, and `ottla mirror resume` accepts the loss of those that the source has deleted";
         SchemasNotServed "schemas-not-served"
-            "correct or remove these records of _schemas, as \"Records that the registry cannot use\" in docs/schemas.md describes";
+            "follow \"When schemas are not served\" in docs/schemas.md";
     }
     Notice {
         SettingUnused "setting-unused"

@@ -5,11 +5,10 @@ use std::fs;
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla::wire::records::Records;
-use ottla_storage::batch::{BatchBuilder, NewRecord, ProducerStamp};
 use ottla_storage::time::WallMillis;
-use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 use serde_json::json;
 
+use crate::lab::records::idempotent;
 use crate::lab::{Lab, until};
 
 impl Lab {
@@ -20,17 +19,7 @@ impl Lab {
 
     /// Sends the first batch of one idempotent producer, with one record of this time.
     fn produce_first(&self, topic: &str, timestamp: WallMillis) -> ErrorCode {
-        let mut batch = BatchBuilder::new().producer(ProducerStamp {
-            id: ProducerId::from_wire(7).unwrap(),
-            epoch: ProducerEpoch::ZERO,
-            base_sequence: Some(Sequence::ZERO),
-        });
-        let record = NewRecord {
-            timestamp,
-            ..NewRecord::default()
-        };
-        batch.append(&record).unwrap();
-        let records = Some(Records::Shared(batch.build().unwrap().into()));
+        let records = Some(Records::Shared(idempotent(7, 0, None, timestamp).into()));
         let request = ProduceRequest {
             acks: -1,
             timeout_ms: 10_000,

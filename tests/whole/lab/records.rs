@@ -10,7 +10,9 @@ use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla::wire::messages::metadata::MetadataRequest;
 use ottla::wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla::wire::records::Records;
-use ottla_storage::batch::{BatchBuilder, Batches, NewRecord};
+use ottla_storage::batch::{BatchBuilder, Batches, NewRecord, ProducerStamp};
+use ottla_storage::time::WallMillis;
+use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 
 use super::client::Client;
 
@@ -49,6 +51,27 @@ pub(crate) fn batch(values: &[&str]) -> Vec<u8> {
             })
             .unwrap();
     }
+    builder.build().unwrap()
+}
+
+/// The batch of an idempotent producer, with one record.
+pub(crate) fn idempotent(
+    producer: i64,
+    sequence: i32,
+    value: Option<&[u8]>,
+    timestamp: WallMillis,
+) -> Vec<u8> {
+    let mut builder = BatchBuilder::new().producer(ProducerStamp {
+        id: ProducerId::from_wire(producer).unwrap(),
+        epoch: ProducerEpoch::ZERO,
+        base_sequence: Sequence::from_wire(sequence),
+    });
+    let record = NewRecord {
+        value,
+        timestamp,
+        ..NewRecord::default()
+    };
+    builder.append(&record).unwrap();
     builder.build().unwrap()
 }
 

@@ -7,12 +7,10 @@ use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla::wire::messages::delete_topics::DeleteTopicsRequest;
 use ottla::wire::messages::init_producer_id::InitProducerIdRequest;
-use ottla_storage::batch::{BatchBuilder, NewRecord, ProducerStamp};
-use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 
 use crate::lab::Lab;
 use crate::lab::client::Client;
-use crate::lab::records::{batch, consume, create_topic, produce};
+use crate::lab::records::{batch, consume, create_topic, idempotent, produce};
 
 fn values(from: usize, to: usize) -> Vec<String> {
     (from..to).map(|number| format!("value {number}")).collect()
@@ -87,22 +85,8 @@ fn a_retry_over_a_crash_is_still_a_duplicate() {
         assert_eq!(answer.error_code, ErrorCode::None);
         answer.producer_id
     });
-    let stamped = |sequence: i32, value: &str| {
-        let mut builder = BatchBuilder::new().producer(ProducerStamp {
-            id: ProducerId::from_wire(id).unwrap(),
-            epoch: ProducerEpoch::from_wire(0).unwrap(),
-            base_sequence: Sequence::from_wire(sequence),
-        });
-        builder
-            .append(&NewRecord {
-                value: Some(value.as_bytes()),
-                // Kafka forgets a producer whose last record is a day old.
-                timestamp: wall(),
-                ..NewRecord::default()
-            })
-            .unwrap();
-        builder.build().unwrap()
-    };
+    // Kafka forgets a producer whose last record is a day old.
+    let stamped = |sequence, value: &str| idempotent(id, sequence, Some(value.as_bytes()), wall());
     assert_eq!(
         produce(&mut client, "t", -1, &stamped(0, "a")),
         (ErrorCode::None, 0)

@@ -1,9 +1,13 @@
 //! Refuses the batches that lack a valid schema id, for the topics that require one. A null key or value needs no id.
+//!
+//! If a batch has to be sent again, so have its producer's later ones. A log that does not know the producer would take any sequence.
 
 use std::collections::BTreeMap;
+use std::sync::Weak;
 
 use bytes::BytesMut;
 use ottla_config::registry::Strategy;
+use ottla_metadata::PartitionIndex;
 use ottla_schema::id::{KEY_HEADER, SchemaId, VALUE_HEADER, split};
 use ottla_storage::batch::{BatchView, Record};
 use ottla_wire::error_code::ErrorCode;
@@ -11,7 +15,7 @@ use ottla_wire::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceR
 
 use super::checks::Checks;
 use super::{Plan, refused};
-use crate::context::Context;
+use crate::context::{Context, Unsent};
 use crate::registry::admission;
 use crate::workers::CORE_WORK;
 
@@ -46,31 +50,67 @@ fn invalid(record: Option<i32>, reason: String) -> Rejection {
     }
 }
 
-pub(super) fn is_required(plan: &Plan) -> bool {
+fn unavailable(reason: &str) -> Rejection {
+    Rejection {
+        code: ErrorCode::NotEnoughReplicas,
+        record: None,
+        reason: reason.to_owned(),
+    }
+}
+
+pub(super) fn is_required(cx: &Context, plan: &Plan) -> bool {
     plan.topics.iter().any(|it| it.schemas != [None, None])
+        || !cx.connection.learned.first_unchecked.borrow().is_empty()
+}
+
+/// The place of an idempotent producer's batch among its other batches.
+fn place(cx: &Context, topic: &str, partition: i32, batch: &[u8]) -> Option<Unsent> {
+    let header = *BatchView::parse(batch).ok()?.header();
+    let image = cx.broker.metadata.load();
+    let partition = image
+        .topics()
+        .by_name(topic)?
+        .partition(PartitionIndex::from_wire(partition)?)?;
+    Some(Unsent {
+        writer: (
+            header.producer_id()?,
+            header.producer_epoch()?,
+            partition.leader_epoch,
+        ),
+        sequence: header.base_sequence()?,
+        request: Weak::new(),
+    })
 }
 
 pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
+    let first_unchecked = &cx.connection.learned.first_unchecked;
     let mut outage: Option<String> = None;
     for batch in checks.passed() {
         let Some(part) = plan.parts.get_mut(batch.part) else {
             continue;
         };
-        let Some(topic) = plan
-            .topics
-            .get(part.topic)
-            .filter(|it| it.schemas != [None, None])
-        else {
+        let (Some(topic), Ok(replica)) = (plan.topics.get(part.topic), &part.target) else {
             continue;
         };
-        // A request waits for an unavailable registry only once.
-        let checked = match &outage {
-            Some(reason) => Err(Rejection {
-                code: ErrorCode::NotEnoughReplicas,
-                record: None,
-                reason: reason.clone(),
-            }),
-            None => check(cx, &topic.name, topic.schemas, &mut batch.bytes).await,
+        let (key, place) = (
+            replica.key(),
+            place(cx, &topic.name, part.partition, &batch.bytes),
+        );
+        let earlier = first_unchecked
+            .borrow_mut()
+            .remove(&key)
+            .filter(|first| place.as_ref().is_some_and(|it| first.precedes(it)));
+        let checked = if earlier.is_some() {
+            Err(unavailable(
+                "An earlier batch must be sent again first, because the schema registry was unavailable.",
+            ))
+        } else if topic.schemas == [None, None] {
+            continue;
+        } else if let Some(reason) = &outage {
+            // A request waits for an unavailable registry only once.
+            Err(unavailable(reason))
+        } else {
+            check(cx, &topic.name, topic.schemas, &mut batch.bytes).await
         };
         let Err(Rejection {
             code,
@@ -86,7 +126,14 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
         );
         // librdkafka shows its user only the error code.
         tracing::warn!(peer = %cx.connection.peer, client_id = cx.client_id.as_deref(), topic = &*topic.name, reason, "rejected a batch for a topic that requires valid schema ids");
-        outage = code.is_retriable().then_some(reason);
+        if code.is_retriable() {
+            if earlier.is_none() {
+                outage = Some(reason);
+            }
+            first_unchecked
+                .borrow_mut()
+                .extend(earlier.or(place).map(|first| (key, first)));
+        }
         let record_error = record.map(|batch_index| BatchIndexAndErrorMessage {
             batch_index,
             batch_index_error_message: Some(message.clone().into()),

@@ -137,7 +137,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
         let first = first_unsent
             .entry(replica.key())
             .or_insert_with(|| unsent.clone());
-        if first.writer != unsent.writer || first.sequence >= unsent.sequence {
+        if !first.precedes(&unsent) {
             *first = unsent;
         } else if !is_open(&replica, claim) {
             part.target = Err(ErrorCode::NotEnoughReplicas);
