@@ -123,7 +123,9 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     let partitions = partitions(&metadata, &options.topics, &options.partition)?;
     let mut printer = options.printer();
     if let Some(location) = options.decoding.location() {
-        printer.decode_with(Waiting::start(location.open(&options.connect)?)?);
+        let registry = location.open(&options.connect)?;
+        decoding::warn_of_foreign_ids(&mut client, &registry, &options.topics).await;
+        printer.decode_with(Waiting::start(registry)?);
     }
     let skips_stored =
         options.exit && options.offset.is_none() && options.start_at() == StartAt::End;

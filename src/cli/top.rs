@@ -247,6 +247,29 @@ async fn absent_topics(
     Ok(errors.map(|error| error.to_string()).collect())
 }
 
+/// Says for each of these topics which mirror fills it, if any. A topic is left out unless a leader answers for it quickly.
+pub(crate) async fn mirrors_of(
+    client: &mut Client,
+    topics: Vec<String>,
+) -> Result<BTreeMap<String, Option<String>>> {
+    let (mut asked, mut top) = (JoinSet::new(), Top::default());
+    for &broker in client.metadata(Topics::NONE).await?.brokers.keys() {
+        let (link, names) = (client.broker(broker)?, topics.clone());
+        asked.spawn(async move {
+            tokio::time::timeout(LIVE_ANSWER_WITHIN, ask(&link, Section::Topics, names)).await?
+        });
+    }
+    for (rows, _) in asked.join_all().await.into_iter().flatten() {
+        top.take(Section::Topics, &rows)?;
+    }
+    Ok(top
+        .topics
+        .into_iter()
+        .flatten()
+        .map(|row| (row.topic, row.mirror))
+        .collect())
+}
+
 /// The name of an entry, and its row as JSON.
 type Entry = (String, String);
 

@@ -110,8 +110,9 @@ pub(super) async fn create(
         )
         .await?;
         own_groups = Some(Groups::read_local(&mut local.client(), &|_| true).await?);
+        schemas::note_reversal(&mut sync, &metadata).await;
     }
-    schemas::add_notes(&mut sync, &metadata, is_reversal).await;
+    schemas::note_if_left_out(&mut sync, &metadata);
 
     let mut creation = Creation {
         sync,

@@ -1,4 +1,4 @@
-//! What a new mirror tells the operator about the schema registry.
+//! What a mirror tells the operator about the schema registry.
 
 use anyhow::{Context as _, Result, ensure};
 use ottla_client::{At, Client, Isolation, Metadata};
@@ -12,13 +12,17 @@ use crate::metadata::schemas::TOPIC;
 
 const LISTED_MAX: usize = 100;
 
-/// Notes if the records will arrive without their schemas, and which schemas a reversal takes out of this cluster's registry.
-pub(super) async fn add_notes(sync: &mut Syncer<'_>, source: &Metadata, is_reversal: bool) {
+/// Notes if the records arrive without their schemas.
+pub(super) fn note_if_left_out(sync: &mut Syncer<'_>, source: &Metadata) {
+    if source.topics.contains_key(TOPIC) && !sync.selection.has_topic(TOPIC) {
+        sync.status.notes.push("the mirror leaves out the source's schema registry (the topic _schemas): decode the copied records with that registry, because their ids can mean other schemas in this cluster".to_owned());
+    }
+}
+
+/// Notes which schemas a reversal takes out of this cluster's registry.
+pub(super) async fn note_reversal(sync: &mut Syncer<'_>, source: &Metadata) {
     let is_there = source.topics.contains_key(TOPIC);
-    if !sync.selection.has_topic(TOPIC) {
-        let note = "the mirror leaves out the source's schema registry (the topic _schemas): schema ids in the copied records are valid only there";
-        sync.status.notes.extend(is_there.then(|| note.to_owned()));
-    } else if is_reversal && sync.local.image().topics().by_name(TOPIC).is_some() {
+    if sync.selection.has_topic(TOPIC) && sync.local.image().topics().by_name(TOPIC).is_some() {
         let notes = only_here(
             &mut sync.local.client(),
             is_there.then_some(&mut sync.source.client),

@@ -22,7 +22,7 @@ use super::selection::{Selection, is_chosen};
 use super::source::{Source, explained};
 use super::status::{Gathered, Scope};
 use super::topics::{self, Comparison, is_same_topic};
-use super::{aborts, history};
+use super::{aborts, history, schemas};
 use crate::broker::apply::topic_config;
 use crate::clock;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop};
@@ -185,6 +185,7 @@ impl<'a> Syncer<'a> {
         };
         self.find_late_writes(&metadata, late_writes).await;
         self.find_late_topics(&metadata).await?;
+        schemas::note_if_left_out(self, &metadata);
         if state != MirrorState::Promoted {
             self.check_origin(&metadata).await?;
         }

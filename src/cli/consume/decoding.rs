@@ -4,6 +4,8 @@ mod cache;
 mod pasted;
 mod waiting;
 
+use ottla_client::Client;
+use ottla_metadata::schemas::TOPIC;
 use ottla_schema::id::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
 use ottla_schema::{Format, Message, RecordError, Schema};
 use serde_json::{Value, json};
@@ -12,8 +14,8 @@ pub(super) use self::cache::{Cache, fetch};
 pub(super) use self::pasted::Pasted;
 pub(super) use self::waiting::Waiting;
 use super::format::Shown;
-use crate::embedded;
-use crate::registry::Location;
+use crate::registry::{Location, Registry};
+use crate::{embedded, say, top};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DecodeFlags {
@@ -28,6 +30,26 @@ impl DecodeFlags {
     /// The registry to decode with, or `None` if records are not to be decoded.
     pub(super) fn location(&self) -> Option<&Location> {
         (self.decode == Some(true)).then_some(&self.location)
+    }
+}
+
+/// Warns about the topics that a mirror fills while the cluster has a registry of its own, in which their ids can mean other schemas.
+pub(super) async fn warn_of_foreign_ids(
+    client: &mut Client,
+    registry: &Registry,
+    topics: &[String],
+) {
+    if !matches!(registry, Registry::Own(_)) {
+        return;
+    }
+    let names = [topics, &[TOPIC.to_owned()]].concat();
+    let mirrors = top::mirrors_of(client, names).await.unwrap_or_default();
+    for (topic, mirror) in &mirrors {
+        if mirror.is_some() && mirrors.get(TOPIC).is_some_and(|it| it != mirror) {
+            say(&format!(
+                "warning: the mirror of {topic} does not copy _schemas, so its records may be decoded with the wrong schemas; --registry names the source's registry"
+            ));
+        }
     }
 }
 

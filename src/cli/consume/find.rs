@@ -168,6 +168,14 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     search
         .obstacles
         .retain(|partition, _| open.contains(partition));
+    if let Some(registry) = search.decoder.as_ref().and_then(Decoder::used_registry) {
+        super::decoding::warn_of_foreign_ids(
+            &mut search.client,
+            registry,
+            std::slice::from_ref(&options.topic),
+        )
+        .await;
+    }
     let found = Found {
         searched: search.searched,
         timed_out,

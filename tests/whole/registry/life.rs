@@ -1,5 +1,6 @@
 //! The registry through failovers, upgrades, a hand-over, restores and mirrors.
 
+use ottla::wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use serde_json::{Value, json};
 
 use super::{assert_refused, call, register};
@@ -72,6 +73,10 @@ fn an_upgrade_leaves_the_registry_off_and_its_topic_is_protected() {
             "topic alter _schemas --set cleanup.policy=delete",
             "cleanup.policy=compact",
         ),
+        (
+            "topic alter _schemas --set flush.on.ack=false",
+            "flush.on.ack=true",
+        ),
         ("topic alter _schemas --partitions 2", "can't be changed"),
     ] {
         lab.try_run(line, "v\n").assert_failed(&[cause]);
@@ -101,6 +106,37 @@ fn an_outside_registrys_topic_is_only_read_until_it_is_handed_over() {
     );
     lab.run("schema enable --take-over --yes", "");
     assert!(register(&lab, 1, "s", "A")["id"].as_i64() > Some(41));
+}
+
+#[test]
+fn g2_the_ids_of_skipped_records_are_not_given_out_again() {
+    let mut lab = Lab::start();
+    assert_eq!(register(&lab, 1, "A", "A")["id"], 1);
+    lab.stop(1);
+    std::fs::remove_dir_all(lab.data(1).join("_schemas-0")).unwrap();
+    lab.start_all();
+    let skip_and_register = || {
+        lab.try_run("log repair _schemas -p 0 --skip-lost --yes", "");
+        register(&lab, 1, "B", "B")
+    };
+    assert_jumped(&until_answer(skip_and_register, |it| it["id"].is_number()));
+}
+
+#[test]
+fn a_client_that_asks_for_the_topic_does_not_create_it() {
+    let lab = Lab::with(&["auto.create.topics.enable=true"]);
+    let topics = ["_schemas", "t"].map(|name| MetadataRequestTopic {
+        name: Some(name.into()),
+        ..MetadataRequestTopic::default()
+    });
+    let request = MetadataRequest {
+        topics: Some(topics.into()),
+        allow_auto_topic_creation: true,
+        ..MetadataRequest::default()
+    };
+    lab.connect(1).call(12, &request, |_| ());
+    lab.run("topic describe t", "");
+    assert_eq!(register(&lab, 1, "s", "A")["id"], 1);
 }
 
 #[test]
@@ -151,4 +187,34 @@ fn g2_a_standby_follows_and_its_reversal_names_the_schemas_that_it_missed() {
         || call(&old, 1, "GET /subjects"),
         |it| *it == json!(["A", "B", "new"]),
     );
+}
+
+#[test]
+fn readers_are_warned_if_a_mirror_brings_ids_without_their_schemas() {
+    let [source, target] = [(); 2].map(|()| Lab::with(&["offsets.topic.num.partitions=1"]));
+    for (lab, topic) in [(&source, "copied"), (&target, "own")] {
+        register(lab, 1, topic, topic);
+        lab.run(&format!("topic create {topic} -p 1"), "");
+        lab.run(&format!("produce {topic} --value-schema {topic}"), "{}\n");
+    }
+    target.run(
+        &format!(
+            "mirror create m --source {} --exclude _schemas",
+            source.address(1)
+        ),
+        "",
+    );
+    until_answer(
+        || target.try_run("mirror status m", "").stdout(),
+        |it| it.contains("leaves out the source's schema registry"),
+    );
+    for command in ["consume --from-beginning --exit", "find"] {
+        let warnings = |topic| {
+            target
+                .try_run(&format!("{command} --decode {topic}"), "")
+                .stderr()
+        };
+        until_answer(|| warnings("copied"), |it| it.contains("wrong schemas"));
+        assert!(!warnings("own").contains("wrong schemas"));
+    }
 }

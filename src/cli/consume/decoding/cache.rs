@@ -64,6 +64,10 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
     pub(crate) fn insert(&mut self, id: SchemaId, entry: Entry) {
         if entry.is_outage {
             self.outage = Some(entry);

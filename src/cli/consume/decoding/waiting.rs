@@ -24,7 +24,7 @@ impl Waiting {
     /// Starts the thread that asks the registry.
     pub(in crate::consume) fn start(mut registry: Registry) -> Result<Self> {
         let (questions, mut asked) = tokio::sync::mpsc::channel(1);
-        let (answer, answers) = mpsc::channel();
+        let (answer, answers) = mpsc::sync_channel(1);
         let runtime = crate::runtime()?;
         std::thread::spawn(move || {
             runtime.block_on(async {

@@ -47,6 +47,11 @@ impl Decoder {
         is_usable
     }
 
+    /// The registry, if a record has named a schema.
+    pub(super) fn used_registry(&self) -> Option<&Registry> {
+        (!self.cache.is_empty()).then_some(&self.registry)
+    }
+
     /// Returns the key and the value if the record matches, or the id that has to be loaded first.
     pub(super) fn judge(
         &mut self,
@@ -61,7 +66,7 @@ impl Decoder {
             }
             value
                 .problem
-                .or(key.problem.filter(|_| filter.wants_text()))
+                .or_else(|| key.problem.filter(|_| filter.wants_text()))
         } else {
             key.problem
         };

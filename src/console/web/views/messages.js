@@ -97,7 +97,8 @@ export function messages({ signal, query }, topic) {
       save.disabled = shown.length === 0;
       fill(status, `${count(shown.length)} found in ${count(last.searched)} searched. ${conclusion(found)}`);
       fill(more, found.timed_out ? "Continue search" : last.flags.offset ? "Newer messages" : "Older messages");
-      fill(trouble, sentence(clip(unsearched(found), 2000)));
+      const warnings = found.remarks.filter((line) => line.startsWith("warning: the mirror "));
+      fill(trouble, sentence(clip([unsearched(found), ...warnings].join(" ").trim(), 2000)));
       more.hidden = !found.has_more;
       if (hadFocus) more.focus();
     } catch (error) {
