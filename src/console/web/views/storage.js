@@ -66,7 +66,8 @@ export function storage(place) {
       Pinned: count(stored?.filter((one) => one.pinned).length), Partial: count(stored?.filter((one) => one.partial).length),
       "Excluded topics": count(backup.excluded_topics.length), "Last verification": ago(backup.verified_at_ms ?? undefined),
     });
-    fill(notes, listed([...status.remarks, ...status.restoring.map((name) => `the topic ${name} is being restored from a backup`), ...status.brokers.flatMap((one) => one.notes)]));
+    fill(notes, listed([...status.down_brokers.map((id) => `broker ${id} is down, so its uploads and problems are not shown`), ...status.remarks,
+      ...status.restoring.map((name) => `the topic ${name} is being restored from a backup`), ...status.brokers.flatMap((one) => one.notes)]));
   }
 
   return stack(h("h1", {}, "Storage"), problems, panel(place, { command: "ottla remote status", pause: 3000 }, look, about, details));
