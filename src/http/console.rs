@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::guard::{Client, Guard, TOO_EARLY};
-use super::routes::{Page, Response, response};
+use super::routes::{Page, Response, header_contains, response};
 use super::sessions::Sessions;
 use crate::config::ConsoleMode;
 use crate::console::commands::Request;
@@ -65,16 +65,9 @@ impl ConsoleRoutes {
         body: Incoming,
         client: &Client,
     ) -> Option<Response> {
-        let has = |name, text| {
-            request
-                .headers
-                .get(name)
-                .and_then(|value| value.to_str().ok())
-                .is_some_and(|value| value.contains(text))
-        };
         let name = match request.uri.path() {
             _ if guard.config.console == ConsoleMode::Off => return None,
-            "/" if has(ACCEPT, "text/html") => "index.html",
+            "/" if header_contains(request, ACCEPT, "text/html") => "index.html",
             path => path.strip_prefix("/console/")?,
         };
         let mut answer = if let Some(call) = name.strip_prefix("api/") {

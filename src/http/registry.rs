@@ -9,7 +9,7 @@ use ottla_registry::{BODY_BYTES_MAX, Code, Refusal, Reply, is_registry_path};
 use tokio::sync::Semaphore;
 
 use super::guard::{CHALLENGE, Client, Guard};
-use super::routes::{Response, response};
+use super::routes::{Response, header_contains, response};
 use crate::broker::registry::{Origin, RestRequest};
 use crate::config::registry::AnonymousAccess;
 use crate::monitor::Monitor;
@@ -23,14 +23,6 @@ pub(super) struct RegistryRoutes {
     bodies: Semaphore,
 }
 
-fn has(request: &Parts, header: hyper::header::HeaderName, text: &str) -> bool {
-    request
-        .headers
-        .get(header)
-        .and_then(|it| it.to_str().ok())
-        .is_some_and(|it| it.contains(text))
-}
-
 /// `/` belongs to the registry if a registry's client asks for it.
 pub(super) fn is_wanted(request: &Parts) -> bool {
     let path = request.uri.path();
@@ -38,12 +30,12 @@ pub(super) fn is_wanted(request: &Parts) -> bool {
         || (path == "/"
             && [ACCEPT, CONTENT_TYPE]
                 .into_iter()
-                .any(|it| has(request, it, "schemaregistry")))
+                .any(|it| header_contains(request, it, "schemaregistry")))
 }
 
 pub(super) fn respond(request: &Parts, reply: Reply) -> Response {
-    let is_plain =
-        has(request, ACCEPT, "application/json") && !has(request, ACCEPT, "schemaregistry");
+    let is_plain = header_contains(request, ACCEPT, "application/json")
+        && !header_contains(request, ACCEPT, "schemaregistry");
     let status = StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = response(
         status,
@@ -106,7 +98,7 @@ impl RegistryRoutes {
             broker.config.registry.anonymous
         };
         if access == AnonymousAccess::None {
-            return Err(Code::Denied.because("This cluster has no logins, so its schema registry serves only the node's own machine: set schema.registry.anonymous=read or write to open it to everyone who can reach it."));
+            return Err(Code::Denied.because("This cluster has no logins, so its schema registry's HTTP API serves only the node's own machine: set schema.registry.anonymous=read or write to open it to everyone who can reach it."));
         }
         let identity = guard
             .identify(&request.headers, &guard.for_data(client))

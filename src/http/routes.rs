@@ -6,7 +6,8 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{
-    ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
+    ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
@@ -233,6 +234,11 @@ fn probe(health: &Health, has_reasons: bool) -> Response {
 
 fn text(status: StatusCode, text: &str) -> Response {
     response(status, TEXT, format!("{text}\n").into())
+}
+
+pub(super) fn header_contains(request: &Parts, name: HeaderName, text: &str) -> bool {
+    let value = request.headers.get(name).and_then(|it| it.to_str().ok());
+    value.is_some_and(|it| it.contains(text))
 }
 
 pub(super) fn response(status: StatusCode, content_type: &'static str, body: Bytes) -> Response {

@@ -36,7 +36,7 @@ impl Http {
                 );
             }
             Self::Registry(server) => {
-                tracing::info!("schema registry at {}://{}", server.scheme, server.address)
+                tracing::info!("schema registry at {}://{}", server.scheme, server.address);
             }
             Self::Unbound(reason) => {
                 tracing::warn!(%reason, "the web console, metrics and health checks are unavailable, because the default HTTP port could not be \
