@@ -11,8 +11,18 @@ const HELD: Duration = Duration::from_secs(15);
 
 impl Client {
     /// Returns the HTTP status and the body of the registry's answer. `target` is the percent-encoded path with its query.
-    pub async fn call_registry(&mut self, method: &str, target: &str, body: &[u8]) -> Result<(u16, Vec<u8>), ClientError> {
-        let request = CallRegistryRequest { method: method.into(), target: target.into(), body: body.into(), ..CallRegistryRequest::default() };
+    pub async fn call_registry(
+        &mut self,
+        method: &str,
+        target: &str,
+        body: &[u8],
+    ) -> Result<(u16, Vec<u8>), ClientError> {
+        let request = CallRegistryRequest {
+            method: method.into(),
+            target: target.into(),
+            body: body.into(),
+            ..CallRegistryRequest::default()
+        };
         let answer = self.call_any_waiting(&request, HELD).await?;
         let response = answer.decode()?;
         Ok((response.status, response.body.into_owned()))

@@ -70,7 +70,7 @@ impl Operator<'_> {
             }
             // A recovery adopts a log without its topic's settings.
             Some(READ_ONLY) if has_recovered => {
-                drop(self.ottla(site, "schema enable --take-over --yes")?)
+                self.ottla(site, "schema enable --take-over --yes")?;
             }
             _ => {}
         }

@@ -89,6 +89,6 @@ fn a_reversal_names_the_lost_schemas_up_to_its_limit() {
     assert!(accepts(&[2, 3]));
     assert!(!accepts(&[2]));
     assert!(!accepts(&[1, 2, 3]));
-    assert!(accepts(&Vec::from_iter(3..103)));
-    assert!(!accepts(&Vec::from_iter(3..102)));
+    assert!(accepts(&(3..103).collect::<Vec<_>>()));
+    assert!(!accepts(&(3..102).collect::<Vec<_>>()));
 }
