@@ -254,8 +254,10 @@ mod tests {
                 || key.name == "producer.id.expiration.ms"
                 || key.name == crate::cordon::CORDONED_LOG_DIRS
                 // These are read for each dead letter.
-|| key.name.starts_with("errors.deadletterqueue.")
-// The controller looks at it with every decision.
+                || key.name.starts_with("errors.deadletterqueue.")
+                // The broker reads it for each call of the registry.
+                || key.name == crate::registry::ENABLE
+                // The controller looks at it with every decision.
                 || [ASSIGNMENTS, "balance.enable", crate::agreement::SIDELINE_ENABLE].contains(&key.name);
             assert!(
                 !is_dynamic || is_read_again,

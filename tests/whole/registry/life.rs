@@ -47,11 +47,15 @@ fn an_upgrade_leaves_the_registry_off_and_its_topic_is_protected() {
     let lab = Lab::start();
     assert!(downgrade(&lab));
     assert_refused(&register(&lab, 1, "s", "A"), 40303, "ottla cluster upgrade");
-    lab.try_run(
+    let fails = |line: &str, cause: &str| {
+        let done = lab.try_run(line, "v\n");
+        let said = done.stdout() + &done.stderr();
+        assert!(done.code() == 1 && said.contains(cause), "{line}: {said}");
+    };
+    fails(
         "topic create t -c confluent.value.schema.validation=true",
-        "",
-    )
-    .assert_failed(&["level 18"]);
+        "level 18",
+    );
     lab.run("cluster upgrade", "");
     assert_refused(
         &register(&lab, 1, "s", "A"),
@@ -79,7 +83,7 @@ fn an_upgrade_leaves_the_registry_off_and_its_topic_is_protected() {
         ),
         ("topic alter _schemas --partitions 2", "can't be changed"),
     ] {
-        lab.try_run(line, "v\n").assert_failed(&[cause]);
+        fails(line, cause);
     }
 }
 
