@@ -138,7 +138,8 @@ class Tab:
     def fill(self, **fields: object) -> None:
         """Unfolds the filters of a search if a field is among them."""
         for name, value in fields.items():
-            field = self.front().locator(f"[name={name.rstrip('_')}]")
+            # A dialog that was just closed stays in the page until its `close` event has fired.
+            field = self.front().locator(f"[name={name.rstrip('_')}]:not(dialog:not([open]) *)")
             if field.evaluate("(one) => Boolean(one.closest('.filters')?.hidden)"):
                 self.unfold_filters()
             (field.select_option if field.evaluate("(one) => one.tagName") == "SELECT" else field.fill)(str(value))

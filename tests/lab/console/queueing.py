@@ -29,6 +29,7 @@ def queue(tab: Tab, lab: Lab) -> None:
     same("expired records", lambda: tab.facts("Waiting", "Expired"), ("0", "6"))
     same("their metric", lambda: lab.values('ottla_share_group_expired_records_total{group="crew"}'), [6])
     dead_letters(tab, lab)
+    lab.ottla("group config unset maids errors.deadletterqueue.topic.name")
     lab.ottla("topic delete chores dlq.chores --yes")
 
 
