@@ -264,7 +264,13 @@ fn scan_into(
     let fault = |source| ReadError::Segment { base, source };
     let from = indexed.map_or(0, |entry| u64::from(entry.position));
     let mut scan = HeaderScan::new(file, from, size);
+    let mut next = base;
     while let Some((position, header)) = scan.next().map_err(fault)? {
+        // S9: a salvage believes the index, which therefore must not take over a damaged base offset.
+        if header.base_offset() < next {
+            return Err(fault(ScanError::Corrupt { position }).into());
+        }
+        next = header.next_offset();
         observe(&mut growing.index, indexed, &header, position);
     }
     growing.size = size;

@@ -319,10 +319,11 @@ fn s9_a_flipped_bit_in_any_byte_of_any_file_costs_at_most_the_batch_that_holds_i
     }
 }
 
-/// No CRC covers these fields, and after compaction a wrong base offset can fall into a gap.
+/// No CRC covers these fields, and after compaction a wrong base offset can fall into a gap. An index that is rebuilt from the
+/// damaged file must not confirm the wrong offset.
 #[test]
 fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
-    for is_compacted in [false, true] {
+    for (is_compacted, has_index) in [(false, true), (true, true), (false, false)] {
         let original = Original::new(is_compacted);
         for path in original.files().into_iter().filter(|path| is_segment(path)) {
             let whole = original.disk.read(&path).unwrap();
@@ -335,13 +336,14 @@ fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
                     let mut bytes = whole.clone();
                     bytes[position + field] ^= 1 << bit;
                     let what = format!(
-                        "bit {bit} of byte {field} at {position} of {}, compacted: {is_compacted}",
+                        "bit {bit} of byte {field} at {position} of {}, compacted: {is_compacted}, indexed: {has_index}",
                         path.display()
                     );
-                    assert!(
-                        original.heal(&original.with(&path, Some(bytes)), &what) <= 1,
-                        "{what}"
-                    );
+                    let disk = original.with(&path, Some(bytes));
+                    if !has_index {
+                        disk.lose(&path.with_extension("index"));
+                    }
+                    assert!(original.heal(&disk, &what) <= 1, "{what}");
                 }
                 position += batch.unwrap().bytes().len();
             }
