@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use ottla::broker::fetch_session::{
-    Admission, PartitionAsk, PartitionKey, Place, SessionCache, TopicKey, Viewpoint, Visit,
+    Admission, PartitionAsk, PartitionKey, Place, SessionAsk, SessionCache, TopicKey, Viewpoint,
+    Visit,
 };
 use ottla::broker::handler::fetch::read::PartitionRead;
 use ottla::fetcher::{Accepted, Position, Purpose};
@@ -24,12 +25,15 @@ use super::fetch::{
 };
 use super::network::{Body, Message};
 use super::node::{Process, position};
+use super::plan::FEW_SLOTS;
 use super::world::{Event, World};
 
 /// How long a fetch waits for records.
 pub(super) const FETCH_WAIT: u64 = 50;
 /// How long a fetch that was woken may wait for its thread.
 const WAKE_DELAY_MAX: u64 = 25;
+/// A history is too short for a session to be evicted by its age. With few slots, one fetch in so many loses its session instead.
+const FETCHES_PER_EVICTION: u64 = 97;
 
 /// What a process keeps for the followers that fetch from it.
 #[derive(Debug)]
@@ -172,6 +176,8 @@ impl Served {
 impl World<'_> {
     pub(super) fn serve_fetch(&mut self, node: usize, request: Request) -> Result<(), Violation> {
         let now = self.mono();
+        let evicts = self.plan.shape.session_slots == FEW_SLOTS
+            && request.number.is_multiple_of(FETCHES_PER_EVICTION);
         let Some(process) = self.process(node).filter(|process| process.is_serving) else {
             return Ok(());
         };
@@ -180,6 +186,13 @@ impl World<'_> {
         }
 
         let ask = request.session_ask();
+        if evicts {
+            let close = SessionAsk {
+                session_epoch: -1,
+                ..ask.clone()
+            };
+            drop(process.leading.sessions.admit(now, &close));
+        }
         let (visit, is_incremental) = match process.leading.sessions.admit(now, &ask) {
             Ok(Admission::Incremental(visit)) => (visit, true),
             Ok(Admission::Full | Admission::Sessionless) => (Visit::first(&ask), false),

@@ -4,6 +4,9 @@
 use super::policy::{Policy, Work};
 use crate::rng::Rng;
 
+/// With this many slots, some followers get no fetch session.
+pub(super) const FEW_SLOTS: &str = "2";
+
 /// A history before it happens.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
@@ -242,7 +245,7 @@ impl Shape {
             nodes,
             partitions: 1 + i32::try_from(rng.below(3)).unwrap_or(0) + idle_count,
             idle_count,
-            session_slots: if rng.chance(8) { "2" } else { "1000" },
+            session_slots: if rng.chance(8) { FEW_SLOTS } else { "1000" },
             response_bytes: if rng.chance(25) { 200 } else { 1 << 20 },
             replicas: if rng.chance(15) { 2 } else { 3 },
             min_insync: if rng.chance(85) { 2 } else { 1 },
