@@ -164,8 +164,13 @@ async fn ask(
         GroupError::NotAvailable => GroupError::NotCoordinator,
         error => error,
     })?;
-    if contact.is_current(clock::mono()) {
+    let now = clock::mono();
+    if contact.is_current(now) {
         Ok(fetched.offsets)
+    } else if contact.is_recent(now) {
+        // The other nodes will probably vouch for this broker again in a moment. After NOT_COORDINATOR, librdkafka would not
+        // ask again, and its consumer would read nothing until the next rebalance.
+        Err(GroupError::LoadInProgress)
     } else {
         Err(GroupError::NotCoordinator)
     }

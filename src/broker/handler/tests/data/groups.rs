@@ -131,6 +131,29 @@ fn a_coordinator_without_contact_tells_no_offsets() {
 }
 
 #[test]
+fn a_coordinator_that_nobody_vouches_for_yet_has_the_client_ask_again() {
+    with_world(&[], async |world| {
+        world.create("t", 1).await;
+        let client = world.client();
+        serving(&client).await;
+        assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
+        let later = clock::mono().saturating_add(Duration::from_hours(1));
+        world.broker.contact.heard(later);
+        world.broker.contact.checked(clock::mono(), false);
+        for version in [1, 7, 9] {
+            let answer = fetch(&world, &client, version).await;
+            assert_eq!(
+                answer,
+                (ErrorCode::CoordinatorLoadInProgress, -1),
+                "{version}"
+            );
+        }
+        world.broker.contact.checked(later, false);
+        assert_eq!(fetch(&world, &client, 9).await, (ErrorCode::None, 7));
+    });
+}
+
+#[test]
 fn offsets_of_partitions_that_do_not_exist_are_refused() {
     with_world(&[], async |world| {
         world.create("t", 1).await;
