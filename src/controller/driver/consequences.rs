@@ -37,6 +37,8 @@ pub(super) struct Named {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Consequences {
     shrunk: Named,
+    /// Whether a broker that is not sidelined has left an ISR.
+    has_well_broker_left: bool,
     grown: Named,
     clean: Named,
     from_elr: Named,
@@ -102,6 +104,7 @@ impl Consequences {
     pub(super) fn of(before: &MetadataImage, after: &MetadataImage, records: &[Record]) -> Self {
         let mut found = Self::default();
         let standing = LazyCell::new(|| standing(before));
+        let is_well = |id| before.ailment(id).is_none();
         for record in records {
             match record {
                 Record::PartitionChange(change) => {
@@ -114,6 +117,10 @@ impl Consequences {
                         && let Some(new) = after.partition(index)
                     {
                         found.partition(format_args!("{}-{index}", after.name()), old, new);
+                        found.has_well_broker_left |= old
+                            .isr
+                            .iter()
+                            .any(|id| !new.isr.contains(id) && is_well(*id));
                         let to = without(new, &new.removing_replicas);
                         let from = without(old, &old.adding_replicas);
                         let is_cancelled = old.is_reassigning() && !new.is_reassigning();
@@ -315,6 +322,10 @@ impl Consequences {
             Why::Leader if self.shrunk.count == 0 => "a follower has caught up",
             Why::Leader => "one follower is lagging, and another has caught up",
             Why::LetIn => "a broker is ready and was unfenced",
+            // Any change to a partition ejects its sidelined replicas, even the report of a new replica's directory.
+            Why::Directory if self.shrunk.count > 0 && !self.has_well_broker_left => {
+                self.text(Why::Sick)
+            }
             Why::Directory => {
                 "a broker reported that a data directory or a replica has failed or recovered; `ottla cluster health` names those that are faulty"
             }
@@ -431,7 +442,10 @@ impl fmt::Display for Ids<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_metadata::record::{PartitionChange, PartitionState};
+    use ottla_metadata::image::{Ailment, Condition};
+    use ottla_metadata::record::{
+        BrokerRegistration, FEATURE, FEATURE_MAX, PartitionChange, PartitionState,
+    };
 
     use super::*;
 
@@ -553,5 +567,44 @@ mod tests {
         let said = found.clean.to_string();
         assert!(said.starts_with("t-0 by 2 (epoch 5), t-1 by 2 (epoch 5), "));
         assert!(said.ends_with("t-4 by 2 (epoch 5) and 3 more"), "{said}");
+    }
+
+    #[test]
+    fn no_disk_is_blamed_when_only_a_sidelined_broker_leaves() {
+        let mut before = image(1, &[1, 2, 3], &[]);
+        let records = [
+            Record::FeatureLevel {
+                name: FEATURE.to_owned(),
+                level: FEATURE_MAX,
+            },
+            Record::BrokerRegistration(BrokerRegistration {
+                broker: 2,
+                epoch: 2,
+                incarnation: [1; 16],
+                registered_at: 1,
+                endpoints: Vec::new(),
+                rack: None,
+                directories: vec![[0x90; 16]],
+                feature_min: 1,
+                feature_max: FEATURE_MAX,
+                fenced: false,
+                in_controlled_shutdown: false,
+            }),
+            Condition::Sidelined {
+                broker: 2,
+                epoch: 2,
+                ailment: Some(Ailment::Slow),
+            }
+            .into(),
+        ];
+        before.apply_records(&records).unwrap();
+        for (isr, cause) in [
+            (&[1, 3][..], "sidelined"),
+            (&[1, 2], "data directory"),
+            (&[1], "data directory"),
+        ] {
+            let (found, _) = counted(&before, &[change(0, isr, &[], None)]);
+            assert!(found.text(Why::Directory).contains(cause), "{isr:?}");
+        }
     }
 }
