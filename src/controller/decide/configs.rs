@@ -489,7 +489,7 @@ pub(super) fn check_topic_values(
     if new.contains_key(BACKUP_EXCLUDE) && image.feature_level() < STAMPS_SINCE {
         return Err(TopicConfigError::ExclusionLevel);
     }
-    super::schemas::check_topic(image, name, &mut new)?;
+    super::schemas::complete_and_check_topic(image, name, &mut new)?;
     let was_tiered = Tiering::is_enabled(old);
     if Tiering::is_enabled(&new) && !was_tiered {
         // A separate controller needs no URL of its own once a broker has registered the store.

@@ -9,7 +9,7 @@ use ottla_metadata::{MetadataImage, Overrides};
 use crate::command::{FeatureChange, FeatureErrorKind};
 
 /// Checks the settings that the topic `name` is to have. If it is the registry's topic, they get `flush.on.ack` (G2).
-pub(super) fn check_topic(
+pub(super) fn complete_and_check_topic(
     image: &MetadataImage,
     name: &str,
     new: &mut Overrides,
