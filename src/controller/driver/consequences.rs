@@ -37,8 +37,8 @@ pub(super) struct Named {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Consequences {
     shrunk: Named,
-    /// Whether a broker that is not sidelined has left an ISR.
-    has_well_broker_left: bool,
+    /// Whether a replica has left an ISR for another reason than that its broker is sidelined.
+    has_other_departure: bool,
     grown: Named,
     clean: Named,
     from_elr: Named,
@@ -66,6 +66,7 @@ enum Why {
     Leader,
     LetIn,
     Directory,
+    Replica,
     Room,
     Preferred,
     Recovery,
@@ -104,7 +105,11 @@ impl Consequences {
     pub(super) fn of(before: &MetadataImage, after: &MetadataImage, records: &[Record]) -> Self {
         let mut found = Self::default();
         let standing = LazyCell::new(|| standing(before));
-        let is_well = |id| before.ailment(id).is_none();
+        let is_only_sidelined = |id, partition: &PartitionImage| {
+            let place = after.brokers().find(id).zip(partition.directory_of(id));
+            before.ailment(id).is_some()
+                && place.is_some_and(|(broker, directory)| broker.is_online(directory))
+        };
         for record in records {
             match record {
                 Record::PartitionChange(change) => {
@@ -117,10 +122,10 @@ impl Consequences {
                         && let Some(new) = after.partition(index)
                     {
                         found.partition(format_args!("{}-{index}", after.name()), old, new);
-                        found.has_well_broker_left |= old
+                        found.has_other_departure |= old
                             .isr
                             .iter()
-                            .any(|id| !new.isr.contains(id) && is_well(*id));
+                            .any(|id| !new.isr.contains(id) && !is_only_sidelined(*id, new));
                         let to = without(new, &new.removing_replicas);
                         let from = without(old, &old.adding_replicas);
                         let is_cancelled = old.is_reassigning() && !new.is_reassigning();
@@ -241,6 +246,7 @@ impl Consequences {
                 | Why::Leader
                 | Why::LetIn
                 | Why::Directory
+                | Why::Replica
                 | Why::Room
                 | Why::Sick
                 | Why::Preferred
@@ -323,10 +329,10 @@ impl Consequences {
             Why::Leader => "one follower is lagging, and another has caught up",
             Why::LetIn => "a broker is ready and was unfenced",
             // Any change to a partition ejects its sidelined replicas, even the report of a new replica's directory.
-            Why::Directory if self.shrunk.count > 0 && !self.has_well_broker_left => {
+            Why::Replica if self.shrunk.count > 0 && !self.has_other_departure => {
                 self.text(Why::Sick)
             }
-            Why::Directory => {
+            Why::Directory | Why::Replica => {
                 "a broker reported that a data directory or a replica has failed or recovered; `ottla cluster health` names those that are faulty"
             }
             Why::Room => "a disk is full, or has room again",
@@ -374,7 +380,7 @@ impl<Q, P> Driver<Q, P> {
             Command::Checkup(Checkup::Silent(..)) => Why::Silent,
             Command::Checkup(_) => Why::Sick,
             Command::AlterPartition(_) => Why::Leader,
-            Command::AssignReplicas(_) => Why::Directory,
+            Command::AssignReplicas(_) => Why::Replica,
             Command::ReportDirectories(_) => Why::Room,
             Command::Balance(_) => Why::Preferred,
             Command::RecoverPartitions(command) if !command.is_chosen => Why::Recovery,
@@ -450,6 +456,7 @@ mod tests {
     use super::*;
 
     const TOPIC: [u8; 16] = [7; 16];
+    const DIRECTORY: [u8; 16] = [0x90; 16];
 
     /// Topic "t" with so many partitions on brokers 1 to 3, led by 1.
     fn image(partitions: i32, isr: &[i32], elr: &[i32]) -> MetadataImage {
@@ -569,8 +576,8 @@ mod tests {
         assert!(said.ends_with("t-4 by 2 (epoch 5) and 3 more"), "{said}");
     }
 
-    #[test]
-    fn no_disk_is_blamed_when_only_a_sidelined_broker_leaves() {
+    /// One partition whose ISR still contains the sidelined broker 2.
+    fn with_sidelined_broker() -> MetadataImage {
         let mut before = image(1, &[1, 2, 3], &[]);
         let records = [
             Record::FeatureLevel {
@@ -584,7 +591,7 @@ mod tests {
                 registered_at: 1,
                 endpoints: Vec::new(),
                 rack: None,
-                directories: vec![[0x90; 16]],
+                directories: vec![DIRECTORY],
                 feature_min: 1,
                 feature_max: FEATURE_MAX,
                 fenced: false,
@@ -598,13 +605,35 @@ mod tests {
             .into(),
         ];
         before.apply_records(&records).unwrap();
+        before
+    }
+
+    #[test]
+    fn the_failed_disk_of_a_sidelined_broker_is_blamed() {
+        let before = with_sidelined_broker();
+        let offline = [0x91; 16];
+        for (directory, cause) in [(DIRECTORY, "sidelined"), (offline, "data directory")] {
+            let mut record = change(0, &[1, 3], &[], None);
+            if let Record::PartitionChange(change) = &mut record {
+                change.directories = Some(vec![directory; 3]);
+            }
+            let (found, _) = counted(&before, &[record]);
+            assert!(found.text(Why::Replica).contains(cause), "{cause}");
+            // A failed directory with many partitions counts as online until the last of them has left its ISR.
+            assert!(found.text(Why::Directory).contains("data directory"));
+        }
+    }
+
+    #[test]
+    fn no_disk_is_blamed_when_only_a_sidelined_broker_leaves() {
+        let before = with_sidelined_broker();
         for (isr, cause) in [
             (&[1, 3][..], "sidelined"),
             (&[1, 2], "data directory"),
             (&[1], "data directory"),
         ] {
             let (found, _) = counted(&before, &[change(0, isr, &[], None)]);
-            assert!(found.text(Why::Directory).contains(cause), "{isr:?}");
+            assert!(found.text(Why::Replica).contains(cause), "{isr:?}");
         }
     }
 }
