@@ -24,9 +24,6 @@ const STABLE: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_min
 /// A slow node often recovers just because it has less to do, so it has to be stable for this many times as long.
 const SLOW_STABLE_FACTOR: u32 = 3;
 const RELAPSE_WITHIN: Duration = Duration::from_mins(30);
-/// A node that falls silent so often within this time counts as slow.
-const SILENCES: usize = 3;
-const SILENCES_WITHIN: Duration = Duration::from_secs(30);
 
 /// The observations of the leader and of the nodes that answer it.
 #[derive(Debug, Default)]
@@ -233,8 +230,6 @@ pub(super) struct Chart {
     unwell_at: MonoMillis,
     stable: Backoff,
     was_sidelined: bool,
-    was_heard: bool,
-    silences: Vec<MonoMillis>,
 }
 
 /// A node at one moment.
@@ -253,8 +248,6 @@ impl Chart {
             unwell_at: now,
             stable: STABLE,
             was_sidelined: false,
-            was_heard: true,
-            silences: Vec::new(),
         }
     }
 
@@ -270,10 +263,6 @@ impl Chart {
             is_heard,
             sidelined,
         } = symptoms;
-        self.silences.retain(|at| now.since(*at) < SILENCES_WITHIN);
-        if std::mem::replace(&mut self.was_heard, is_heard) && !is_heard {
-            self.silences.push(now);
-        }
         if std::mem::replace(&mut self.was_sidelined, sidelined.is_some()) && sidelined.is_none() {
             self.stable.fail();
         } else if now.since(self.unwell_at) > RELAPSE_WITHIN {
@@ -282,8 +271,6 @@ impl Chart {
         if ailment.is_some() || !is_heard {
             self.unwell_at = now;
         }
-        let ailment =
-            ailment.or_else(|| (self.silences.len() >= SILENCES).then_some(Ailment::Slow));
         let least = match ailment {
             Some(Ailment::Slow) => SLOW_FOR.max(patience),
             Some(Ailment::Isolated) => BROKEN_FOR.max(patience),

@@ -75,10 +75,10 @@ impl Reign {
         picture: &Picture,
         image: &MetadataImage,
     ) -> BTreeSet<BrokerId> {
-        let (may_sideline, may_fence) = (
-            checkups.may_sideline(image),
-            checkups.may_fence_early(image),
-        );
+        let may_sideline = checkups.may_sideline(image);
+        // An operator who has chosen a session timeout has also chosen how long a follower may be silent.
+        let mut sessions = agreement::values(image, "broker.session.timeout.ms");
+        let acts_on_silence = may_sideline && sessions.next().is_none();
         let lags = agreement::values(image, "replica.lag.time.max.ms")
             .filter_map(|(_, it)| it.parse().ok());
         let patience = Duration::from_millis(lags.max().unwrap_or(0));
@@ -112,7 +112,7 @@ impl Reign {
                 image.has_node(id) && image.declared_settings().all(|it| it != (id, new))
             });
             let checkup = match (broker, settings) {
-                (Some(it), _) if may_fence && !it.is_fenced && picture.is_silent(id) => {
+                (Some(it), _) if acts_on_silence && !it.is_fenced && picture.is_silent(id) => {
                     Checkup::Silent(id, it.epoch)
                 }
                 (_, Some(settings)) => Checkup::Settings(id, settings),

@@ -2,6 +2,7 @@
 //!
 //! - It begins anew with each leadership: every registered broker gets a whole session, so a change of
 //!   controllers fences nobody by itself.
+//! - A broker that falls silent keeps its session for the whole timeout from that moment, however old its last heartbeat was.
 //! - A session belongs to a registration. What is heard of an older one changes nothing.
 //! - Only an unfenced broker has a session that can end. They end one at a time, the longest silent
 //!   first, so that each fencing is decided over what the one before has left.
@@ -16,10 +17,12 @@ use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage};
 use ottla_storage::time::MonoMillis;
 
 use crate::Command;
-use crate::command::{Heartbeat, RegisterBroker};
+use crate::command::{Checkup, Heartbeat, RegisterBroker};
 
 /// A fence that did not come about is tried again after this long.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// How long a broker has been silent, at least, when the checkups report it.
+const SILENT_FOR: Duration = Duration::from_secs(1);
 
 /// The sessions of one leadership.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +41,8 @@ struct Session {
     /// The image in which it was first seen to be stopping and to lead nothing any more: leaderships go in several steps.
     stopping_since: Option<ImageVersion>,
     probe: ProbeFence,
+    /// Whether the checkups have reported it as silent since its last command.
+    is_silent: bool,
 }
 
 /// What fencing by probe has to do with a broker.
@@ -59,7 +64,13 @@ impl Session {
             applied: ImageVersion::default(),
             stopping_since: None,
             probe: ProbeFence::Possible,
+            is_silent: false,
         }
+    }
+
+    /// Whether its process is known to be gone.
+    fn is_over(&self) -> bool {
+        self.probe == ProbeFence::Done || self.deadline == MonoMillis::ZERO
     }
 }
 
@@ -112,7 +123,21 @@ impl Sessions {
             Command::AssignReplicas(report) => {
                 self.renew(now, report.broker, report.epoch);
             }
+            Command::Checkup(Checkup::Silent(broker, epoch)) => {
+                self.note_silence(now, *broker, *epoch);
+            }
             _ => {}
+        }
+    }
+
+    fn note_silence(&mut self, now: MonoMillis, broker: BrokerId, epoch: BrokerEpoch) {
+        let end = now.saturating_add(self.timeout.saturating_sub(SILENT_FOR));
+        let Some(session) = self.find_mut(broker, epoch) else {
+            return;
+        };
+        if !session.is_silent && !session.is_over() {
+            session.is_silent = true;
+            session.deadline = session.deadline.max(end);
         }
     }
 
@@ -129,8 +154,7 @@ impl Sessions {
         let least = now.saturating_add(self.timeout / 2);
         // A process that is known to be gone has no excuse.
         if let Some(session) = self.find_mut(broker, epoch)
-            && session.probe != ProbeFence::Done
-            && session.deadline != MonoMillis::ZERO
+            && !session.is_over()
         {
             session.deadline = session.deadline.max(least);
         }
@@ -156,6 +180,7 @@ impl Sessions {
         let deadline = now.saturating_add(self.timeout);
         let session = self.find_mut(broker, epoch)?;
         session.deadline = deadline;
+        session.is_silent = false;
         Some(session)
     }
 

@@ -7,7 +7,7 @@ use ottla_metadata::{BrokerEpoch, BrokerId, Overrides};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Checkup {
-    /// No node hears this broker.
+    /// No node has heard this broker for about a second.
     Silent(BrokerId, BrokerEpoch),
     /// The broker is sick, or with `None` has been well for long enough.
     Health(BrokerId, BrokerEpoch, Option<Ailment>),

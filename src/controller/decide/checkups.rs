@@ -1,4 +1,4 @@
-//! Fences a silent broker early, sidelines a sick one, and records the nodes' settings (decision 0044).
+//! Takes a silent follower out of the ISRs, sidelines a sick broker, and records the nodes' settings (decision 0044).
 //!
 //! The sidelining is recorded in the first step, so that no leader adds the broker to an ISR again between two steps.
 
@@ -6,7 +6,7 @@ use ottla_metadata::image::{Ailment, BrokerImage, Condition};
 use ottla_metadata::record::{CHECKUPS_SINCE, Record};
 use ottla_metadata::{BrokerId, MetadataImage};
 
-use super::brokers::{fence, registration, update_partitions};
+use super::brokers::{registration, update_partitions};
 use super::partitions::Candidates;
 use super::{Decision, Settings};
 use crate::command::Checkup;
@@ -18,18 +18,9 @@ pub(super) fn attend(
 ) -> Decision<()> {
     let decided = match *checkup {
         _ if image.feature_level() < CHECKUPS_SINCE => None,
-        Checkup::Silent(id, epoch) => registration(image, id, epoch).ok().and_then(|broker| {
-            if is_last_in_sync(image, id) {
-                sideline(
-                    settings,
-                    image,
-                    broker,
-                    image.ailment(id).or(Some(Ailment::Unreachable)),
-                )
-            } else {
-                Some(fence(settings, image, broker))
-            }
-        }),
+        Checkup::Silent(id, epoch) => registration(image, id, epoch)
+            .ok()
+            .map(|_| stop_waiting_for(settings, image, id)),
         Checkup::Health(id, epoch, ailment) => registration(image, id, epoch)
             .ok()
             .and_then(|broker| sideline(settings, image, broker, ailment)),
@@ -48,9 +39,22 @@ pub(super) fn attend(
     }
 }
 
-fn is_last_in_sync(image: &MetadataImage, broker: BrokerId) -> bool {
-    let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
-    partitions.any(|(_, partition)| partition.isr == [broker])
+/// A silent broker keeps its leaderships until its session ends, because it may still be acknowledging records that only it has.
+fn stop_waiting_for(
+    settings: &Settings,
+    image: &MetadataImage,
+    silent: BrokerId,
+) -> (Vec<Record>, bool) {
+    let mut records = Vec::new();
+    let is_last = update_partitions(
+        settings,
+        image,
+        &mut records,
+        Candidates::new(image),
+        |partition| partition.isr.contains(&silent) && partition.leader != Some(silent),
+        |update| update.leave_isr_if_spare(silent),
+    );
+    (records, is_last)
 }
 
 /// Returns `None` if too many brokers are sidelined already.

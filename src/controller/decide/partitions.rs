@@ -175,6 +175,13 @@ impl<'a> PartitionUpdate<'a> {
         self.isr.retain(|member| *member != broker);
     }
 
+    /// Like [`Self::leave_isr`], unless the ISR would fall below its minimum. Writers would then get errors instead of waiting.
+    pub(super) fn leave_isr_if_spare(&mut self, broker: BrokerId) {
+        if self.isr.len() > self.min_isr() {
+            self.leave_isr(broker);
+        }
+    }
+
     /// Takes a broker out of ISR and ELR: it may have lost acknowledged records.
     pub(super) fn lose(&mut self, broker: BrokerId) {
         self.unclean.push(broker);

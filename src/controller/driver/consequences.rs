@@ -238,7 +238,7 @@ impl Consequences {
         if self.fenced.is_some() {
             let fences = &counters.fences;
             let counter = match why {
-                Why::Session | Why::Silent => &fences.session,
+                Why::Session => &fences.session,
                 Why::Probe => &fences.probe,
                 Why::Stop => &fences.stop,
                 Why::Restart => &fences.restart,
@@ -248,6 +248,7 @@ impl Consequences {
                 | Why::Directory
                 | Why::Replica
                 | Why::Room
+                | Why::Silent
                 | Why::Sick
                 | Why::Preferred
                 | Why::Recovery
@@ -312,7 +313,7 @@ impl Consequences {
                 "the broker's session timed out without a heartbeat: it is down, hangs or is unreachable"
             }
             Why::Silent => {
-                "no node gets a response from the broker: it is down, hangs or is unreachable"
+                "no node gets a response from a follower: its broker is down, paused or unreachable"
             }
             Why::Sick => "a broker is sidelined as slow or unreachable, or has recovered",
             Why::Probe => {

@@ -64,6 +64,28 @@ fn expired(sessions: &mut Sessions, now: u64, image: &MetadataImage) -> Option<i
     taken.map(|(id, _)| id.get())
 }
 
+/// A blip of 7 s ended a session of 9 s whenever it began just before a heartbeat was due.
+#[test]
+fn the_session_of_a_silent_broker_counts_from_the_start_of_its_silence() {
+    let image = image(1);
+    let mut sessions = Sessions::new(Duration::from_secs(9));
+    sessions.activate(at(0), &image);
+    let heartbeat = heartbeat(&image, 1);
+    let silent = Command::Checkup(Checkup::Silent(heartbeat.broker, heartbeat.epoch));
+    for now in [2_900, 3_900] {
+        sessions.hear(at(now), &silent);
+        assert_eq!(sessions.next_deadline(&image), Some(at(10_900)));
+    }
+    sessions.touch(at(5_000), &heartbeat);
+    sessions.hear(at(7_000), &silent);
+    assert_eq!(sessions.next_deadline(&image), Some(at(15_000)));
+
+    sessions.touch(at(8_000), &heartbeat);
+    sessions.end(heartbeat.broker, heartbeat.epoch);
+    sessions.hear(at(9_000), &silent);
+    assert_eq!(expired(&mut sessions, 9_000, &image), Some(1));
+}
+
 #[test]
 fn a_new_leadership_gives_every_broker_a_whole_session() {
     let image = image(2);

@@ -156,7 +156,11 @@ impl Leader {
         for id in leadership.replicas.iter().filter(|id| **id != self.me) {
             let is_in_sync = leadership.isr.contains(id);
             let progress = self.followers.entry(*id);
-            progress.or_insert_with(|| Box::new(Progress::at_start(now, is_in_sync)));
+            let progress =
+                progress.or_insert_with(|| Box::new(Progress::at_start(now, is_in_sync)));
+            if !is_in_sync && self.isr.committed().contains(id) {
+                progress.refused();
+            }
         }
         self.isr = Isr::new(leadership.isr, leadership.settled_count);
     }

@@ -94,7 +94,7 @@ impl Progress {
         self.gone_since = self.gone_since.max(since);
     }
 
-    /// The controller did not let it in.
+    /// The controller has not let it in, or has taken it out. Commits do not wait for it until it fetches again.
     pub(crate) fn refused(&mut self) {
         self.is_eligible = false;
     }

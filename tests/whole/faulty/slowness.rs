@@ -51,9 +51,9 @@ fn a_limping_broker_is_sidelined_unless_that_is_turned_off() {
 }
 
 #[test]
-fn a_frozen_broker_is_fenced_early_unless_the_operator_has_set_its_session() {
+fn a_frozen_follower_leaves_the_isr_early_unless_the_operator_has_set_its_session() {
     for (settings, why) in [
-        (&[][..], "no node gets a response from the broker"),
+        (&[][..], "no node gets a response from a follower"),
         (
             &["broker.session.timeout.ms=5000"],
             "the broker's session timed out",
@@ -62,13 +62,27 @@ fn a_frozen_broker_is_fenced_early_unless_the_operator_has_set_its_session() {
         let mut lab = Lab::three();
         lab.listen("PLAINTEXT", settings);
         lab.let_control(1);
-        create(&lab, &[3, 1, 2], &[]);
+        create(&lab, &[1, 2, 3], &[]);
         signal(lab.node(3).id(), Signal::STOP);
         lab.until_written(1);
-        assert!(lab.node(1).says(&["a broker is fenced", why], PATIENCE));
+        assert!(lab.node(1).says(&["isr_shrunk", why], PATIENCE));
         signal(lab.node(3).id(), Signal::CONT);
         until_in_sync(&lab, &[1, 2, 3]);
     }
+}
+
+/// It was replaced after a second, and lost the records that it acknowledged while its links were down.
+#[test]
+fn a_frozen_leader_keeps_its_partition_until_its_session_ends() {
+    let lab = Lab::start_three();
+    lab.let_control(1);
+    create(&lab, &[3, 1, 2], &[]);
+    signal(lab.node(3).id(), Signal::STOP);
+    lab.until_written(1);
+    let why = "the broker's session timed out";
+    assert!(lab.node(1).says(&["t-0 by 1", why], PATIENCE));
+    signal(lab.node(3).id(), Signal::CONT);
+    until_in_sync(&lab, &[1, 2, 3]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Sidelining, early fencing, and the growth of internal topics.
+//! Sidelining, silent brokers, and the growth of internal topics.
 
 use ottla_metadata::GROUP_TOPIC;
 use ottla_metadata::image::Ailment;
@@ -46,16 +46,21 @@ fn only_a_minority_is_sidelined_and_stays_out_until_it_is_well() {
     assert_eq!(world.propose(&[1, 2, 3]).unwrap().isr.len(), 3);
 }
 
+/// A leader whose links dropped packets for two seconds was replaced, and the records that it had acknowledged were cut off.
 #[test]
-fn a_silent_broker_is_fenced_early_unless_it_is_a_last_replica_in_sync() {
-    for (replicas, is_fenced) in [(&[1, 2][..], true), (&[1], false)] {
-        let mut world = world(replicas, "1");
+fn a_silent_broker_leaves_an_isr_only_as_a_spare_follower() {
+    for (replicas, minimum, leader, isr) in [
+        (&[1, 2, 3][..], "2", 1, &[1, 2, 3][..]),
+        (&[1], "1", 1, &[1]),
+        (&[2, 1, 3], "2", 2, &[2, 3]),
+        (&[2, 1], "1", 2, &[2]),
+        (&[2, 1], "2", 2, &[2, 1]),
+    ] {
+        let mut world = world(replicas, minimum);
         world.run(Command::Checkup(Checkup::Silent(broker(1), world.epoch(1))));
-        assert_eq!(
-            world.image.brokers().find(broker(1)).unwrap().is_fenced,
-            is_fenced
-        );
-        assert_eq!(world.image.ailment(broker(1)).is_none(), is_fenced);
+        assert_eq!(world.roles(), (leader, isr.to_vec(), vec![]));
+        assert!(!world.image.brokers().find(broker(1)).unwrap().is_fenced);
+        assert_eq!(world.image.ailment(broker(1)), None);
     }
 }
 

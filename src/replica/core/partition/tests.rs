@@ -959,6 +959,17 @@ fn a_follower_that_was_fenced_does_not_come_back_by_an_older_fetch() {
 
 /// The controller knows better who may be in sync.
 #[test]
+fn a_follower_that_the_controller_takes_out_holds_up_nobody() {
+    let mut world = World::new(settings(1, false));
+    world.lead(leadership(1, 1, &[2]));
+    world.fetch(2, Offset::ZERO, true);
+    let ticket = world.produce(Acks::All, 10);
+    assert_eq!(world.answers[&ticket], None);
+    world.lead(leadership(1, 2, &[]));
+    assert_eq!(world.answers[&ticket], Some(Outcome::Done));
+}
+
+#[test]
 fn a_follower_that_is_not_let_in_holds_up_nobody() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
