@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_raft::{Metrics, Peer, Raft};
-use ottla_storage::time::MonoMillis;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -26,7 +25,7 @@ use crate::broker::Broker;
 use crate::broker::controller_service::Processes;
 use crate::config::agreement::{self, SIDELINE_ENABLE};
 use crate::metadata::record::CHECKUPS_SINCE;
-use crate::metadata::{BrokerId, Incarnation, MetadataImage, Overrides};
+use crate::metadata::{BrokerId, ImageVersion, Incarnation, MetadataImage, Overrides};
 use crate::quorum::{Carriers, broker_id, member_of};
 use crate::telemetry::clock;
 use crate::telemetry::problems::{Code, Problem};
@@ -91,7 +90,7 @@ impl Checkups {
         loop {
             let (metrics, image) = (self.raft.metrics(), self.broker.metadata.image());
             self.call_those_due(&metrics, &image);
-            self.tell_broker(&metrics, &image);
+            self.tell_broker();
             reporter.replace(self.own_problems());
             if let Some(reason) = self.reason_to_stop(&mut hang) {
                 return reason;
@@ -151,7 +150,11 @@ impl Checkups {
                     let answer = own.call(&peer).await;
                     own.links().end(id, sent, answer.is_some());
                     if let Some(bytes) = answer {
-                        own.links().note_report(id, sent, messages::decode(&bytes));
+                        let report = messages::decode::<Report>(&bytes);
+                        if let Some(report) = report.as_ref().filter(|it| it.is_fenced) {
+                            own.broker.heard_of_fence(ImageVersion(report.version));
+                        }
+                        own.links().note_report(id, sent, report);
                         own.news.notify_one();
                     }
                 });
@@ -184,16 +187,18 @@ impl Checkups {
         let call =
             messages::decode::<Call>(body).filter(|it| it.quorum == self.quorum.as_u128())?;
         self.raft.note_reached();
-        let is_clone = self
-            .links()
-            .note_call(BrokerId::from_wire(call.node)?, call.process);
+        let caller = BrokerId::from_wire(call.node)?;
+        let is_clone = self.links().note_call(caller, call.process);
+        let image = self.broker.metadata.image();
+        let is_fenced = image.brokers().find(caller).is_some_and(|it| it.is_fenced);
         let time = clock::system();
         let is_steady = self.calendar().is_steady(clock::mono(), time);
         Some(messages::encode(&Report {
             process: self.process.0.as_u128(),
             time_ms: time.as_millis(),
             is_steady,
-            version: self.broker.metadata.load().version().0,
+            version: image.version().0,
+            is_fenced: is_fenced && !self.raft.is_forked(),
             is_clone,
             observations: call.leads.then(|| self.observations()),
         }))
@@ -220,35 +225,11 @@ impl Checkups {
             && agreement::value(&layers, image, SIDELINE_ENABLE) == "true"
     }
 
-    fn may_fence_early(&self, image: &MetadataImage) -> bool {
-        self.may_sideline(image)
-            && agreement::values(image, "broker.session.timeout.ms")
-                .next()
-                .is_none()
-    }
-
-    fn tell_broker(&self, metrics: &Metrics, image: &MetadataImage) {
-        let is_led = self.leads()
-            || self
-                .raft
-                .since_leader()
-                .is_some_and(|since| since < 4 * TICK);
-        let (applied, live) = (*self.broker.applied.borrow(), live_nodes(metrics, image));
-        let mut links = self.links();
-        let may_be_fenced = live.len() > 2 && self.may_fence_early(image);
-        self.broker.pauses.expect_early_fence(
-            may_be_fenced && self.broker.config.is_clustered() && links.was_led_lately(),
-        );
-        // An early fence takes a majority of both sets, so a majority of either one rules it out.
-        let vouched_until = if may_be_fenced {
-            let mut by = |nodes| links.vouched_until(self.broker.id, nodes, applied);
-            by(live).max(by(voters(metrics)))
-        } else {
-            MonoMillis::MAX
-        };
-        self.broker
-            .contact
-            .checked(vouched_until, links.is_deaf(is_led));
+    fn tell_broker(&self) {
+        let since_leader = self.raft.since_leader();
+        let is_led = self.leads() || since_leader.is_some_and(|since| since < 4 * TICK);
+        let is_deaf = self.links().is_deaf(is_led);
+        self.broker.contact.set_deaf(is_deaf);
     }
 
     fn own_problems(&self) -> Vec<Problem> {

@@ -141,6 +141,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             .transactions
             .metadata_changed(&delta, &image, transactions);
         crate::registry::metadata_changed(broker, &image);
+        broker.contact.applied(image.version());
         broker.applied.send_replace(image.version());
     }
 }

@@ -1,29 +1,65 @@
-//! When the controller last said that this broker is alive. For one session from then on no other broker is given its
-//! partitions, so what it knows of its groups is the newest that there is (C2).
+//! The one owner of a broker's doubt about its leaderships (decision 0016).
 //!
-//! - A broker that is cut off, or was stopped for a while, finds its contact too old, and does not tell what may be older
-//!   than what another one has acknowledged since.
-//! - A broker that no node hears is fenced before its session ends, so the other nodes have to vouch for it too (decision 0044).
-//! - What counts is when the heartbeat was sent: the controller counts from a later moment.
-//! - A broker that is fenced because its port was closed to the controller (a probe) is deposed sooner; then a client that
-//!   reaches it all the same may hear what is older, for one session at the most.
+//! - A broker that knows from another node that its metadata are *stale* refuses writes and tells no committed offsets (N1).
+//! - A broker that merely hears no controller refuses nothing.
+//! - After a pause of the whole process, the requests in its sockets would overtake the news that it was replaced. They therefore
+//!   wait for the controller's answer, but only briefly. A machine that sleeps together with its monotonic clock is not noticed.
+
+mod staleness;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_metadata::ImageVersion;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 
-/// Nobody beats: there is no life yet.
-const NEVER: u64 = u64::MAX;
+use staleness::Staleness;
 
-/// The contact of this broker with the controller.
+/// A gap of this part of the session between two looks at the clock is a pause. A shorter one cannot end the session.
+const SESSION_PART: u32 = 4;
+/// The number of looks at the clock in that time.
+const LOOKS: u32 = 3;
+/// The longest time for which requests wait after a pause.
+const WAKE_WAIT: Duration = Duration::from_secs(3);
+/// How often a waiting request checks again.
+const WAKE_POLL: Duration = Duration::from_millis(10);
+
+/// An optional time that the data cores read without a lock.
+#[derive(Debug)]
+struct Moment(AtomicU64);
+
+impl Moment {
+    const NONE: u64 = u64::MAX;
+
+    const fn none() -> Self {
+        Self(AtomicU64::new(Self::NONE))
+    }
+
+    fn get(&self) -> Option<MonoMillis> {
+        let millis = self.0.load(Ordering::Acquire);
+        (millis != Self::NONE).then(|| MonoMillis::from_millis(millis))
+    }
+
+    fn set(&self, at: Option<MonoMillis>) {
+        let millis = at.map_or(Self::NONE, MonoMillis::as_millis);
+        self.0.store(millis, Ordering::Release);
+    }
+}
+
+/// What this broker has heard from the controller and the other nodes.
 #[derive(Debug)]
 pub struct Contact {
     session: Duration,
-    /// When the heartbeat was sent, in milliseconds.
-    sent: AtomicU64,
-    vouched_until: AtomicU64,
-    is_deaf: AtomicBool,
+    /// When the last heartbeat was sent whose answer let this broker lead.
+    heard: Moment,
+    /// The last regular look at the clock. There is none before the broker starts and after it has stopped.
+    looked: Moment,
+    /// The end of the last pause, until the controller answers a later heartbeat.
+    woke: Moment,
+    staleness: Mutex<Staleness>,
+    /// The verdict of `staleness`.
     is_stale: AtomicBool,
 }
 
@@ -32,74 +68,118 @@ impl Contact {
     pub(super) fn new(session: Duration) -> Self {
         Self {
             session,
-            sent: AtomicU64::new(NEVER),
-            vouched_until: AtomicU64::new(u64::MAX),
-            is_deaf: AtomicBool::new(false),
+            heard: Moment::none(),
+            looked: Moment::none(),
+            woke: Moment::none(),
+            staleness: Mutex::default(),
             is_stale: AtomicBool::new(false),
         }
     }
 
-    /// The controller has answered a heartbeat that was sent then: the broker is not fenced, and knows what it leads.
+    /// The controller has answered a heartbeat that was sent then, and the broker is not fenced.
     pub(super) fn heard(&self, sent: MonoMillis) {
-        self.sent.store(sent.as_millis(), Ordering::Release);
+        self.heard.set(Some(sent));
     }
 
-    /// The results of the checkups: until when this broker cannot be fenced early, and whether no other node's calls arrive.
-    pub fn checked(&self, vouched_until: MonoMillis, is_deaf: bool) {
-        self.vouched_until
-            .store(vouched_until.as_millis(), Ordering::Release);
-        self.is_deaf.store(is_deaf, Ordering::Relaxed);
+    /// Whether the controller has answered within the last session. A broker that has only just started assumes so.
+    pub(super) fn has_controller(&self, now: MonoMillis) -> bool {
+        let heard = self.heard.get();
+        heard.is_none_or(|sent| now.since(sent) < self.session)
     }
 
-    pub(crate) fn is_deaf(&self) -> bool {
-        self.is_deaf.load(Ordering::Relaxed)
-    }
-
-    /// Whether a controller has shown that this broker's metadata no longer advance.
+    /// Whether another node has shown that this broker's metadata are out of date.
     pub fn is_stale(&self) -> bool {
         self.is_stale.load(Ordering::Relaxed)
     }
 
-    /// Returns the value before.
-    pub(crate) fn set_stale(&self, is_stale: bool) -> bool {
-        self.is_stale.swap(is_stale, Ordering::Relaxed)
+    /// Whether the metadata are stale because another node has said that this broker is fenced.
+    pub(super) fn is_replaced(&self) -> bool {
+        self.is_stale() && self.staleness().is_replaced()
     }
 
-    /// The last one until now.
-    pub(crate) fn last(&self) -> LastContact {
-        let sent = match self.sent.load(Ordering::Acquire) {
-            NEVER => None,
-            sent => Some(MonoMillis::from_millis(sent)),
-        };
-        LastContact {
-            session: self.session,
-            sent,
-            vouched_until: MonoMillis::from_millis(if self.is_stale() {
-                0
-            } else {
-                self.vouched_until.load(Ordering::Acquire)
-            }),
+    /// Sets whether this node's calls are answered while no other node's calls arrive.
+    pub fn set_deaf(&self, is_deaf: bool) {
+        self.learn(|staleness| staleness.set_deaf(is_deaf));
+    }
+
+    /// The broker's replicas follow the metadata of this version.
+    pub(super) fn applied(&self, version: ImageVersion) {
+        self.learn(|staleness| staleness.applied(version));
+    }
+
+    /// A controller with metadata of this version has answered a heartbeat.
+    pub(super) fn compare(&self, now: MonoMillis, own: ImageVersion, controllers: ImageVersion) {
+        self.learn(|staleness| staleness.compare(now, own, controllers));
+    }
+
+    /// Another node has metadata of this version, in which this broker is fenced.
+    pub(super) fn fenced_in(&self, version: ImageVersion) {
+        self.learn(|staleness| staleness.fenced_in(version));
+    }
+
+    fn staleness(&self) -> MutexGuard<'_, Staleness> {
+        self.staleness
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn learn(&self, fact: impl FnOnce(&mut Staleness)) {
+        let mut staleness = self.staleness();
+        fact(&mut staleness);
+        self.is_stale.store(staleness.is_stale(), Ordering::Relaxed);
+    }
+
+    fn shortest_pause(&self) -> Duration {
+        (self.session / SESSION_PART).max(Duration::from_millis(1))
+    }
+
+    /// How often [`Self::look`] must be called.
+    pub(super) fn look_interval(&self) -> Duration {
+        (self.shortest_pause() / LOOKS).max(Duration::from_millis(1))
+    }
+
+    /// Looks at the clock, and returns whether the process was paused since the last look.
+    pub(super) fn look(&self, now: MonoMillis) -> bool {
+        let is_pause = self.is_pause(now);
+        if is_pause {
+            // This comes first, so that a core that finds the new look also finds the pause.
+            self.woke.set(Some(now));
+        }
+        self.looked.set(Some(now));
+        is_pause
+    }
+
+    /// Ends the regular looks, after which nothing counts as a pause.
+    pub(super) fn stop_looking(&self) {
+        self.looked.set(None);
+    }
+
+    fn is_pause(&self, now: MonoMillis) -> bool {
+        let looked = self.looked.get();
+        looked.is_some_and(|at| now.since(at) >= self.shortest_pause())
+    }
+
+    /// The broker has applied all that the controller knew when it answered a heartbeat, which was sent at `sent`.
+    pub(super) fn caught_up(&self, sent: MonoMillis) {
+        if self.woke.get().is_some_and(|woke| woke <= sent) {
+            self.woke.set(None);
         }
     }
-}
 
-/// A contact that was once the last.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LastContact {
-    session: Duration,
-    sent: Option<MonoMillis>,
-    vouched_until: MonoMillis,
-}
-
-impl LastContact {
-    /// Whether this contact is so recent that no other broker can have been given this one's partitions since.
-    pub(crate) fn is_current(&self, now: MonoMillis) -> bool {
-        self.is_recent(now) && now < self.vouched_until
+    /// Whether the process was paused a moment ago, and has not heard from the controller since.
+    pub(super) fn is_waking(&self, now: MonoMillis) -> bool {
+        let is_recent = |woke| now.since(woke) < WAKE_WAIT;
+        self.is_pause(now) || self.woke.get().is_some_and(is_recent)
     }
 
-    /// Whether the session that this contact began still lasts.
-    pub(crate) fn is_recent(&self, now: MonoMillis) -> bool {
-        self.sent.is_none_or(|sent| now.since(sent) < self.session)
+    /// Waits while the broker [is waking](Self::is_waking), and at most for [`WAKE_WAIT`].
+    pub(super) async fn awake(&self) {
+        let start = clock::mono();
+        let mut now = start;
+        while self.is_waking(now) && now.since(start) < WAKE_WAIT {
+            tokio::time::sleep(WAKE_POLL).await;
+            now = clock::mono();
+        }
     }
 }
 
@@ -107,23 +187,61 @@ impl LastContact {
 mod tests {
     use super::*;
 
+    impl Contact {
+        pub(crate) fn pretend_pause(&self, woke: MonoMillis) {
+            self.woke.set(Some(woke));
+        }
+    }
+
     fn at(millis: u64) -> MonoMillis {
         MonoMillis::from_millis(millis)
     }
 
+    fn contact() -> Contact {
+        Contact::new(Duration::from_secs(8))
+    }
+
     #[test]
     fn contact_lasts_for_a_session_from_the_heartbeat_that_was_answered() {
-        let contact = Contact::new(Duration::from_secs(9));
-        assert!(contact.last().is_recent(at(100_000)));
+        let contact = contact();
+        assert!(contact.has_controller(at(100_000)));
         contact.heard(at(100_000));
-        let first = contact.last();
-        assert!(first.is_recent(at(108_999)));
-        assert!(!first.is_recent(at(109_000)));
-        contact.heard(at(108_500));
-        assert!(contact.last().is_recent(at(109_000)));
-        assert!(
-            !first.is_recent(at(109_000)),
-            "what was read then may be old"
-        );
+        assert!(contact.has_controller(at(107_999)));
+        assert!(!contact.has_controller(at(108_000)));
+        assert!(!contact.is_stale());
+    }
+
+    #[test]
+    fn only_a_long_gap_between_regular_looks_is_a_pause() {
+        let contact = contact();
+        assert!(!contact.is_waking(at(5_000)), "the broker has not started");
+        assert!(!contact.look(at(5_000)));
+        assert!(!contact.look(at(6_999)));
+        assert!(!contact.is_waking(at(8_998)));
+        assert!(contact.is_waking(at(8_999)), "a core may wake up first");
+        contact.stop_looking();
+        assert!(!contact.is_waking(at(50_000)), "the broker has stopped");
+    }
+
+    #[test]
+    fn only_a_heartbeat_that_was_sent_after_the_pause_ends_the_wait_early() {
+        let contact = contact();
+        contact.look(at(1_000));
+        assert!(contact.look(at(9_000)));
+        contact.caught_up(at(1_000));
+        assert!(contact.is_waking(at(9_001)));
+        contact.caught_up(at(9_000));
+        assert!(!contact.is_waking(at(9_001)));
+    }
+
+    /// Without a controller, such a broker never acknowledged a write again.
+    #[test]
+    fn the_wait_after_a_pause_ends_without_a_controller() {
+        let contact = contact();
+        for now in [1_000, 9_000, 10_000, 11_000] {
+            contact.look(at(now));
+        }
+        assert!(contact.is_waking(at(11_999)));
+        assert!(!contact.is_waking(at(12_000)));
     }
 }

@@ -117,9 +117,9 @@ pub struct Broker {
     pub purgatory: Arc<Purgatory>,
     /// Whether the cores that serve clients still answer: see `vouch`.
     pub pulses: Pulses,
-    /// Pauses of this process, after which it may lead no more.
+    /// Unused: see `contact`.
     pub pauses: Pauses,
-    /// When the controller last said that this broker is alive.
+    /// Whether this broker can trust its leaderships.
     pub contact: Contact,
     /// The time that the clock has jumped over, which does not count towards the age of a backup.
     pub clock_jumps: watch::Sender<ottla_telemetry::clock::Jumps>,
@@ -172,7 +172,6 @@ impl Broker {
         security: Arc<Security>,
     ) -> Self {
         let registration = admin.registration();
-        let pauses = Pauses::new(config.controller.session_timeout);
         let contact = Contact::new(config.controller.session_timeout);
         let coordinators =
             Coordinators::new(config.node_id, config.group.clone(), replicas.clone());
@@ -214,7 +213,7 @@ impl Broker {
             loans: OnceLock::new(),
             purgatory: Purgatory::new(PARKED_FETCHES_MAX),
             pulses: Pulses::default(),
-            pauses,
+            pauses: Pauses(()),
             contact,
             clock_jumps: watch::Sender::default(),
 
@@ -248,9 +247,17 @@ impl Broker {
 
     /// Whether the controller has answered within the last session.
     pub fn has_controller(&self) -> bool {
-        self.contact
-            .last()
-            .is_recent(ottla_telemetry::clock::mono())
+        self.contact.has_controller(ottla_telemetry::clock::mono())
+    }
+
+    /// Notes that this broker is fenced in another node's metadata of this version. Others may then lead its partitions.
+    pub fn heard_of_fence(&self, version: ImageVersion) {
+        let image = self.metadata.load();
+        let registration = image.brokers().find(self.id);
+        let is_news = version > image.version() && registration.is_some_and(|it| !it.is_fenced);
+        if is_news {
+            self.contact.fenced_in(version);
+        }
     }
 
     /// The leader of the quorum, if a majority of the voters has confirmed it recently. The readiness check and the metrics

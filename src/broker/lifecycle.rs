@@ -13,7 +13,6 @@ use ottla_storage::time::MonoMillis;
 
 mod driver;
 mod full_disks;
-mod staleness;
 
 pub use driver::{End, Lifecycle, Registration};
 

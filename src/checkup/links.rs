@@ -2,14 +2,14 @@
 //!
 //! Silences and delays are measured in the time that this process was *awake*. A node that was paused therefore blames nobody.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::calendar::Reading;
 use super::messages::{Observations, Report, Sight};
-use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion};
+use crate::metadata::{BrokerEpoch, BrokerId};
 
 pub(super) const TICK: Duration = Duration::from_millis(250);
 /// In a large cluster, the interval grows by this for each node, so that a node makes at most 40 calls a second.
@@ -95,12 +95,10 @@ struct Link {
     probes: Option<(BrokerEpoch, Calls)>,
     called: MonoMillis,
     heard: MonoMillis,
+    /// When the last silence between the quorum ports ended. The connections recover one by one, so none counts as broken for the time before.
+    resumed: MonoMillis,
     /// The last report, its call, and when it arrived in real time.
     report: Option<(Report, Sent, MonoMillis)>,
-    /// When the last call was sent whose report showed no metadata that this broker has yet to apply.
-    vouched: Option<MonoMillis>,
-    /// The version and the call of an earlier report that is waiting for that.
-    unapplied: Option<(u64, MonoMillis)>,
     /// Another process that calls in this node's name, and since when.
     stranger: Option<(u128, MonoMillis)>,
     clone_seen: Option<MonoMillis>,
@@ -113,6 +111,19 @@ impl Link {
 
     fn silent_after(&self, interval: Duration) -> Duration {
         SILENT_AFTER.max(2 * interval + TICK) + 2 * self.round_trip()
+    }
+
+    /// A call or an answer has passed between the quorum ports.
+    fn note_exchange(&mut self, now: MonoMillis, interval: Duration) {
+        let last = self.called.max(self.quorum.answered);
+        if now.since(last) >= self.silent_after(interval) {
+            self.resumed = now;
+        }
+    }
+
+    /// Whether a sign of life that is due after each `interval`, and came at `last`, is overdue.
+    fn is_broken(&self, now: MonoMillis, last: MonoMillis, interval: Duration) -> bool {
+        now.since(last.max(self.resumed)) >= interval + BROKEN_AFTER + 4 * self.round_trip()
     }
 
     fn calls(&mut self, port: Port) -> Option<&mut Calls> {
@@ -130,8 +141,6 @@ pub(super) struct Links {
     all: BTreeMap<BrokerId, Link>,
     /// When any node last called.
     called: MonoMillis,
-    /// When the quorum's leader last did.
-    led: MonoMillis,
     flushes: Delays,
     /// The number and the milliseconds of all flushes, and when they last grew.
     flushed: (u64, u64, MonoMillis),
@@ -197,9 +206,13 @@ impl Links {
     }
 
     pub(super) fn end(&mut self, id: BrokerId, sent: Sent, has_answered: bool) {
+        let interval = self.interval();
         let Some(link) = self.all.get_mut(&id) else {
             return;
         };
+        if has_answered && matches!(sent.port, Port::Quorum) {
+            link.note_exchange(self.awake, interval);
+        }
         let Some(calls) = link
             .calls(sent.port)
             .filter(|it| it.sent == Some(sent.awake))
@@ -231,6 +244,7 @@ impl Links {
     /// Notes a call, and returns whether it comes from a clone: another process has gone on answering for that node.
     pub(super) fn note_call(&mut self, id: BrokerId, process: u128) -> bool {
         self.called = self.awake;
+        let interval = self.interval();
         let Some(link) = self.all.get_mut(&id) else {
             return false;
         };
@@ -246,6 +260,7 @@ impl Links {
                 return true;
             }
         }
+        link.note_exchange(self.awake, interval);
         (link.called, link.heard) = (self.awake, self.awake);
         false
     }
@@ -267,8 +282,7 @@ impl Links {
     pub(super) fn observations(&self) -> Observations {
         let (now, interval) = (self.awake, self.interval());
         let peers = self.all.iter().map(|(id, link)| {
-            let is_broken =
-                |last, interval| now.since(last) >= interval + BROKEN_AFTER + 4 * link.round_trip();
+            let is_broken = |last, interval| link.is_broken(now, last, interval);
             let probes = link.probes.as_ref().map(|(_, calls)| calls);
             let late_probes = probes.map_or(0, |it| it.delays.lateness() / PROBE_DISCOUNT);
             let sight = Sight {
@@ -307,53 +321,15 @@ impl Links {
         })
     }
 
-    /// Until when a majority of `nodes` will not call this one silent. A node counts only if `applied` has reached its metadata.
-    pub(super) fn vouched_until(
-        &mut self,
-        me: BrokerId,
-        nodes: BTreeSet<BrokerId>,
-        applied: ImageVersion,
-    ) -> MonoMillis {
-        let interval = self.interval();
-        let mut until = |id| {
-            let link = self.all.get_mut(&id)?;
-            let latest = link
-                .report
-                .as_ref()
-                .map(|(it, sent, _)| (it.version, sent.real));
-            for (version, sent) in link.unapplied.take().into_iter().chain(latest) {
-                if version <= applied.0 {
-                    link.vouched = Some(sent);
-                } else {
-                    link.unapplied.get_or_insert((version, sent));
-                }
-            }
-            Some(link.vouched?.saturating_add(link.silent_after(interval)))
-        };
-        let ends = nodes.into_iter().map(|id| {
-            if id == me {
-                MonoMillis::MAX
-            } else {
-                until(id).unwrap_or_default()
-            }
-        });
-        let mut ends: Vec<_> = ends.collect();
-        ends.sort_unstable();
-        ends.get(ends.len().saturating_sub(1) / 2)
-            .copied()
-            .unwrap_or_default()
-    }
-
-    /// Whether no node's calls arrive. `is_led` says that those of the quorum's leader do.
+    /// Whether another node has gone on answering this one's calls, while no node's calls have arrived. `is_led` says that those of
+    /// the quorum's leader do. A node that is cut off in both directions is not deaf.
     pub(super) fn is_deaf(&mut self, is_led: bool) -> bool {
         if is_led {
-            (self.called, self.led) = (self.awake, self.awake);
+            self.called = self.awake;
         }
-        self.awake.since(self.called) >= self.interval() + SILENT_AFTER
-    }
-
-    pub(super) fn was_led_lately(&self) -> bool {
-        self.awake.since(self.led) < BROKEN_AFTER
+        let interval = self.interval();
+        let mut links = self.all.values();
+        links.any(|link| link.is_broken(link.quorum.answered, self.called, interval))
     }
 
     /// Whether most of the other nodes reach another process under this node's id.

@@ -27,6 +27,9 @@ pub(super) struct Report {
     pub(super) is_steady: bool,
     /// The version of its metadata.
     pub(super) version: u64,
+    /// Whether the caller is fenced in those metadata. Older releases do not say.
+    #[serde(default)]
+    pub(super) is_fenced: bool,
     /// Whether another process answers at the caller's address.
     pub(super) is_clone: bool,
     pub(super) observations: Option<Observations>,

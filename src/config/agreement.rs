@@ -12,7 +12,7 @@ use crate::describe::{self, ConfigEntry, Synonym};
 use crate::key::list_items;
 use crate::{ConfigSource, Layers, NodeConfig, broker_keys, topic_keys};
 
-/// The setting that turns sidelining and early fencing off.
+/// The setting that turns off sidelining, and the early removal of silent followers from ISRs.
 pub const SIDELINE_ENABLE: &str = "broker.sideline.enable";
 
 /// The nodes whose value counts.

@@ -141,8 +141,8 @@ pub static BROKER_KEYS: &[ConfigKey] = &[
         valid: Valid::Any,
         update: Update::Dynamic,
         effect: Effect::Used,
-        doc: "Whether the controller sidelines a broker that is slow or unreachable, and fences \
-              an unresponsive one before its session times out.",
+        doc: "Whether the controller sidelines a broker that is slow or unreachable, and takes \
+              an unresponsive follower out of the in-sync replicas before its session times out.",
     },
     ConfigKey {
         name: "compression.gzip.level",

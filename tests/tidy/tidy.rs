@@ -43,6 +43,7 @@ const PURE: &[&str] = &[
     "src/controller/decide",
     "src/controller/inquiry",
     "src/controller/sessions",
+    "src/broker/contact/staleness.rs",
     "src/broker/lifecycle.rs",
     "src/broker/lifecycle/full_disks.rs",
     "src/broker/client_metrics/",

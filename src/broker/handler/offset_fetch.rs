@@ -8,7 +8,6 @@ use std::sync::Arc;
 use ottla_coordinator::group::error::GroupError;
 use ottla_coordinator::group::request::{FetchOffsets, FetchedOffset, TopicPartition};
 use ottla_metadata::TopicId;
-use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
@@ -156,23 +155,19 @@ async fn ask(
     group: &str,
     fetch: FetchOffsets,
 ) -> Result<Vec<FetchedOffset>, GroupError> {
-    // Of before: while a core is held up a newer one may be heard of before this broker sees that it was deposed.
-    let contact = cx.broker.contact.last();
-    let fetched = group::ask(cx, group, fetch).await;
-    let fetched = fetched.map_err(|error| match error {
+    // C2. A broker that only lacks a controller goes on serving, because librdkafka does not repeat a refused request.
+    cx.broker.contact.awake().await;
+    if cx.broker.contact.is_replaced() {
+        return Err(GroupError::NotCoordinator);
+    }
+    if cx.broker.contact.is_stale() {
+        return Err(GroupError::LoadInProgress);
+    }
+    match group::ask(cx, group, fetch).await {
+        Ok(fetched) => Ok(fetched.offsets),
         // Consumers of before Kafka 3.9 end at any other code that is not a load (KAFKA-17267).
-        GroupError::NotAvailable => GroupError::NotCoordinator,
-        error => error,
-    })?;
-    let now = clock::mono();
-    if contact.is_current(now) {
-        Ok(fetched.offsets)
-    } else if contact.is_recent(now) {
-        // The other nodes will probably vouch for this broker again in a moment. After NOT_COORDINATOR, librdkafka would not
-        // ask again, and its consumer would read nothing until the next rebalance.
-        Err(GroupError::LoadInProgress)
-    } else {
-        Err(GroupError::NotCoordinator)
+        Err(GroupError::NotAvailable) => Err(GroupError::LoadInProgress),
+        Err(error) => Err(error),
     }
 }
 

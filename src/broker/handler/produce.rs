@@ -5,8 +5,7 @@
 //! - It is checked before it goes to its partition, so that nobody else waits for that.
 //! - Each partition is decided for itself; the answer leaves when all are, or at the deadline. A batch that is still in
 //!   front of a log that is not open is dropped then, so that a client that tries again does not have it twice.
-//! - A broker that was stopped for a while appends nothing before it knows that it still leads: see
-//!   [`pauses`](crate::pauses).
+//! - A broker whose metadata are stale appends nothing, and one that was paused waits first: see [`contact`](crate::contact).
 //! - A request for a log whose disk is behind waits before it is appended, and its connection with it.
 //! - `acks=0` gets no answer, and a failure of any partition closes the connection: nothing else
 //!   would make the client look for the leader again.
@@ -111,29 +110,17 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         Ok(plan) => plan,
         Err(error) => return cx.undecodable(error),
     };
-    if cx.broker.contact.is_stale() {
-        return begin(cx, body.frame, plan.refused(ErrorCode::NotLeaderOrFollower));
-    }
-    let was_in_doubt = !cx.broker.pauses.is_sure(clock::mono());
-    if !was_in_doubt && !plan.is_behind {
+    if !plan.is_behind && !cx.broker.contact.is_waking(clock::mono()) {
         return begin(cx, body.frame, plan);
     }
-    let deadline = plan.deadline;
     Reply::held(async move {
-        let is_sure = cx.broker.pauses.sure(clock::mono, deadline).await;
+        cx.broker.contact.awake().await;
         if plan.is_behind {
             let version = cx.broker.metadata.load().version();
             partitions::catch_up(&cx.broker, version).await;
         }
         match self::plan(&cx, &body) {
-            // What is left of the client's time after a doubt. A log that this broker has only just heard of has its own
-            // time to open.
-            Ok(plan) if is_sure && was_in_doubt => {
-                let deadline = plan.deadline.min(deadline);
-                begin(cx, body.frame, Plan { deadline, ..plan })
-            }
-            Ok(plan) if is_sure => begin(cx, body.frame, plan),
-            Ok(plan) => begin(cx, body.frame, plan.refused(ErrorCode::NotLeaderOrFollower)),
+            Ok(plan) => begin(cx, body.frame, plan),
             Err(error) => cx.undecodable(error),
         }
     })
@@ -334,19 +321,18 @@ fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
             tokio::time::sleep(pause).await;
         }
         transaction::verify(&cx, &mut plan).await;
+        cx.broker.contact.awake().await;
         // The client's time is for acknowledgements.
         let deadline = plan.deadline.saturating_add(clock::mono().since(start));
-        let plan = Plan { deadline, ..plan };
-        if cx.broker.pauses.sure(clock::mono, deadline).await {
-            append(cx, plan, checks)
-        } else {
-            append(cx, plan.refused(ErrorCode::NotLeaderOrFollower), checks)
-        }
+        append(cx, Plan { deadline, ..plan }, checks)
     })
 }
 
 /// Submits the batches that keep the rules, each to its partition.
-fn append(cx: Context, plan: Plan, checks: Checks) -> Reply {
+fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
+    if cx.broker.contact.is_stale() {
+        plan = plan.refused(ErrorCode::NotLeaderOrFollower);
+    }
     let wait = Wait::new(plan.parts.len());
     let image = cx.broker.metadata.load();
     let mut left = Vec::new();

@@ -24,7 +24,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::full_disks::FullDisks;
-use super::staleness::{Staleness, Told};
 use super::{Effect, Event, Life, Standing, State};
 use crate::Broker;
 use crate::controller_channel::{ControllerChannel, Unanswered};
@@ -81,7 +80,8 @@ struct Driver {
     life: Life,
     watchman: Watchman,
     full_disks: FullDisks,
-    staleness: Staleness,
+    /// Whether the log last said that the metadata are stale.
+    was_stale: bool,
     looks: Interval,
     call: Option<Call>,
     events: mpsc::Receiver<Event>,
@@ -105,9 +105,7 @@ impl Lifecycle {
         let watchman = Watchman::new(clock::mono(), &broker);
         let looks = {
             let _runtime = runtime.enter();
-            let interval = watchman
-                .interval()
-                .min(broker.pauses.interval(broker.config.is_clustered()));
+            let interval = watchman.interval().min(broker.contact.look_interval());
             let mut looks = tokio::time::interval(interval);
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             looks
@@ -115,7 +113,7 @@ impl Lifecycle {
         let driver = Driver {
             watchman,
             full_disks: FullDisks::default(),
-            staleness: Staleness::default(),
+            was_stale: false,
             looks,
             broker,
             channel,
@@ -164,7 +162,7 @@ impl Driver {
                 self.act(effect);
             }
             if self.life.state() == State::ShuttingDown {
-                return self.broker.pauses.end();
+                return self.broker.contact.stop_looking();
             }
             event = match self.next().await {
                 Called::Event(event) => event,
@@ -215,38 +213,37 @@ impl Driver {
     fn look(&mut self) -> Called {
         let now = clock::mono();
         let is_sound = self.watchman.look(now, &self.broker);
-        Called::Event(if self.broker.pauses.look(now) {
+        let is_stale = self.log_staleness();
+        Called::Event(if self.broker.contact.look(now) {
             tracing::info!(
                 "this process was stopped for a while (suspended or starved of CPU), so it asks the controller which \
                  partitions it still leads"
             );
             Event::Urgent
         } else {
-            Event::Vouched(is_sound && !self.broker.contact.is_stale())
+            Event::Vouched(is_sound && !is_stale)
         })
     }
 
-    fn compare_metadata(&mut self, controllers: ImageVersion) {
+    fn compare_metadata(&self, controllers: ImageVersion) {
         // A broker that starts may need a long time for a snapshot, and is fenced until then anyway.
-        if self.life.state() < State::Running {
-            return;
+        if self.life.state() >= State::Running {
+            let own = self.broker.metadata.load().version();
+            self.broker.contact.compare(clock::mono(), own, controllers);
         }
-        let (contact, own) = (&self.broker.contact, self.broker.metadata.load().version());
-        let is_stale = self.staleness.hear(
-            clock::mono(),
-            Told {
-                controllers,
-                own,
-                is_deaf: contact.is_deaf(),
-            },
-        );
-        match (contact.set_stale(is_stale), is_stale) {
-            (false, true) => {
-                tracing::warn!(%own, %controllers, "this broker receives no metadata, so it refuses writes and asks to be fenced; check that the other nodes can reach its quorum port");
-            }
-            (true, false) => tracing::info!("this broker receives metadata again"),
-            _ => {}
+    }
+
+    /// Logs a change, and returns whether the metadata are stale now.
+    fn log_staleness(&mut self) -> bool {
+        let is_stale = self.broker.contact.is_stale();
+        if is_stale && !self.was_stale {
+            let own = self.broker.metadata.load().version();
+            tracing::warn!(%own, "this broker receives no metadata, so it refuses writes and asks to be fenced; check that the other nodes can reach its quorum port");
+        } else if self.was_stale && !is_stale {
+            tracing::info!("this broker receives metadata again");
         }
+        self.was_stale = is_stale;
+        is_stale
     }
 
     /// The controller hears of it at once. A broker that has nothing left to serve from ends: it would be given
@@ -390,8 +387,8 @@ async fn beat(
     request: BrokerHeartbeatRequest,
     broker: Arc<Broker>,
 ) -> Called {
-    let unsettled = broker.pauses.unsettled();
     let sent = clock::mono();
+    let is_waking = broker.contact.is_waking(sent);
     let answered = match channel.ask(&request, CALL_WITHIN).await {
         Ok(answered) => answered,
         Err(error) => return failed(error, "heartbeat"),
@@ -401,13 +398,9 @@ async fn beat(
     // A fence from before such an answer is known here by this version.
     let is_proof = response.as_ref().is_ok_and(proves_the_version);
     let may_lead = response.as_ref().is_ok_and(lets_it_lead);
-    if is_proof
-        && (unsettled.is_some() || may_lead)
-        && partitions::catch_up(&broker, answered.version).await
+    if is_proof && (is_waking || may_lead) && partitions::catch_up(&broker, answered.version).await
     {
-        if let Some(pauses) = unsettled {
-            broker.pauses.settle(pauses);
-        }
+        broker.contact.caught_up(sent);
         if may_lead {
             broker.contact.heard(sent);
         }

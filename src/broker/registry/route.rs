@@ -127,11 +127,12 @@ pub(super) async fn here(
         .machine
         .locate(&broker.metadata.load(), "")
         .ok_or_else(|| unavailable(MOVED))?;
-    // A broker that may have been replaced must not say that a schema does not exist, or which version is the latest.
-    let currency = check_current(broker);
+    broker.contact.awake().await;
     if !call.is_timeless() {
-        currency.clone()?;
+        check_not_stale(broker)?;
     }
+    // A broker that may have been replaced must not say that a schema does not exist.
+    let currency = check_current(broker);
     schemas.start()?;
     let reply = schemas
         .machine
@@ -153,14 +154,20 @@ pub(super) async fn here(
     Ok(reply)
 }
 
+fn check_not_stale(broker: &Broker) -> Result<(), Refusal> {
+    if broker.contact.is_stale() {
+        let reason = format!("broker {} receives no metadata", broker.id);
+        return Err(unavailable(&reason));
+    }
+    Ok(())
+}
+
 fn check_current(broker: &Broker) -> Result<(), Refusal> {
-    let is_current = broker.contact.last().is_current(clock::mono());
-    is_current.then_some(()).ok_or_else(|| {
-        unavailable(&format!(
-            "broker {} has lost contact with the controller",
-            broker.id
-        ))
-    })
+    if !broker.has_controller() {
+        let reason = format!("broker {} has lost contact with the controller", broker.id);
+        return Err(unavailable(&reason));
+    }
+    check_not_stale(broker)
 }
 
 fn sighted(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Request {

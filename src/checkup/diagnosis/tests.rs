@@ -229,3 +229,41 @@ fn a_silent_node_counts_for_no_successor() {
     );
     assert_eq!(picture.successor(id(1), &picture.live, |_| false), None);
 }
+
+/// Three pauses of 1.5 s sidelined a broker for half a minute.
+#[test]
+fn silences_sideline_nobody() {
+    let mut chart = Chart::new(MonoMillis::ZERO);
+    for second in 0..60 {
+        let symptoms = Symptoms {
+            ailment: None,
+            is_heard: second % 5 != 0,
+            sidelined: None,
+        };
+        let now = MonoMillis::from_millis(second * 1000);
+        assert_eq!(chart.note(now, symptoms, Duration::ZERO), None);
+    }
+}
+
+/// One node's view of another, whose calls never arrive and whose quorum port answers only during these seconds.
+fn answered_during(seconds: impl Fn(u64) -> bool, end: u64) -> Links {
+    let mut links = Links::default();
+    for now in (0..=end).step_by(250) {
+        links.advance(MonoMillis::from_millis(now));
+        links.follow([(id(2), Some(BrokerEpoch::default()))].into_iter());
+        let sent = links.begin(id(2), Port::Quorum).unwrap();
+        links.end(id(2), sent, seconds(now / 1000));
+    }
+    links
+}
+
+/// After a blip, one connection recovers before the others. A deaf broker that is behind has itself fenced at once.
+#[test]
+fn after_a_silence_the_other_connections_have_time_to_recover() {
+    for (end, is_broken) in [(6_000, false), (8_000, false), (10_000, true)] {
+        let mut links = answered_during(|second| second >= 7, end);
+        assert_eq!(links.is_deaf(false), is_broken, "{end}");
+        let sight = links.observations().peers[&2];
+        assert_eq!(sight.is_closed && !sight.is_silent, is_broken, "{end}");
+    }
+}

@@ -149,7 +149,7 @@ impl<'a> Cell<'a> {
                 .faketime
                 .clone()
                 .filter(|_| matches!(defect, Defect::Clock(_))),
-            // Timeouts keep their defaults, because setting them delays or disables sidelining and early fencing.
+            // Timeouts keep their defaults, because setting them delays or disables what the checkups do.
             config: vec!["log.retention.check.interval.ms=1000".to_owned()],
             own_config,
             is_secure: false,

@@ -325,7 +325,7 @@ fn after_a_pause_only_an_answer_that_proves_something_ends_the_doubt() {
         life.ready();
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
-        let pauses = &world.broker.pauses;
+        let contact = &world.broker.contact;
         for (code, is_proof) in [
             (ErrorCode::RequestTimedOut, false),
             (ErrorCode::None, true),
@@ -337,10 +337,9 @@ fn after_a_pause_only_an_answer_that_proves_something_ends_the_doubt() {
             *clerk.code.lock().unwrap() = code;
             clerk.answered().await;
             let now = ottla_telemetry::clock::mono();
-            pauses.look(now);
-            pauses.look(now.saturating_add(Duration::from_hours(1)));
+            contact.pretend_pause(now);
             clerk.answered().await;
-            assert_eq!(pauses.unsettled().is_none(), is_proof, "{code:?}");
+            assert_eq!(!contact.is_waking(now), is_proof, "{code:?}");
         }
     });
 }

@@ -109,47 +109,43 @@ fn what_is_committed_in_any_version_is_fetched_in_every_version() {
     });
 }
 
-/// C2: a coordinator that the controller has not answered for a session may have a successor, which has acknowledged more.
+/// The coordinator answered `NOT_COORDINATOR`, after which a librdkafka consumer never read again.
 #[test]
-fn a_coordinator_without_contact_tells_no_offsets() {
+fn a_coordinator_without_a_controller_goes_on_telling_offsets() {
     with_world(&[("broker.session.timeout.ms", "200")], async |world| {
         world.create("t", 1).await;
         let client = world.client();
         serving(&client).await;
         assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
-        // This contact stays fresh, however long the fetch takes.
-        let later = clock::mono().saturating_add(Duration::from_hours(1));
-        world.broker.contact.heard(later);
-        assert_eq!(fetch(&world, &client, 9).await, (ErrorCode::None, 7));
         world.broker.contact.heard(clock::mono());
         tokio::time::sleep(Duration::from_millis(250)).await;
+        assert!(!world.broker.has_controller());
         for version in [1, 7, 9] {
-            let (code, offset) = fetch(&world, &client, version).await;
-            assert_eq!((code, offset), (ErrorCode::NotCoordinator, -1), "{version}");
+            let answer = fetch(&world, &client, version).await;
+            assert_eq!(answer, (ErrorCode::None, 7), "{version}");
         }
     });
 }
 
+/// C2: the successor may have acknowledged newer offsets.
 #[test]
-fn a_coordinator_that_nobody_vouches_for_yet_has_the_client_ask_again() {
+fn a_stale_coordinator_tells_no_offsets_and_sends_clients_away_once_it_is_fenced() {
     with_world(&[], async |world| {
         world.create("t", 1).await;
         let client = world.client();
         serving(&client).await;
         assert_eq!(commit(&world, &client, 9, 7).await, ErrorCode::None);
-        let later = clock::mono().saturating_add(Duration::from_hours(1));
-        world.broker.contact.heard(later);
-        world.broker.contact.checked(clock::mono(), false);
+        let own = world.broker.metadata.load().version();
+        let unknown = own.next();
+        world.broker.contact.set_deaf(true);
+        world.broker.contact.compare(clock::mono(), own, unknown);
+        let answer = fetch(&world, &client, 9).await;
+        assert_eq!(answer, (ErrorCode::CoordinatorLoadInProgress, -1));
+        world.broker.heard_of_fence(unknown);
         for version in [1, 7, 9] {
             let answer = fetch(&world, &client, version).await;
-            assert_eq!(
-                answer,
-                (ErrorCode::CoordinatorLoadInProgress, -1),
-                "{version}"
-            );
+            assert_eq!(answer, (ErrorCode::NotCoordinator, -1), "{version}");
         }
-        world.broker.contact.checked(later, false);
-        assert_eq!(fetch(&world, &client, 9).await, (ErrorCode::None, 7));
     });
 }
 

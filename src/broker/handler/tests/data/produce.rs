@@ -449,35 +449,33 @@ fn bytes_behind_a_request_are_ignored() {
     });
 }
 
-/// What waited in the sockets of a leader that was stopped is not acknowledged before it knows that it still leads.
+/// The requests that waited in the sockets of a paused leader must not overtake the news that it was replaced.
 #[test]
-fn after_a_pause_nothing_is_appended_until_the_controller_was_heard_of() {
-    with_world(&[], |world| async move {
-        world.create("t", 1).await;
-        let pauses = &world.broker.pauses;
-        let now = clock::mono();
-        pauses.look(now);
-        pauses.look(now.saturating_add(Duration::from_hours(1)));
-        let records = batch_of(1, 10);
-        for acks in [1, -1] {
-            let asked = ProduceRequest {
-                timeout_ms: 50,
-                ..request("t", Uuid::nil(), acks, &records)
-            };
-            let bytes = world.client().call(&asked, 9).await;
+fn after_a_pause_a_write_waits_for_the_news() {
+    for (is_replaced, expected) in [
+        (false, ErrorCode::None),
+        (true, ErrorCode::NotLeaderOrFollower),
+    ] {
+        with_world(&[], |world| async move {
+            world.create("t", 1).await;
+            let contact = &world.broker.contact;
+            let woke = clock::mono();
+            contact.pretend_pause(woke);
+            let records = batch_of(1, 10);
+            let unanswered = world
+                .client()
+                .start(&request("t", Uuid::nil(), 1, &records), 9);
+            if is_replaced {
+                let unknown = world.broker.metadata.load().version().next();
+                world.broker.heard_of_fence(unknown);
+            }
+            contact.caught_up(woke);
+            let bytes = ended(unanswered).await.unwrap().expect("an answer");
             let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
             let part = &response.responses[0].partition_responses[0];
-            assert_eq!(part.error_code, ErrorCode::NotLeaderOrFollower);
-        }
-        let unanswered = world
-            .client()
-            .start(&request("t", Uuid::nil(), 1, &records), 9);
-        pauses.settle(pauses.unsettled().unwrap());
-        let bytes = ended(unanswered).await.unwrap().expect("an answer");
-        let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
-        let part = &response.responses[0].partition_responses[0];
-        assert_eq!((part.error_code, part.base_offset), (ErrorCode::None, 0));
-    });
+            assert_eq!(part.error_code, expected);
+        });
+    }
 }
 
 /// A client's time is about acknowledgements. One with little of it, which has heard of a new partition before its leader

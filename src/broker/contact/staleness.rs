@@ -1,0 +1,132 @@
+//! Decides whether other nodes have shown that this broker's metadata are out of date. Pure.
+//!
+//! Only their answers count, so a broker that hears nobody goes on serving (decision 0016).
+
+use std::time::Duration;
+
+use ottla_metadata::ImageVersion;
+use ottla_storage::time::MonoMillis;
+
+/// Both must pass. After an election, the first answer can overtake the new leader's entries.
+const PATIENCE: Duration = Duration::from_secs(4);
+const ANSWERS: u32 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Staleness {
+    applied: ImageVersion,
+    /// The newest metadata in which another node has seen this broker fenced.
+    fenced_in: ImageVersion,
+    /// No call of another node arrives, so no change of the metadata would arrive either.
+    is_deaf: bool,
+    /// The version at which the metadata stand still, since when, and for how many answers.
+    stuck: Option<(ImageVersion, MonoMillis, u32)>,
+    /// Once they have stood still for too long, the version that they must reach.
+    awaited: Option<ImageVersion>,
+}
+
+impl Staleness {
+    pub(super) fn is_stale(&self) -> bool {
+        self.awaited.is_some() || self.is_replaced()
+    }
+
+    pub(super) fn is_replaced(&self) -> bool {
+        self.applied < self.fenced_in
+    }
+
+    pub(super) fn applied(&mut self, version: ImageVersion) {
+        self.applied = version;
+    }
+
+    pub(super) fn fenced_in(&mut self, version: ImageVersion) {
+        self.fenced_in = self.fenced_in.max(version);
+    }
+
+    pub(super) fn set_deaf(&mut self, is_deaf: bool) {
+        self.is_deaf = is_deaf;
+    }
+
+    /// Takes a controller's answer to a heartbeat.
+    pub(super) fn compare(
+        &mut self,
+        now: MonoMillis,
+        own: ImageVersion,
+        controllers: ImageVersion,
+    ) {
+        // A node that is ahead of the controller has a fork of the metadata.
+        self.fenced_in = self.fenced_in.min(controllers);
+        let is_behind = own < controllers;
+        let before = self.stuck.filter(|(version, ..)| *version == own);
+        let (since, answers) = before.map_or((now, 1), |(_, since, answers)| {
+            (since, answers.saturating_add(1))
+        });
+        self.stuck = (is_behind || self.is_deaf).then_some((own, since, answers));
+        let has_lasted = self.stuck.is_some() && answers >= ANSWERS && now.since(since) >= PATIENCE;
+        let goes_on = self
+            .awaited
+            .is_some_and(|awaited| self.is_deaf || own < awaited);
+        let is_stuck = has_lasted || goes_on || (is_behind && self.is_deaf);
+        self.awaited = is_stuck.then_some(controllers);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The verdict after each heartbeat, given the controller's version, the broker's, and whether the broker is deaf.
+    fn verdicts<const N: usize>(answers: [(u64, u64, bool); N]) -> [bool; N] {
+        let (mut staleness, mut now) = (Staleness::default(), MonoMillis::ZERO);
+        answers.map(|(controllers, own, is_deaf)| {
+            now = now.saturating_add(Duration::from_secs(2));
+            staleness.set_deaf(is_deaf);
+            staleness.compare(now, ImageVersion(own), ImageVersion(controllers));
+            staleness.is_stale()
+        })
+    }
+
+    #[test]
+    fn metadata_are_stale_only_while_they_are_behind_and_stand_still() {
+        assert_eq!(
+            verdicts([(9, 1, false), (9, 2, false), (9, 3, false), (9, 4, false)]),
+            [false; 4]
+        );
+        let stuck = [
+            (5, 4, false),
+            (5, 4, false),
+            (6, 4, false),
+            (7, 5, false),
+            (8, 7, false),
+        ];
+        assert_eq!(verdicts(stuck), [false, false, true, true, false]);
+    }
+
+    #[test]
+    fn a_deaf_broker_does_not_wait_for_a_change_that_it_would_miss() {
+        assert_eq!(verdicts([(4, 4, true); 3]), [false, false, true]);
+        assert_eq!(verdicts([(5, 4, true), (5, 5, false)]), [true, false]);
+    }
+
+    /// N1.
+    #[test]
+    fn metadata_are_stale_until_they_have_the_fence_that_another_node_has_seen() {
+        let mut staleness = Staleness::default();
+        staleness.applied(ImageVersion(5));
+        staleness.fenced_in(ImageVersion(3));
+        assert!(!staleness.is_stale(), "that node is behind");
+        staleness.fenced_in(ImageVersion(7));
+        staleness.fenced_in(ImageVersion(3));
+        staleness.applied(ImageVersion(6));
+        assert!(staleness.is_stale());
+        staleness.applied(ImageVersion(7));
+        assert!(!staleness.is_stale());
+    }
+
+    #[test]
+    fn a_fence_that_the_controller_does_not_have_is_forgotten() {
+        let (mut staleness, own) = (Staleness::default(), ImageVersion(80));
+        staleness.applied(own);
+        staleness.fenced_in(ImageVersion(100));
+        staleness.compare(MonoMillis::ZERO, own, own);
+        assert!(!staleness.is_stale());
+    }
+}
