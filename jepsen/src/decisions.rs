@@ -32,7 +32,8 @@ pub(crate) fn check(
         let next = image.apply(&single).image;
         let delta = MetadataDelta::between(&image, &next);
         for ((topic, index), change) in &delta.partitions {
-            let Some(old) = change.old.as_ref().filter(|_| !is_election(record)) else {
+            let is_change = !is_election(record) && !matches!(record, Record::Handover { .. });
+            let Some(old) = change.old.as_ref().filter(|_| is_change) else {
                 continue;
             };
             let new = &change.new;
@@ -244,6 +245,7 @@ mod tests {
             partition_epoch: PartitionEpoch::from_wire(epochs.1).unwrap(),
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            is_handing_over: false,
         }
     }
 

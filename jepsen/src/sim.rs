@@ -26,6 +26,7 @@ mod fetch;
 mod following;
 pub mod groups;
 mod handle;
+mod handovers;
 mod history;
 mod isr;
 mod leading;

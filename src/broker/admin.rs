@@ -121,6 +121,12 @@ impl From<Unanswered> for ControllerError {
     }
 }
 
+/// How long a request with this timeout waits for the controller.
+pub(crate) fn patience(timeout_ms: i32) -> Duration {
+    let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    asked.clamp(PATIENCE_MIN, PATIENCE_MAX)
+}
+
 impl Broker {
     /// Waits for the controller's answer as long as the client does.
     pub(crate) async fn ask<T>(
@@ -128,9 +134,7 @@ impl Broker {
         timeout_ms: i32,
         answer: impl Future<Output = Result<T, ControllerError>>,
     ) -> Result<T, NoAnswer> {
-        let patience = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-        let patience = patience.clamp(PATIENCE_MIN, PATIENCE_MAX);
-        match tokio::time::timeout(patience, answer).await {
+        match tokio::time::timeout(patience(timeout_ms), answer).await {
             Ok(answer) => Ok(answer?),
             Err(_) => Err(NoAnswer {
                 code: ErrorCode::RequestTimedOut,

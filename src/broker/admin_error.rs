@@ -69,6 +69,7 @@ impl ToErrorCode for ElectionError {
             Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
             Self::NobodyAvailable | Self::NotAnswered => ErrorCode::EligibleLeadersNotAvailable,
             Self::TooLarge(_) => ErrorCode::PolicyViolation,
+            Self::HandingOver => ErrorCode::RequestTimedOut,
         }
     }
 }

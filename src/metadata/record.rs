@@ -28,7 +28,7 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 18;
+pub const FEATURE_MAX: u16 = 19;
 /// The level from which on consumer groups can have configs.
 pub const GROUP_CONFIGS_SINCE: u16 = 2;
 /// The first level at which every node can send entries of many MiB when it leads the quorum.
@@ -72,6 +72,8 @@ pub const FAILOVER_SINCE: u16 = 16;
 pub const SHARE_RETRIES_SINCE: u16 = 17;
 /// The first level at which every broker serves the schema registry and checks the schema ids of records.
 pub const SCHEMAS_SINCE: u16 = 18;
+/// The first level at which a running leader hands its partition over, instead of being replaced at once.
+pub const HANDOVERS_SINCE: u16 = 19;
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -250,6 +252,12 @@ pub enum Record {
         name: String,
         value: Box<MirrorHistory>,
     },
+    /// A partition's leader is asked to hand it over, or no longer is. A change of the leader ends that too. Since version 19.
+    Handover {
+        topic: [u8; 16],
+        partition: i32,
+        is_asked: bool,
+    },
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -319,6 +327,7 @@ const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned 
 const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
 const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
 const NO_HISTORIES: EncodeError = EncodeError::Unknown("histories of mirrors");
+const NO_HANDOVERS: EncodeError = EncodeError::Unknown("handovers");
 const NO_STAMPS: EncodeError = EncodeError::Unknown("stamps of the object store");
 const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
@@ -374,6 +383,10 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
             .any(|it| matches!(it, Record::MirrorHistory { .. }))
     {
         return Err(NO_HISTORIES);
+    }
+    let is_handover = |it: &Record| matches!(it, Record::Handover { .. });
+    if level < HANDOVERS_SINCE && records.iter().any(is_handover) {
+        return Err(NO_HANDOVERS);
     }
     Ok(())
 }

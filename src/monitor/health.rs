@@ -217,6 +217,7 @@ mod tests {
                 partition_epoch: PartitionEpoch::ZERO,
                 recovery_state: RecoveryState::Recovered,
                 unclean_epoch: None,
+                is_handing_over: false,
             };
             (1..=6)
                 .filter(|id| is_behind(&moving, ids(&[*id])[0]))

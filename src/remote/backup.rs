@@ -276,6 +276,7 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
             | Record::Condition(_)
             | Record::StoreHistory(_)
             | Record::UncleanElection { .. }
+            | Record::Handover { .. }
             | Record::RemoteStore(_)
             | Record::RemoteLog { .. }
             | Record::Backup { .. }

@@ -278,21 +278,7 @@ impl Driver {
                 self.opened(now, *result);
                 self.repaired(now, is_done);
             }
-            Event::Play(part) => match &self.log {
-                Log::Open(_) | Log::Unwritten(_) | Log::Making => {
-                    self.part = Some(part);
-                    self.play_waiting(now);
-                }
-                Log::Closed
-                | Log::Opening { .. }
-                | Log::Recovering
-                | Log::Unavailable
-                | Log::Moving(_) => {
-                    self.turn.is_changed = true;
-                    self.part = Some(part);
-                }
-                Log::Doomed(_) | Log::Gone => {}
-            },
+            Event::Play(part) => self.play(now, part),
             Event::FollowerFetch(fetch) => {
                 self.last_fetches.note(fetch.follower, now);
                 // R12: such a follower counts as one that does not fetch.
@@ -514,6 +500,31 @@ impl Driver {
             self.core
                 .before_growth(bounds.end, |follower| self.last_fetches.of(follower));
             self.decide(now, effect::Event::Moved(bounds));
+        }
+    }
+
+    fn play(&mut self, now: MonoMillis, part: Part) {
+        match &self.log {
+            Log::Open(_) | Log::Unwritten(_) | Log::Making => {
+                self.part = Some(part);
+                self.play_waiting(now);
+            }
+            Log::Closed
+            | Log::Opening { .. }
+            | Log::Recovering
+            | Log::Unavailable
+            | Log::Moving(_) => {
+                self.turn.is_changed = true;
+                self.part = Some(part);
+            }
+            Log::Doomed(_) | Log::Gone => {}
+        }
+        if let Some(Part::Lead(leadership)) = &self.part {
+            let mut effects = Effects::new();
+            self.core.lead_later(leadership, &mut effects);
+            for effect in effects {
+                self.execute(now, effect);
+            }
         }
     }
 

@@ -596,6 +596,7 @@ fn leadership(partition: &PartitionImage) -> Leadership {
         replicas: partition.replicas.iter().copied().collect(),
         settled_count: partition.settled_count(),
         isr: partition.isr.iter().copied().collect(),
+        is_handing_over: partition.is_handing_over,
     }
 }
 

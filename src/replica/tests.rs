@@ -218,6 +218,7 @@ impl World {
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            is_handing_over: false,
         };
         self.replicas.apply(vec![PartitionChange {
             key,

@@ -7,6 +7,7 @@ mod cordons;
 mod damaged_metadata;
 mod elections;
 mod fetchers;
+mod handover;
 mod joining;
 mod kept;
 mod leaving;

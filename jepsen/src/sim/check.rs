@@ -2,6 +2,7 @@
 //! that follow from them and are reported by name:
 //!
 //! - `loss`: a leader that was elected cleanly has every record that was committed or acknowledged with `acks=all`.
+//! - R14: a leader that replaces a running one also has every record that the latter acknowledged with `acks=1`.
 //! - `divergence`: below their high watermarks the logs of a partition's replicas are the same.
 //! - `log matching`: two logs that have a batch of the same leader epoch and offset are the same up to it.
 //! - `decision`: what [`decisions`](crate::decisions) asks of each record of the metadata log.
@@ -35,6 +36,7 @@ use ottla::replica::{Replica, ReplicaKey, Replicas};
 use ottla_storage::{LeaderEpoch, LogView, Offset};
 
 use super::count::Counts;
+use super::handovers::Handovers;
 use super::history::{History, refused_and_appended};
 use super::log_content::{Batch, batches, raw};
 use super::mark::{Content, Left, Mark};
@@ -89,6 +91,7 @@ pub(super) struct Oracle {
     /// Even a chosen unclean election must lose nothing, because an operator asks for one only when all nodes are back.
     pub(super) excuses_nothing: bool,
     pub(super) policy: Outside,
+    pub(super) handovers: Handovers,
 }
 
 /// What a check needs besides the past.
@@ -421,6 +424,9 @@ impl Oracle {
                 history.cut_at(now.log_end);
             }
             history.begin_epoch((node, key), now, (log, is_injured))?;
+        }
+        if is_new && !is_late && !is_injured {
+            self.handovers.check_successor((node, key), now, counts)?;
         }
         if now.high_watermark > history.end && !is_skipped_to {
             let fresh = match batches(log, history.end, now.high_watermark) {
@@ -789,6 +795,8 @@ impl Oracle {
                 self.moved_away
                     .extend(lost.map(|id| ((position(*id), key), after.version())));
                 count_move(old, &change.new, counts);
+                self.handovers
+                    .note_change([before, after], key, (old, &change.new), fenced);
                 check_move(old, &change.new, |ids| self.targets.contains(&(key, ids)))?;
                 self.check_change(
                     ([before, after], key),

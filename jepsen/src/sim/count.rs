@@ -31,6 +31,7 @@ pub(super) const KINDS: &[&str] = &[
     "election",
     "election from the ELR",
     "election of the preferred",
+    "handover after a write with acks=1",
     "election, unclean",
     "election, unclean by choice",
     "logs described for an election",

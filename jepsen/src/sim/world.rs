@@ -538,12 +538,14 @@ impl<'p> World<'p> {
                 self.counts.add("records deleted");
                 continue;
             }
+            let base = super::log_content::raw(done.base_offset);
             if !told.to_all {
+                let handovers = &mut self.oracle.handovers;
+                handovers.note_acknowledged(told.key, done.leader_epoch, base + told.records);
                 self.counts.add("produce acknowledged by the leader");
                 continue;
             }
             self.counts.add("produce acknowledged by all");
-            let base = super::log_content::raw(done.base_offset);
             let batch = super::log_content::Batch {
                 base,
                 last: base + told.records - 1,

@@ -1,15 +1,17 @@
 //! `ElectLeaders`: the preferred replicas, or the most complete ones for partitions without a leader.
 
-use ottla_controller::command::{ElectLeaders, ElectionKind, TopicElections};
+use ottla_controller::command::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
+use ottla_metadata::{MetadataImage, PartitionIndex};
+use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
 
-use crate::ToErrorCode;
+use crate::admin::patience;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
-use crate::unclean_recovery;
+use crate::{Broker, ToErrorCode, unclean_recovery};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -41,7 +43,10 @@ pub(crate) async fn handle<'r>(
         Ok(outcome)
     };
     match cx.ask(request.timeout_ms, elected).await {
-        Ok(outcome) => {
+        Ok(mut outcome) => {
+            if kind == ElectionKind::Preferred {
+                await_handovers(&cx.broker, &mut outcome, request.timeout_ms).await;
+            }
             cx.broker.caught_up().await;
             ElectLeadersResponse {
                 replica_election_results: outcome.into_iter().map(result).collect(),
@@ -49,6 +54,42 @@ pub(crate) async fn handle<'r>(
             }
         }
         Err(error) => refused(request, error.code, Some(&error.message)),
+    }
+}
+
+/// Waits for the handovers that the elections have begun, and replaces each success by what has come of it.
+async fn await_handovers(broker: &Broker, outcome: &mut [TopicElections], timeout_ms: i32) {
+    // Half of the client's time, so that the answer arrives before the client gives up.
+    let deadline = clock::mono().saturating_add(patience(timeout_ms) / 2);
+    let mut versions = broker.metadata.versions();
+    for TopicElections { topic, partitions } in outcome {
+        for (index, result) in partitions.iter_mut().filter(|(_, it)| it.is_ok()) {
+            loop {
+                *result = preferred_leads(&broker.metadata.load(), topic, *index);
+                if *result != Err(ElectionError::HandingOver) {
+                    break;
+                }
+                let left = deadline.since(clock::mono());
+                let changed = tokio::time::timeout(left, versions.changed()).await;
+                if !matches!(changed, Ok(Ok(()))) {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+fn preferred_leads(image: &MetadataImage, topic: &str, index: i32) -> Result<(), ElectionError> {
+    let found = image.topics().by_name(topic);
+    let found = found.zip(PartitionIndex::from_wire(index));
+    let partition = found.and_then(|(topic, index)| topic.partition(index));
+    let partition = partition.ok_or(ElectionError::UnknownPartition)?;
+    if partition.is_handing_over {
+        Err(ElectionError::HandingOver)
+    } else if partition.leader.as_ref() == partition.replicas.first() {
+        Ok(())
+    } else {
+        Err(ElectionError::PreferredNotAvailable)
     }
 }
 

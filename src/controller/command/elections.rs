@@ -52,4 +52,9 @@ pub enum ElectionError {
     /// More facts than one operation may make.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
+    /// The leader has been asked for a handover, and has not granted it in time.
+    #[error(
+        "the followers still lack records that the leader has acknowledged; the leadership will move as soon as they have them"
+    )]
+    HandingOver,
 }

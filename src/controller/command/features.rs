@@ -194,4 +194,9 @@ pub enum FeatureErrorKind {
         "The schema registry would stop, and topics would no longer validate schema ids: ask for an unsafe downgrade, which keeps the schemas in _schemas."
     )]
     LosesRegistry,
+    /// Older releases would not complete the handover.
+    #[error(
+        "A partition is changing its leader: try again in a moment, and run `ottla cluster health` if this continues."
+    )]
+    HandingOver,
 }

@@ -202,7 +202,8 @@ pub(super) fn fence(
     image: &MetadataImage,
     broker: &BrokerImage,
 ) -> (Vec<Record>, bool) {
-    let (mut records, is_last) = depart_cleanly(settings, image, broker.id);
+    let candidates = Candidates::new(image).with_leaving(broker.id);
+    let (mut records, is_last) = depart_cleanly(settings, image, broker.id, candidates);
     if is_last && !broker.is_fenced {
         records.push(changed(broker, |change| {
             change.fenced = Some(true);
@@ -251,7 +252,8 @@ pub(super) fn shut_down(
             change.in_controlled_shutdown = Some(true);
         }));
     }
-    let (moves, is_last) = depart_cleanly(settings, image, broker.id);
+    let candidates = Candidates::new(image).with_stopping(broker.id);
+    let (moves, is_last) = depart_cleanly(settings, image, broker.id, candidates);
     records.extend(moves);
     (records, is_last)
 }
@@ -303,11 +305,19 @@ fn depart_cleanly(
     settings: &Settings,
     image: &MetadataImage,
     broker: BrokerId,
+    candidates: Candidates<'_>,
 ) -> (Vec<Record>, bool) {
-    if image.topics().load(broker).in_sync == 0 {
-        return (Vec::new(), true);
-    }
-    depart(settings, image, broker, |_| Departure::Clean)
+    let mut records = Vec::new();
+    let is_last = image.topics().load(broker).in_sync == 0
+        || update_partitions(
+            settings,
+            image,
+            &mut records,
+            candidates,
+            |partition| partition.isr.contains(&broker),
+            |update| update.leave_isr(broker),
+        );
+    (records, is_last)
 }
 
 /// Takes a broker out of ISRs and leaderships; returns whether nothing is left to take.
@@ -374,13 +384,13 @@ pub(super) fn update_partitions(
             let mut begun =
                 PartitionUpdate::new(partition, candidates, min_insync, is_unclean_allowed);
             update(&mut begun);
-            let Some(change) = begun.build(topic.id(), index) else {
+            let Some(facts) = begun.build(topic.id(), index) else {
                 continue;
             };
             if records.len() >= STEP_RECORDS_MAX {
                 return false;
             }
-            records.push(Record::PartitionChange(change));
+            records.extend(facts);
         }
     }
     true

@@ -85,8 +85,8 @@ impl Assignment<'_> {
         }
         let mut update = PartitionUpdate::of(self.settings, self.image, topic, partition);
         self.set(&mut update, partition, (known, directory));
-        let change = update.build(topic.id(), index);
-        self.records.extend(change.map(Record::PartitionChange));
+        let facts = update.build(topic.id(), index);
+        self.records.extend(facts.into_iter().flatten());
         Ok(())
     }
 

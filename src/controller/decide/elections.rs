@@ -2,6 +2,7 @@
 //!
 //! - The preferred replica of a partition is the first one: placement spreads these evenly, and every failure takes
 //!   leaderships away from them.
+//! - A preferred election only begins a handover, so the caller waits for the result.
 //! - An unclean election that is asked for is held even where the topic allows none: an operator has decided. From feature
 //!   level 7 on it needs the replicas' answers, so the caller asks for them and `recovery` holds it.
 
@@ -30,6 +31,7 @@ pub(super) fn elect(
         image,
         kind: command.kind,
         records: Vec::new(),
+        count: 0,
     };
     let outcome = match &command.partitions {
         None => image
@@ -97,6 +99,8 @@ struct Elections<'a> {
     image: &'a MetadataImage,
     kind: ElectionKind,
     records: Vec<Record>,
+    /// The partitions that have changed.
+    count: usize,
 }
 
 impl Elections<'_> {
@@ -161,16 +165,20 @@ impl Elections<'_> {
         let needs_answers = self.kind == ElectionKind::Unclean
             && update.is_recovered_by_logs()
             && available(self.image, partition).next().is_some();
-        let change = update.build(topic.id(), index);
-        if needs_answers && change.as_ref().is_none_or(|change| change.leader.is_none()) {
+        let facts = update.build(topic.id(), index);
+        if needs_answers && facts.as_ref().is_none_or(|it| it.change.leader.is_none()) {
             return Err(ElectionError::NotAnswered);
         }
-        let change = change.ok_or(impossible)?;
+        if facts.is_none() && partition.is_handing_over {
+            return Ok(());
+        }
+        let facts = facts.ok_or(impossible)?;
         let max = self.settings.operation_records_max;
-        if self.records.len() >= max {
+        if self.count >= max {
             return Err(OperationTooLarge { max }.into());
         }
-        self.records.push(Record::PartitionChange(change));
+        self.count += 1;
+        self.records.extend(facts);
         Ok(())
     }
 }

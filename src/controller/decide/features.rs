@@ -11,9 +11,9 @@ use ottla_config::{DELETED_TOPIC_RETENTION, agreement, registry, share};
 use ottla_metadata::image::{Assignments, FeatureRange};
 use ottla_metadata::record::{
     CHECKUPS_SINCE, CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FAILOVER_SINCE, FEATURE,
-    FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE, KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE,
-    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, Resource, SCHEMAS_SINCE, SECURITY_SINCE,
-    SHARE_GROUPS_SINCE, STAMPS_SINCE, TRANSACTIONS_SINCE,
+    FEATURE_MAX, FEATURE_MIN, GROUP_CONFIGS_SINCE, HANDOVERS_SINCE, KEPT_TOPICS_SINCE,
+    MIRRORS_SINCE, NODES_SINCE, REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, Resource, SCHEMAS_SINCE,
+    SECURITY_SINCE, SHARE_GROUPS_SINCE, STAMPS_SINCE, TRANSACTIONS_SINCE,
 };
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
@@ -129,6 +129,9 @@ fn update_one(
         _ if wanted > current => return Err(FeatureErrorKind::Higher),
         _ if wanted < NODES_SINCE && image.is_recovered() => {
             return Err(FeatureErrorKind::Recovered);
+        }
+        _ if wanted < HANDOVERS_SINCE && has_handovers(image) => {
+            return Err(FeatureErrorKind::HandingOver);
         }
         _ if wanted < STAMPS_SINCE && needs_stamps(image) => {
             return Err(FeatureErrorKind::NeedsStamps);
@@ -325,6 +328,11 @@ fn purge_all(
             purged_at: None,
         })
         .collect())
+}
+
+fn has_handovers(image: &MetadataImage) -> bool {
+    let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
+    partitions.any(|(_, partition)| partition.is_handing_over)
 }
 
 /// How many partitions move to other brokers.

@@ -92,7 +92,7 @@ pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
             if let Some(added) = free.min_by_key(neighbours) {
                 let mut update = PartitionUpdate::of(settings, image, topic, partition);
                 update.move_to(&[&partition.replicas[..], &[added.id]].concat());
-                records.extend(update.build(id, index).map(Record::PartitionChange));
+                records.extend(update.build(id, index).into_iter().flatten());
             }
         }
     }

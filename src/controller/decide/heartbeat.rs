@@ -88,6 +88,8 @@ fn next(
         State::Unfenced if wants.wants_shut_down && leads() => State::ControlledShutdown,
         State::Unfenced if wants.wants_shut_down => State::ShutDown,
         State::Unfenced => State::Unfenced,
+        // A broker that cannot serve would not grant its handovers.
+        State::ControlledShutdown if wants.wants_fence && leads() => State::ShutDown,
         State::ControlledShutdown if leads() => State::ControlledShutdown,
         State::ControlledShutdown if sessions.is_departure_known(image, broker) => State::ShutDown,
         State::ControlledShutdown | State::ShutDown => State::ControlledShutdown,

@@ -4,6 +4,7 @@
 //! - The partition epoch guards against lost updates: a request that names the current one was made with all
 //!   earlier changes in view, and of two that name it one gets through.
 //! - What a partition is already is no fact: a leader that has lost the answer may ask again.
+//! - A leader that is asked for a handover grants it by proposing an ISR without itself.
 //! - Refusing an ineligible replica raises the partition epoch. The leader stops waiting for that replica when it is refused, so an
 //!   earlier copy of the same request that is still on its way must never be accepted (R4).
 
@@ -11,8 +12,7 @@ use std::collections::BTreeSet;
 
 use ottla_metadata::record::{PartitionChange, Record};
 use ottla_metadata::{
-    BrokerId, MetadataImage, PartitionEpoch, PartitionImage, PartitionIndex, RecoveryState,
-    TopicId, TopicImage,
+    BrokerId, MetadataImage, PartitionEpoch, PartitionImage, PartitionIndex, RecoveryState, TopicId,
 };
 use ottla_storage::ids::LeaderEpoch;
 
@@ -76,22 +76,28 @@ impl Alteration<'_> {
         let found = index.and_then(|index| Some((index, topic.partition(index)?)));
         let (index, partition) = found.ok_or(AlterPartitionError::UnknownPartition)?;
         self.check_epochs(partition, wanted)?;
-        let isr = check_members(partition, self.sender, wanted)?;
-        let recovery_state = check_recovery_state(partition, wanted)?;
+        let is_proposed = |id: BrokerId| wanted.isr.iter().any(|(it, _)| *it == id.get());
+        let is_granted = partition.is_handing_over && !is_proposed(self.sender);
+        let mut update = PartitionUpdate::of(self.settings, self.image, topic, partition);
+        if is_granted {
+            update.grant_handover();
+        } else {
+            update.set_isr(&check_members(partition, self.sender, wanted)?);
+        }
+        update.set_recovery_state(check_recovery_state(partition, wanted)?);
         if self.records.len() >= STEP_RECORDS_MAX {
             return Err(AlterPartitionError::NotAttempted);
         }
-        if let Err(refusal) = self.check_eligible(id, partition, wanted) {
+        if !is_granted && let Err(refusal) = self.check_eligible(id, partition, wanted) {
             let next = partition.change(id, index);
             self.records.extend(next.map(Record::PartitionChange));
             return Err(refusal);
         }
-        let Some(change) = self.change(topic, index, partition, &isr, recovery_state) else {
+        let Some(facts) = update.build(id, index) else {
             return Ok(unchanged(partition));
         };
-        let altered = changed(partition, &change);
-        self.records.push(Record::PartitionChange(change));
-        // The change may complete a reassignment that removes the sender.
+        let altered = changed(partition, &facts.change);
+        self.records.extend(facts);
         if altered.leader == Some(self.sender) {
             Ok(altered)
         } else {
@@ -143,27 +149,15 @@ impl Alteration<'_> {
                 let is_online = directory.is_some_and(|directory| found.is_online(directory))
                     || partition.isr.contains(&broker);
                 let is_seen = epoch == -1 || epoch == found.epoch.get();
-                found.is_active() && is_seen && is_online
+                // A leader that is shutting down must be able to drop a follower that holds up its handover.
+                let is_asked = broker == self.sender && partition.is_handing_over;
+                (found.is_active() || is_asked) && is_seen && is_online
             });
             if !is_eligible || self.image.is_kept_out(topic, partition, broker) {
                 return Err(AlterPartitionError::IneligibleReplica { broker });
             }
         }
         Ok(())
-    }
-
-    fn change(
-        &self,
-        topic: &TopicImage,
-        index: PartitionIndex,
-        partition: &PartitionImage,
-        isr: &[BrokerId],
-        recovery_state: RecoveryState,
-    ) -> Option<PartitionChange> {
-        let mut update = PartitionUpdate::of(self.settings, self.image, topic, partition);
-        update.set_isr(isr);
-        update.set_recovery_state(recovery_state);
-        update.build(topic.id(), index)
     }
 }
 

@@ -175,7 +175,7 @@ fn restore(
             update.offer_to(old.leader.iter().chain(&old.isr).copied());
             update.build(id, index)
         });
-        records.extend(elections.map(Record::PartitionChange));
+        records.extend(elections.flatten());
     }
     Ok(records)
 }

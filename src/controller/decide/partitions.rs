@@ -9,7 +9,10 @@
 //! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, it is in neither.
 //! - A replica on a full disk yields to an in-sync replica with room, and leaves the ISR unless the minimum needs it (decision 0022).
 //! - A sidelined replica does the same, but leaves at least two members in the ISR (decision 0044).
+//! - A leader that still runs is replaced only with its consent: see [`handover`].
 //! - From feature level 7 on, `recovery` chooses the leader of a partition that has several replicas and no eligible one.
+
+mod handover;
 
 use ottla_config::MinInsyncReplicas;
 use ottla_metadata::ids::{DIRECTORY_UNASSIGNED, Location};
@@ -24,6 +27,9 @@ use ottla_storage::ids::DirectoryId;
 
 use crate::decide::Settings;
 use crate::decide::topics::only_directory;
+use handover::Handover;
+
+pub(super) use handover::Facts;
 
 /// Who may lead at all: active brokers whose directory of the replica is online.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +39,8 @@ pub(super) struct Candidates<'a> {
     entering: Option<BrokerId>,
     /// Counts as inactive although the image says otherwise.
     leaving: Option<BrokerId>,
+    /// The same, but it goes on serving until it has handed its partitions over.
+    stopping: Option<BrokerId>,
 }
 
 impl<'a> Candidates<'a> {
@@ -42,6 +50,7 @@ impl<'a> Candidates<'a> {
             image,
             entering: None,
             leaving: None,
+            stopping: None,
         }
     }
 
@@ -54,6 +63,12 @@ impl<'a> Candidates<'a> {
     /// Without a broker that is going.
     pub(super) const fn with_leaving(mut self, broker: BrokerId) -> Self {
         self.leaving = Some(broker);
+        self
+    }
+
+    /// Without a broker that is beginning a controlled shutdown.
+    pub(super) const fn with_stopping(mut self, broker: BrokerId) -> Self {
+        self.stopping = Some(broker);
         self
     }
 
@@ -81,7 +96,8 @@ impl<'a> Candidates<'a> {
     fn active(self, broker: BrokerId) -> Option<&'a BrokerImage> {
         let registration = self.image.brokers().find(broker)?;
         let is_active = (registration.is_active() || self.entering == Some(broker))
-            && self.leaving != Some(broker);
+            && self.leaving != Some(broker)
+            && self.stopping != Some(broker);
         is_active.then_some(registration)
     }
 
@@ -114,6 +130,7 @@ pub(super) struct PartitionUpdate<'a> {
     min_insync_replicas: MinInsyncReplicas,
     is_unclean_election_allowed: bool,
     is_first_preferred: bool,
+    handover: Handover,
 }
 
 impl<'a> PartitionUpdate<'a> {
@@ -156,7 +173,9 @@ impl<'a> PartitionUpdate<'a> {
             moved: Vec::new(),
             min_insync_replicas,
             is_unclean_election_allowed,
-            is_first_preferred: false,
+            // A handover that is under way may be for a preferred election.
+            is_first_preferred: old.is_handing_over,
+            handover: Handover::None,
         }
     }
 
@@ -240,6 +259,9 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Ends a move: the replicas that it brought go. Whether those that stay have everything, and one of them can lead.
     pub(super) fn move_back(&mut self) -> bool {
+        if self.move_back_by_handover() {
+            return true;
+        }
         let adding = std::mem::take(&mut self.adding);
         self.removing.clear();
         let has_intact = |update: &Self| update.members().any(|id| !update.is_damaged(id));
@@ -271,25 +293,12 @@ impl<'a> PartitionUpdate<'a> {
         self.recovery_state = state;
     }
 
-    /// The fact, if anything is different.
-    pub(super) fn build(
-        mut self,
-        topic: TopicId,
-        index: PartitionIndex,
-    ) -> Option<PartitionChange> {
+    /// The facts, if anything is different.
+    pub(super) fn build(mut self, topic: TopicId, index: PartitionIndex) -> Option<Facts> {
         match self.appointed {
             Some(leader) if self.isr.contains(&leader) => self.leader = Some(leader),
             Some(leader) => self.lead_uncleanly(leader),
-            None => {
-                self.eject_damaged();
-                self.complete_reassignment();
-                self.eject_full();
-                self.eject_sidelined(topic);
-                self.settle_elr();
-                if !self.keeps_full_coordinator(topic) {
-                    self.elect();
-                }
-            }
+            None => self.settle_or_ask_leader(topic),
         }
         let old = self.old;
         let changed = |new: &[BrokerId], old: &[BrokerId]| {
@@ -327,7 +336,22 @@ impl<'a> PartitionUpdate<'a> {
             || change.removing.is_some()
             || change.leader.is_some()
             || change.recovering.is_some();
-        is_different.then_some(change)
+        let is_asked = self.handover == Handover::Asked;
+        let stays_asked = old.is_handing_over && !is_new_leader;
+        let handover = (is_asked != stays_asked).then_some(is_asked);
+        (is_different || handover.is_some()).then_some(Facts { change, handover })
+    }
+
+    /// Draws the consequences of the change for the ISR, the ELR, a move and the leader.
+    fn settle(&mut self, topic: TopicId) {
+        self.eject_damaged();
+        self.complete_reassignment();
+        self.eject_full();
+        self.eject_sidelined(topic);
+        self.settle_elr();
+        if !self.keeps_full_coordinator(topic) {
+            self.elect();
+        }
     }
 
     /// The directories, if a replica lies elsewhere now.

@@ -7,11 +7,11 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::record::{PartitionChange, REASSIGNMENTS_SINCE, Record};
+use ottla_metadata::record::REASSIGNMENTS_SINCE;
 use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex};
 
 use crate::command::{AlterReassignments, OperationTooLarge, ReassignError, Reassignment};
-use crate::decide::partitions::PartitionUpdate;
+use crate::decide::partitions::{Facts, PartitionUpdate};
 use crate::decide::topics::check_brokers;
 use crate::decide::{Decision, Settings};
 
@@ -34,7 +34,7 @@ pub(super) fn alter(
                 partition: wanted.partition,
             })
         };
-        outcome.push(result.map(|change| records.extend(change.map(Record::PartitionChange))));
+        outcome.push(result.map(|facts| records.extend(facts.into_iter().flatten())));
     }
     for topic in image
         .growing_topics()
@@ -72,7 +72,7 @@ fn alter_one(
     image: &MetadataImage,
     wanted: &Reassignment,
     allows_other_factor: bool,
-) -> Result<Option<PartitionChange>, ReassignError> {
+) -> Result<Option<Facts>, ReassignError> {
     let (level, since) = (image.feature_level(), REASSIGNMENTS_SINCE);
     if level < since {
         return Err(ReassignError::Level { level, since });

@@ -208,7 +208,7 @@ fn appoint(
 ) -> Option<(Vec<Record>, LeaderEpoch)> {
     let mut update = PartitionUpdate::of(settings, image, topic, partition);
     update.appoint(leader);
-    let change = update.build(topic.id(), index)?;
+    let change = update.build(topic.id(), index)?.change;
     let epoch = LeaderEpoch::from_wire(change.leader_epoch)?;
     let election = Record::UncleanElection {
         topic: change.topic,

@@ -61,9 +61,9 @@ pub(super) fn begin(
     let changes = changes.filter_map(|(topic, index, partition, replicas)| {
         let mut update = PartitionUpdate::of(settings, image, topic, partition);
         update.move_to(&replicas);
-        update.build(topic.id(), index).map(Record::PartitionChange)
+        update.build(topic.id(), index)
     });
-    changes.collect()
+    changes.flatten().collect()
 }
 
 /// Whether all that has to leave a broker has somewhere to go.

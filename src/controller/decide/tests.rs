@@ -8,7 +8,7 @@ use super::*;
 use crate::command::*;
 pub(crate) use crate::testing::{SESSION_TIMEOUT, registration};
 use ottla_metadata::image::FeatureRange;
-use ottla_metadata::record::{Entry, FEATURE, FEATURE_MAX, REPAIR_SINCE};
+use ottla_metadata::record::{Entry, FEATURE, FEATURE_MAX, HANDOVERS_SINCE, REPAIR_SINCE};
 use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, PartitionIndex, TopicId};
 
 mod assignments;
@@ -20,6 +20,7 @@ mod directories;
 mod directory_states;
 mod elections;
 mod features;
+mod handover;
 mod heartbeat;
 mod isr;
 mod kept;
@@ -55,6 +56,8 @@ struct World {
     image: MetadataImage,
     draw: Draw,
     sessions: Sessions,
+    /// Whether the leaders grant each handover at once.
+    grants_handovers: bool,
 }
 
 impl World {
@@ -64,6 +67,7 @@ impl World {
             image: MetadataImage::default(),
             draw: Draw::new(1),
             sessions: Sessions::default(),
+            grants_handovers: true,
         };
         world.apply(first_records(&world.settings, &world.image));
         world
@@ -95,6 +99,7 @@ impl World {
             image,
             draw,
             sessions,
+            ..
         } = self;
         decide(settings, image, command, draw, sessions)
     }
@@ -109,7 +114,33 @@ impl World {
             let decision = self.decide(&command);
             self.apply(decision.records);
             if decision.is_last {
+                self.grant_handovers();
                 return decision.outcome;
+            }
+        }
+    }
+
+    fn grant_handovers(&mut self) {
+        if !self.grants_handovers {
+            return;
+        }
+        let image = self.image.clone();
+        for topic in image.topics().iter() {
+            for (index, partition) in topic.partitions().filter(|(_, it)| it.is_handing_over) {
+                let leader = partition.leader.unwrap();
+                let one = AlterPartitionOne {
+                    partition: index.get(),
+                    leader_epoch: partition.leader_epoch.get(),
+                    partition_epoch: partition.partition_epoch.get(),
+                    isr: Vec::new(),
+                    recovery_state: 0,
+                };
+                let decision = self.decide(&Command::AlterPartition(AlterPartition {
+                    broker: leader,
+                    epoch: self.epoch(leader.get()),
+                    topics: vec![(topic.id(), vec![one])],
+                }));
+                self.apply(decision.records);
             }
         }
     }
@@ -135,10 +166,14 @@ impl World {
     }
 
     /// The same cluster at the last feature level whose brokers cannot describe their logs.
-    fn before_repair(mut self) -> Self {
+    fn before_repair(self) -> Self {
+        self.at_level(REPAIR_SINCE - 1)
+    }
+
+    fn at_level(mut self, level: u16) -> Self {
         self.apply(vec![Record::FeatureLevel {
             name: FEATURE.to_owned(),
-            level: REPAIR_SINCE - 1,
+            level,
         }]);
         self
     }

@@ -44,6 +44,10 @@ pub(super) struct Consequences {
     from_elr: Named,
     unclean: Named,
     leaderless: Named,
+    /// The partitions whose leaders are asked for a handover.
+    asked: Named,
+    /// Whether a leader has granted one.
+    has_handed_over: bool,
     /// Moves that begin or get another target, each with what it achieves.
     moves: Vec<(String, Option<String>)>,
     /// Moves that have ended.
@@ -187,6 +191,10 @@ impl Consequences {
         if left {
             self.shrunk.add(format_args!("{name} {isr}"));
         }
+        if new.is_handing_over && !old.is_handing_over {
+            self.asked.add(name);
+        }
+        self.has_handed_over |= old.is_handing_over && !new.is_handing_over;
         if joined && new.leader == old.leader {
             self.grown.add(format_args!("{name} {isr}"));
         }
@@ -283,6 +291,8 @@ impl Consequences {
         let epoch = self.fenced.map(|(_, epoch)| tracing::field::display(epoch));
         let message = if self.fenced.is_some() {
             "a broker is fenced"
+        } else if self.asked.count > 0 {
+            "leaders are asked to hand their partitions over"
         } else {
             "leaders or in-sync sets changed"
         };
@@ -297,6 +307,7 @@ impl Consequences {
             elected_unclean = self.unclean.field(),
             leaderless = self.leaderless.field(),
             moved = self.moved.field(),
+            handing_over = self.asked.field(),
             "{message}"
         );
         if let Some(partitions) = self.unclean.field() {
@@ -325,6 +336,7 @@ impl Consequences {
                 "the broker has restarted, and its new registration replaces the previous one"
             }
             Why::Leader if self.moved.count > 0 => "the new replicas of a move have caught up",
+            Why::Leader if self.has_handed_over => "the leader has handed its partitions over",
             Why::Leader if self.grown.count == 0 => "a follower is lagging or has stopped fetching",
             Why::Leader if self.shrunk.count == 0 => "a follower has caught up",
             Why::Leader => "one follower is lagging, and another has caught up",

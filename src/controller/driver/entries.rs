@@ -76,7 +76,8 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
             resource == next
         }
         // A follower that saw the new leader without the record of its election would refuse to follow it.
-        (Record::PartitionChange(_), Record::UncleanElection { .. })
+        // A leader takes in a handover with the partition epoch that it belongs to.
+        (Record::PartitionChange(_), Record::UncleanElection { .. } | Record::Handover { .. })
         | (
             Record::Mirror { .. },
             Record::Acl { .. } | Record::Quota { .. } | Record::MirrorHistory { .. },
@@ -158,7 +159,8 @@ pub(super) fn estimated_size(record: &Record) -> usize {
         | Record::TopicRemoval { .. }
         | Record::TopicPurge { .. }
         | Record::ProducerIds { .. }
-        | Record::UncleanElection { .. } => 0,
+        | Record::UncleanElection { .. }
+        | Record::Handover { .. } => 0,
     };
     FIXED + variable
 }

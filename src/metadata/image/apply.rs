@@ -208,6 +208,11 @@ impl MetadataImage {
             } => self
                 .topics
                 .set_unclean_epoch(*topic, *partition, *leader_epoch),
+            Record::Handover {
+                topic,
+                partition,
+                is_asked,
+            } => self.topics.set_handover(*topic, *partition, *is_asked),
             Record::TopicRemoval { id } => self.remove_topic(topic_id(id)?),
             Record::TopicDeletion {
                 id,
@@ -217,8 +222,8 @@ impl MetadataImage {
                 next_broker_epoch,
                 next_producer_id,
             } => {
+                self.topics.withdraw_handovers(topic_id(id)?)?;
                 let topic = self.topics.remove(topic_id(id)?)?;
-
                 self.deletions.insert(Deletion {
                     id: topic.id(),
                     name: name.as_str().into(),

@@ -53,6 +53,8 @@ pub struct PartitionImage {
     /// The leader epoch that began with the last unclean election that an operator or the topic's setting chose. A follower may cut
     /// committed records only if its log ends in an earlier epoch. It is always `None` below feature level 7.
     pub unclean_epoch: Option<LeaderEpoch>,
+    /// Whether the controller wants another leader, and waits until this one's followers have all that it has acknowledged.
+    pub is_handing_over: bool,
 }
 
 impl PartitionImage {
@@ -123,6 +125,7 @@ impl PartitionImage {
                 .ok_or(RecordError::Field("partition epoch"))?,
             recovery_state: recovery_state(state.recovering),
             unclean_epoch: None,
+            is_handing_over: false,
         };
         partition.check()?;
         Ok(partition)
@@ -151,6 +154,7 @@ impl PartitionImage {
         set_ids(&mut next.removing_replicas, change.removing.as_ref())?;
         if let Some(named) = change.leader {
             next.leader = leader(named)?;
+            next.is_handing_over = false;
         }
         if let Some(recovering) = change.recovering {
             next.recovery_state = recovery_state(recovering);
@@ -179,6 +183,14 @@ impl PartitionImage {
             unclean_epoch: Some(epoch),
             ..self.clone()
         })
+    }
+
+    /// The partition with a handover asked for or withdrawn. A recovery of the quorum may have left it without a leader to ask.
+    pub(super) fn with_handover(&self, is_asked: bool) -> Self {
+        Self {
+            is_handing_over: is_asked && self.leader.is_some(),
+            ..self.clone()
+        }
     }
 
     /// M3, and that lists of replicas have no repetitions.
@@ -238,10 +250,14 @@ impl PartitionImage {
         if let Some(epoch) = self.unclean_epoch {
             digest.signed(epoch.get());
         }
+        // The same holds without a handover. No epoch is negative.
+        if self.is_handing_over {
+            digest.signed(-1);
+        }
         digest.finish()
     }
 
-    /// The fact that makes this partition, apart from its unclean epoch.
+    /// The fact that makes this partition, apart from its unclean epoch and its handover.
     pub fn to_record(&self) -> PartitionState {
         let is_unassigned = self
             .directories

@@ -91,6 +91,11 @@ impl TopicImage {
                         leader_epoch: epoch.get(),
                     }),
             );
+            records.extend(partition.is_handing_over.then_some(Record::Handover {
+                topic: id,
+                partition: index.get(),
+                is_asked: true,
+            }));
         }
     }
 }
@@ -261,6 +266,26 @@ impl TopicsImage {
         leader_epoch: i32,
     ) -> Result<(), RecordError> {
         self.replace_partition(topic, partition, |old| old.with_unclean_epoch(leader_epoch))
+    }
+
+    pub(super) fn set_handover(
+        &mut self,
+        topic: [u8; 16],
+        partition: i32,
+        is_asked: bool,
+    ) -> Result<(), RecordError> {
+        self.replace_partition(topic, partition, |old| Ok(old.with_handover(is_asked)))
+    }
+
+    /// Withdraws the handovers of a topic that is being deleted, because nobody would complete them while it is kept.
+    pub(super) fn withdraw_handovers(&mut self, id: TopicId) -> Result<(), RecordError> {
+        let topic = self.by_id(id).ok_or(RecordError::UnknownTopic)?;
+        let asked = topic.partitions().filter(|(_, it)| it.is_handing_over);
+        let asked: Vec<_> = asked.map(|(index, _)| index.get()).collect();
+        for partition in asked {
+            self.set_handover(id.to_bytes(), partition, false)?;
+        }
+        Ok(())
     }
 
     /// Removes every unclean epoch, because the feature level no longer has a form for it.

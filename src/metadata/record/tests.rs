@@ -461,6 +461,23 @@ fn conditions_need_version_14_and_keep_their_golden_bytes() {
 }
 
 #[test]
+fn handovers_need_version_19_and_keep_their_golden_bytes() {
+    let handovers = [true, false].map(|is_asked| Record::Handover {
+        topic: [3; 16],
+        partition: 2,
+        is_asked,
+    });
+    let entry = Entry {
+        decided_on: 3,
+        records: handovers.into(),
+    };
+    let golden = include_bytes!("golden-v19.bin");
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.clone().encode(19).unwrap(), golden);
+    assert_eq!(entry.encode(18), Err(NO_HANDOVERS));
+}
+
+#[test]
 fn stamps_need_version_15_and_keep_their_golden_bytes() {
     let history = StoreHistory {
         stamp: Some(crate::remote::Stamp {

@@ -38,6 +38,20 @@ pub(crate) struct Leadership {
     pub(crate) settled_count: usize,
     /// The committed in-sync set.
     pub(crate) isr: BTreeSet<BrokerId>,
+    /// Whether the controller asks this leader for a handover.
+    pub(crate) is_handing_over: bool,
+}
+
+impl Leadership {
+    /// The proposal that grants a handover: the in-sync set without its leader.
+    pub(crate) fn grant(&self, me: BrokerId) -> Effect {
+        let others = self.isr.iter().filter(|id| **id != me);
+        Effect::ProposeIsr {
+            leader_epoch: self.leader_epoch,
+            partition_epoch: self.partition_epoch,
+            isr: others.map(|id| (*id, None)).collect(),
+        }
+    }
 }
 
 /// What the metadata says about a partition that another broker leads, or nobody.

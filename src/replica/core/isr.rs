@@ -42,6 +42,11 @@ impl Isr {
         self.pending.as_ref().is_some_and(|(at, _)| *at == epoch)
     }
 
+    pub(crate) fn is_proposed_without(&self, replica: BrokerId) -> bool {
+        let pending = self.pending.as_ref();
+        pending.is_some_and(|(_, members)| !members.contains(&replica))
+    }
+
     /// Asks for another set.
     pub(crate) fn propose(&mut self, at: PartitionEpoch, members: BTreeSet<BrokerId>) {
         self.pending = Some((at, members));

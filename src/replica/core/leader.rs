@@ -8,6 +8,9 @@
 //! - A follower joins the in-sync set only with everything that is committed, and with everything that was there when the
 //!   epoch began: else it could be elected without it. It must also have dropped what the leader has deleted, or its election
 //!   would bring those records back.
+//! - R14: the leader grants a handover only when the followers have all that it has acknowledged: see [`handover`].
+
+mod handover;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,6 +71,10 @@ pub(crate) struct Leader {
     bounds: LogBounds,
     high_watermark: HighWatermark,
     flush_in_flight: bool,
+    /// Whether the metadata of `partition_epoch` ask for a handover.
+    is_handing_over: bool,
+    /// The end of the last write that was acknowledged, or will be, without waiting for the followers.
+    promised_alone: Offset,
     for_high_watermark: Waiting,
     for_flush: Waiting,
     for_log_start: Waiting,
@@ -101,6 +108,8 @@ impl Leader {
             high_watermark: HighWatermark::at_start_of_epoch(high_watermark, &bounds),
             bounds,
             flush_in_flight: false,
+            is_handing_over: leadership.is_handing_over,
+            promised_alone: Offset::ZERO,
             for_high_watermark: Waiting::default(),
             for_flush: Waiting::default(),
             for_log_start: Waiting::default(),
@@ -117,6 +126,7 @@ impl Leader {
         let high_watermark = self.high_watermark();
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
         next.flush_in_flight = self.flush_in_flight;
+        next.promised_alone = self.promised_alone.min(bounds.end);
         // In an epoch in between, of which this broker was not told, a follower may have truncated.
         let is_next = self.epoch.next() == Some(next.epoch);
         for (id, progress) in &mut next.followers {
@@ -147,6 +157,10 @@ impl Leader {
     /// Takes over newer metadata of the same leader epoch: they decide what was pending. What does not come after the
     /// state known here is known already, from the answer to this leader's own proposal.
     pub(crate) fn update(&mut self, now: MonoMillis, leadership: Leadership) {
+        if leadership.partition_epoch >= self.partition_epoch {
+            // An answer does not say this.
+            self.is_handing_over = leadership.is_handing_over;
+        }
         if leadership.partition_epoch <= self.partition_epoch {
             return;
         }
@@ -316,6 +330,7 @@ impl Leader {
                 if !is_ours {
                     return;
                 }
+                self.is_handing_over &= partition_epoch == self.partition_epoch;
                 self.partition_epoch = partition_epoch;
                 self.isr.commit(isr.into_iter().collect());
                 self.advance(now, settings, effects);
@@ -367,11 +382,19 @@ impl Leader {
     /// The ticket's batches are in the log and end at `end` (earlier than the log, for a duplicate).
     pub(crate) fn appended(
         &mut self,
+        now: MonoMillis,
         (ticket, acks, deadline): (Ticket, Acks, MonoMillis),
         end: Offset,
         settings: Settings,
         effects: &mut Effects,
     ) {
+        let acks = match acks {
+            Acks::Leader if self.is_closing(now) => Acks::All,
+            asked => asked,
+        };
+        if acks == Acks::Leader {
+            self.promised_alone = self.promised_alone.max(end);
+        }
         match acks {
             Acks::All => self.for_high_watermark.add(end, ticket, deadline),
             Acks::Leader if settings.flush_on_ack => self.for_flush.add(end, ticket, deadline),
@@ -422,6 +445,7 @@ impl Leader {
         self.epoch_start = bounds.end;
         self.bounds = bounds;
         self.flush_in_flight = false;
+        self.promised_alone = Offset::ZERO;
         for (id, progress) in &mut self.followers {
             **progress = Progress::at_start(now, self.isr.may_contain(*id));
         }
@@ -451,6 +475,7 @@ impl Leader {
             effects.push(Effect::Flush);
         }
         self.settle(effects);
+        self.grant_handover_if_safe(effects);
     }
 
     pub(crate) fn expire(&mut self, now: MonoMillis, effects: &mut Effects) {

@@ -150,6 +150,14 @@ impl Partition {
         self.with_leader(|leader| leader.before_growth(end, last_fetch_of));
     }
 
+    /// The replica will lead once its log is ready. If it has not led so far, it has acknowledged nothing, and grants a handover
+    /// without opening the log.
+    pub(crate) fn lead_later(&self, leadership: &Leadership, effects: &mut Effects) {
+        if leadership.is_handing_over && !matches!(self.role, Role::Leader(_)) {
+            effects.push(leadership.grant(self.me));
+        }
+    }
+
     pub(crate) fn handle(&mut self, now: MonoMillis, event: Event, effects: &mut Effects) {
         let settings = self.settings;
         match event {
@@ -244,7 +252,7 @@ impl Partition {
                 end,
             } => {
                 if let Some(leader) = self.leader(ticket, effects) {
-                    leader.appended((ticket, acks, deadline), end, settings, effects);
+                    leader.appended(now, (ticket, acks, deadline), end, settings, effects);
                 }
             }
             Event::DeleteRecords {

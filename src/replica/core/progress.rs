@@ -115,6 +115,11 @@ impl Progress {
         self.is_eligible
     }
 
+    pub(crate) fn has_fetched_within(&self, now: MonoMillis, time: Duration) -> bool {
+        let last = self.last_fetch.map(|(at, _)| at).max(self.caught_up_at);
+        last.is_some_and(|at| now.since(at) <= time)
+    }
+
     /// Whether it has everything, or had so not longer than `lag_max` ago.
     pub(crate) fn is_caught_up(
         &self,

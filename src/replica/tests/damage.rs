@@ -36,6 +36,7 @@ impl World {
             partition_epoch: PartitionEpoch::from_wire(epoch.into()).unwrap(),
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            is_handing_over: false,
         };
         change(&mut partition);
         let (topic, config) = (Arc::from("t"), self.topic_config());

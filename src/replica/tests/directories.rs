@@ -74,6 +74,7 @@ impl Pair {
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            is_handing_over: false,
         };
         let config = NodeConfig::load(&Sources::default()).unwrap();
         self.replicas.apply(vec![PartitionChange {

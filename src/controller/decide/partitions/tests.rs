@@ -93,10 +93,10 @@ fn change(
     let unclean = rules.is_unclean_election_allowed;
     let mut begun = PartitionUpdate::new(old, Candidates::new(image), min_isr, unclean);
     update(&mut begun);
-    let record = Record::PartitionChange(begun.build(topic, index)?);
+    let facts = begun.build(topic, index)?;
     let entry = Entry {
         decided_on: image.version().0,
-        records: vec![record],
+        records: facts.into_iter().collect(),
     };
     let outcome = image.apply(&entry);
     assert_eq!(outcome.rejection, None);

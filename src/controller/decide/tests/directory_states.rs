@@ -68,10 +68,7 @@ fn a_full_leader_leads_until_a_replica_with_room_is_in_sync() {
     set(&mut world, 1, Vacancy::Full);
     assert_eq!(world.roles(), (1, vec![1], vec![]));
     set(&mut world, 2, Vacancy::Open);
-    assert_eq!(
-        world.propose(&[1, 2]),
-        Err(AlterPartitionError::NewLeaderElected)
-    );
+    world.propose(&[1, 2]).unwrap();
     assert_eq!(world.roles(), (2, vec![2], vec![]));
 }
 

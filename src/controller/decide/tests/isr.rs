@@ -422,7 +422,7 @@ fn a_partition_is_changed_once_in_a_request() {
 /// The last replica to join completes a reassignment; its leader may be among those that leave.
 #[test]
 fn a_change_that_completes_a_reassignment_may_end_the_leadership() {
-    let mut world = world();
+    let mut world = world().at_level(HANDOVERS_SINCE - 1);
     let partition = world.partition("t", 0);
     // 1 shall be replaced by 4.
     let change = PartitionChange {

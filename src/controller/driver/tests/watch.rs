@@ -327,7 +327,7 @@ fn leaderships_go_back_from_time_to_time() {
             .await
             .unwrap()
             .unwrap();
-        while world.first_partition().1.leader != Some(broker(2)) {
+        while !world.first_partition().1.is_handing_over {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     });

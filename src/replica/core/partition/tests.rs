@@ -12,6 +12,8 @@ use super::super::judge::{self, Facts};
 use super::*;
 use crate::isr_change::IsrAnswer;
 
+mod handover;
+
 const LAG_MAX: std::time::Duration = std::time::Duration::from_millis(40);
 const ME: BrokerId = BrokerId::from_wire(1).unwrap();
 
@@ -34,6 +36,7 @@ fn leadership(leader_epoch: u16, partition_epoch: i32, others: &[i32]) -> Leader
         replicas: set(&[2, 3]),
         settled_count: 3,
         isr: set(others),
+        is_handing_over: false,
     }
 }
 

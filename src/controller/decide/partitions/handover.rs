@@ -1,0 +1,106 @@
+//! R14: a leader that still runs is replaced only with its consent (decision 0051).
+//!
+//! It may have acknowledged records with `acks=1` that no follower has yet. A change that would elect another replica therefore
+//! only asks the leader for a handover. Every later change decides anew, so a request that has lost its reason is withdrawn.
+
+use std::iter::{Chain, Once, once};
+use std::option;
+
+use ottla_metadata::record::{HANDOVERS_SINCE, PartitionChange, Record};
+use ottla_metadata::{BrokerId, TopicId};
+
+use super::PartitionUpdate;
+
+/// How far the replacement of a running leader has come in one change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Handover {
+    None,
+    Asked,
+    /// The leader has said that its followers have all that it has acknowledged.
+    Granted,
+}
+
+/// The records of one partition's change.
+#[derive(Debug)]
+pub(in crate::decide) struct Facts {
+    pub(in crate::decide) change: PartitionChange,
+    /// Whether a handover is asked for from now on, if that changes.
+    pub(super) handover: Option<bool>,
+}
+
+impl IntoIterator for Facts {
+    type Item = Record;
+    type IntoIter = Chain<Once<Record>, option::IntoIter<Record>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        let handover = self.handover.map(|is_asked| Record::Handover {
+            topic: self.change.topic,
+            partition: self.change.partition,
+            is_asked,
+        });
+        once(Record::PartitionChange(self.change)).chain(handover)
+    }
+}
+
+impl PartitionUpdate<'_> {
+    /// The leader consents to the handover that it was asked for.
+    pub(in crate::decide) const fn grant_handover(&mut self) {
+        self.handover = Handover::Granted;
+    }
+
+    /// The leader, if it can go on serving its followers after this change.
+    fn running_leader(&self) -> Option<BrokerId> {
+        let image = self.candidates.image;
+        let leader = self.old.leader?;
+        let registration = image.brokers().find(leader)?;
+        let directory = self.directory_of(leader)?;
+        let is_running = !registration.is_fenced && self.candidates.leaving != Some(leader);
+        let has_log = self.replicas.contains(&leader) && registration.is_online(directory);
+        let can_hand_over = image.feature_level() >= HANDOVERS_SINCE;
+        (is_running && has_log && can_hand_over).then_some(leader)
+    }
+
+    pub(super) fn settle_or_ask_leader(&mut self, topic: TopicId) {
+        let Some(leader) = self.running_leader() else {
+            return self.settle(topic);
+        };
+        let mut asking = self.clone();
+        let is_stopping = !self.is_acceptable(leader);
+        if is_stopping {
+            self.leave_isr(leader);
+        }
+        self.settle(topic);
+        let is_replaced = self.leader.is_some_and(|new| new != leader);
+        if is_replaced && self.handover != Handover::Granted {
+            asking.ask(leader, self);
+            *self = asking;
+        }
+    }
+
+    /// Keeps the leader, and so a move that would remove it goes on. Followers leave the ISR as they do in `settled`.
+    fn ask(&mut self, leader: BrokerId, settled: &Self) {
+        self.handover = Handover::Asked;
+        if !self.isr.contains(&leader) {
+            let position = self.old.isr.iter().take_while(|id| **id != leader).count();
+            self.isr.insert(position.min(self.isr.len()), leader);
+        }
+        self.eject_damaged();
+        let is_ejected = |id: &BrokerId| settled.replicas.contains(id) && !settled.isr.contains(id);
+        self.isr.retain(|id| *id == leader || !is_ejected(id));
+        self.settle_elr();
+    }
+
+    /// Cancels a move whose new replica already leads, by a move to the old replicas. Returns whether it does. That move ends with
+    /// the handover only if all of them are in sync.
+    pub(super) fn move_back_by_handover(&mut self) -> bool {
+        let leader = self.running_leader();
+        let is_led_by_new = leader.is_some_and(|id| self.adding.contains(&id));
+        let mut settled = self.replicas.clone();
+        settled.retain(|id| !self.adding.contains(id));
+        let is_possible = is_led_by_new && settled.iter().all(|id| self.is_valid(*id));
+        if is_possible {
+            self.move_to(&settled);
+        }
+        is_possible
+    }
+}

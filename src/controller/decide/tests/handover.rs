@@ -1,0 +1,159 @@
+//! R14: a leader that still runs is replaced only with its consent.
+
+use ottla_metadata::image::Ailment;
+use ottla_metadata::snapshot;
+
+use super::*;
+
+/// "t" is led by broker 1, which does not answer by itself.
+fn world(replicas: &[i32]) -> World {
+    let mut world = World::with_brokers(settings(), 4).with_replicas(replicas);
+    world.grants_handovers = false;
+    world
+}
+
+fn sideline(world: &mut World, ailment: Option<Ailment>) {
+    let checkup = Checkup::Health(broker(1), world.epoch(1), ailment);
+    world.run(Command::Checkup(checkup));
+}
+
+fn elect_second(world: &mut World) {
+    world.reassign(Some(&[2, 1, 3])).unwrap();
+    let (kind, partitions) = (ElectionKind::Preferred, None);
+    world.run(Command::ElectLeaders(ElectLeaders { kind, partitions }));
+}
+
+fn is_asked(world: &World) -> bool {
+    world.partition("t", 0).is_handing_over
+}
+
+#[test]
+fn every_planned_change_waits_for_the_leader() {
+    type Plan = fn(&mut World);
+    let plans: [(Plan, &[i32]); 5] = [
+        (|it| sideline(it, Some(Ailment::Slow)), &[2, 3]),
+        (|it| it.change(1, BrokerState::ShuttingDown), &[2, 3]),
+        (|it| it.reassign(Some(&[2, 3])).unwrap(), &[2, 3]),
+        (elect_second, &[1, 2, 3]),
+        (
+            |it| {
+                it.reassign(Some(&[2, 3, 4])).unwrap();
+                it.propose(&[1, 2, 3, 4]).unwrap();
+            },
+            &[2, 3, 4],
+        ),
+    ];
+    for (row, (plan, isr)) in plans.into_iter().enumerate() {
+        let mut world = world(&[1, 2, 3]);
+        plan(&mut world);
+        assert_eq!((world.roles().0, is_asked(&world)), (1, true), "{row}");
+        let granted = world.propose(&[2, 3]);
+        assert_eq!(granted, Err(AlterPartitionError::NewLeaderElected), "{row}");
+        assert_eq!(world.roles(), (2, isr.to_vec(), vec![]), "{row}");
+        assert!(!is_asked(&world), "{row}");
+    }
+}
+
+#[test]
+fn another_change_of_the_partition_does_not_replace_a_leader_that_was_asked() {
+    let mut world = world(&[1, 2, 3]);
+    sideline(&mut world, Some(Ailment::Slow));
+    world.change(3, BrokerState::Fenced);
+    assert_eq!(world.roles(), (1, vec![1, 2], vec![]));
+    assert!(is_asked(&world));
+}
+
+#[test]
+fn a_fenced_leader_is_replaced_without_its_consent() {
+    let mut world = world(&[1, 2, 3]);
+    sideline(&mut world, Some(Ailment::Slow));
+    world.change(1, BrokerState::Fenced);
+    assert_eq!(world.roles(), (2, vec![2, 3], vec![]));
+    assert!(!is_asked(&world));
+}
+
+#[test]
+fn a_handover_without_a_reason_or_a_successor_is_withdrawn() {
+    let endings: [fn(&mut World); 2] = [
+        |it| sideline(it, None),
+        |it| it.change(2, BrokerState::Fenced),
+    ];
+    for end in endings {
+        let mut world = world(&[1, 2]);
+        sideline(&mut world, Some(Ailment::Slow));
+        let asked_at = world.partition("t", 0).partition_epoch;
+        end(&mut world);
+        assert_eq!((world.roles().0, is_asked(&world)), (1, false));
+        assert!(world.partition("t", 0).partition_epoch > asked_at);
+        assert_eq!(world.propose(&[2]), Err(AlterPartitionError::WithoutLeader));
+    }
+}
+
+#[test]
+fn a_leader_that_stops_can_drop_a_follower_that_holds_up_its_handover() {
+    let mut world = world(&[1, 2, 3]);
+    world.change(1, BrokerState::ShuttingDown);
+    world.propose(&[1, 3]).unwrap();
+    assert!(is_asked(&world));
+    world.propose(&[3]).unwrap_err();
+    assert_eq!(world.roles().0, 3);
+}
+
+/// The request took the sidelined replica out, because the ISR seemed large enough without it. The move then never ended.
+#[test]
+fn a_handover_keeps_the_members_that_its_move_needs() {
+    let mut world = world(&[1, 2]);
+    let checkup = Checkup::Health(broker(2), world.epoch(2), Some(Ailment::Slow));
+    world.run(Command::Checkup(checkup));
+    world.reassign(Some(&[3, 2])).unwrap();
+    world.propose(&[1, 2, 3]).unwrap();
+    world.propose(&[2, 3]).unwrap_err();
+    assert_eq!(world.roles(), (3, vec![2, 3], vec![]));
+}
+
+#[test]
+fn a_leader_that_stops_and_cannot_serve_is_replaced_at_once() {
+    let mut world = world(&[1, 2, 3]);
+    world.change(1, BrokerState::ShuttingDown);
+    world.run(Command::Heartbeat(Heartbeat {
+        broker: broker(1),
+        epoch: world.epoch(1),
+        applied: world.image.version(),
+        wants_fence: true,
+        wants_shut_down: true,
+        offline_directories: vec![],
+    }));
+    assert_eq!(world.roles(), (2, vec![2, 3], vec![]));
+}
+
+#[test]
+fn a_cancelled_move_waits_for_the_new_replica_that_leads() {
+    let mut world = world(&[1]);
+    world.reassign(Some(&[2, 3])).unwrap();
+    world.propose(&[1, 2]).unwrap();
+    world.run(Command::Balance(None));
+    world.propose(&[2]).unwrap_err();
+    world.reassign(None).unwrap();
+    assert_eq!((world.roles().0, is_asked(&world)), (2, true));
+    world.propose(&[1]).unwrap_err();
+    assert_eq!(world.roles(), (1, vec![1], vec![]));
+    assert_eq!(world.partition("t", 0).replicas, ids(&[1]));
+}
+
+#[test]
+fn a_handover_is_in_the_snapshot_and_holds_up_a_downgrade() {
+    let mut world = world(&[1, 2, 3]);
+    sideline(&mut world, Some(Ailment::Slow));
+    let loaded = snapshot::decode(&snapshot::encode(&world.image).unwrap()).unwrap();
+    assert_eq!(loaded.topics(), world.image.topics());
+    let lower = |world: &mut World| {
+        let level = HANDOVERS_SINCE - 1;
+        features::update(world, level, FeatureChange::SafeDowngrade)
+    };
+    let refusal = lower(&mut world).unwrap_err();
+    assert!(refusal.contains("changing its leader"), "{refusal}");
+    sideline(&mut world, None);
+    lower(&mut world).unwrap();
+    sideline(&mut world, Some(Ailment::Slow));
+    assert_eq!(world.roles().0, 2, "an older release would never grant it");
+}
