@@ -63,8 +63,8 @@ class Kafka(Server):
     def prepare(self) -> None:
         """Writes the configuration, in which a later line overrides an earlier one, and formats new data directories."""
         self.data.mkdir(parents=True, exist_ok=True)
-        listeners = listening([Listener("PLAINTEXT", "PLAINTEXT", port=self.port), *self.listeners],
-                              Listener("CONTROLLER", "PLAINTEXT", port=self.port + 1))
+        listeners = listening([Listener("PLAINTEXT", "PLAINTEXT", port=self.port, host=self.host), *self.listeners],
+                              Listener("CONTROLLER", "PLAINTEXT", port=self.port + 1, host=self.host))
         directories = self.data_directories()
         lines = [*DEFAULTS, f"node.id={self.number}", f"controller.quorum.voters={self.cluster.peers if self.cluster else self.quorum}",
                  *listeners, f"log.dirs={','.join(map(str, directories))}", *self.settings()]

@@ -21,16 +21,17 @@ class Listener:
     port: int = field(default_factory=free_port)
     #: The port that clients are told, if it is another.
     advertised: int | None = None
+    host: str = "127.0.0.1"
 
     @property
     def address(self) -> str:
-        return f"127.0.0.1:{self.advertised or self.port}"
+        return f"{self.host}:{self.advertised or self.port}"
 
 
 def listening(listeners: Sequence[Listener], quorum: Listener | None = None) -> list[str]:
     """The settings of these listeners."""
     every = [*listeners, *([quorum] if quorum else [])]
-    return ["listeners=" + ",".join(f"{one.name}://127.0.0.1:{one.port}" for one in every),
+    return ["listeners=" + ",".join(f"{one.name}://{one.host}:{one.port}" for one in every),
             "advertised.listeners=" + ",".join(f"{one.name}://{one.address}" for one in listeners),
             "listener.security.protocol.map=" + ",".join(f"{one.name}:{one.protocol}" for one in every),
             *(f"listener.name.{one.name.lower()}.{name}={value}" for one in every for name, value in one.settings.items())]

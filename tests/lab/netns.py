@@ -63,6 +63,12 @@ class Network:
         self.nft(leader, f"add rule inet ottla input ip saddr {self.address(follower)} tcp dport {port} drop\n")
         self.nft(follower, f"add rule inet ottla input ip saddr {self.address(leader)} tcp sport {port} drop\n")
 
+    def cut_port(self, port):
+        """No node reaches this port of another node. All else passes."""
+        for number in self.numbers:
+            others = ", ".join(self.address(other) for other in self.numbers if other != number)
+            self.nft(number, "".join(f"add rule inet ottla input ip saddr {{ {others} }} tcp {end} {port} drop\n" for end in ("dport", "sport")))
+
     def heal(self):
         for number in self.numbers:
             self.nft(number, "flush chain inet ottla input\n")

@@ -185,6 +185,20 @@ class Client:
         reader.take("ii")
         return reader.take("h")
 
+    def create_topic(self, topic, assignment):
+        """The error code of a CreateTopics v2. `assignment` lists the replicas of each partition, with the leader first."""
+        partitions = b"".join(struct.pack(f">ii{len(replicas)}i", index, len(replicas), *replicas) for index, replicas in enumerate(assignment))
+        self.send(19, 2, struct.pack(">ih", 1, len(topic)) + topic.encode() + struct.pack(">ihi", -1, -1, len(assignment)) + partitions
+                  + struct.pack(">ii?", 0, PATIENCE * 1000, False))
+        reader = self.answer()
+        reader.take("ii"), reader.text()
+        return reader.take("h")
+
+    def elect_preferred(self):
+        """Asks for the preferred leaders of all partitions with an ElectLeaders v0. The metadata show which were elected."""
+        self.send(43, 0, struct.pack(">ii", -1, PATIENCE * 1000))
+        self.answer()
+
     def producer_id(self):
         """(producer id, epoch) of an InitProducerId v0 without a transactional id."""
         self.send(22, 0, struct.pack(">hi", -1, PATIENCE * 1000))
