@@ -1,6 +1,7 @@
-//! Decides whether this node may delete by its clock (decision 0045). Pure.
+//! Decides by which time this node may delete (decision 0045). Pure.
 //!
 //! The node carries a *believed* time forward on its monotonic clock. The system's clock has jumped if it leaves that time.
+//! It deletes by the earliest of the clocks that may be right, because a clock that is behind cannot delete too early.
 
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ pub(super) struct Calendar {
     origin: WallMillis,
     /// The same by the system's clock, at the last look.
     system_origin: WallMillis,
+    /// The same by the earliest credible clock, at the last comparison or in the last run.
+    earliest_origin: Option<WallMillis>,
     /// When the clock last jumped or was disputed.
     troubled_at: MonoMillis,
     /// A verdict that stays for [`WAIT`] if the node is alone.
@@ -65,6 +68,7 @@ impl Calendar {
         Self {
             origin,
             system_origin: origin,
+            earliest_origin: None,
             troubled_at: now,
             lasting: None,
             unexplained: None,
@@ -76,6 +80,7 @@ impl Calendar {
     pub(super) fn resume(&mut self, now: MonoMillis, seen: WallMillis, jumps: Jumps) {
         let believed = self.believed(now);
         self.jumps = jumps;
+        self.earliest_origin = Some(origin_of(now, seen));
         self.unexplained = Some(seen).filter(|seen| !continues(believed, *seen));
         if believed > seen.saturating_add(ABSENCE_MAX) {
             self.jumps.note(seen, believed);
@@ -91,6 +96,14 @@ impl Calendar {
 
     fn believed(&self, now: MonoMillis) -> WallMillis {
         self.origin.saturating_add(now.since(MonoMillis::ZERO))
+    }
+
+    /// The time that has come by every credible clock. There is none before the first comparison of a new node.
+    pub(super) fn expiry(&self, now: MonoMillis, system: WallMillis) -> Option<WallMillis> {
+        let earliest = self
+            .earliest_origin?
+            .saturating_add(now.since(MonoMillis::ZERO));
+        Some(earliest.min(system))
     }
 
     pub(super) fn is_steady(&self, now: MonoMillis, system: WallMillis) -> bool {
@@ -144,11 +157,11 @@ impl Calendar {
         };
         if with.len() < half {
             (self.troubled_at, self.lasting) = (now, Some(Verdict::Disputed));
-            let Some(time) = against
-                .iter()
-                .map(|it| it.time)
-                .find(|it| votes(*it) > half)
-            else {
+            let times = against.iter().map(|it| it.time);
+            let majority = times.clone().find(|it| votes(*it) > half);
+            let credible = majority.or_else(|| times.chain(own).min());
+            self.earliest_origin = credible.map(|time| origin_of(now, time.min(system)));
+            let Some(time) = majority else {
                 return Verdict::Disputed;
             };
             self.believe(now, time);
@@ -168,6 +181,9 @@ impl Calendar {
         }
         self.unexplained.take_if(|_| has_waited);
         self.lasting.take_if(|_| has_waited || !with.is_empty());
+        if self.lasting.is_none() {
+            self.earliest_origin = Some(origin);
+        }
         self.lasting.unwrap_or(Verdict::Confirmed)
     }
 }
@@ -230,6 +246,44 @@ mod tests {
             );
             assert_eq!(judge(calendar, 121, 0, &[RIGHT, None]), Verdict::Confirmed);
         }
+    }
+
+    /// N2. A clock that was a minute behind stopped all retention on its node, and so did an outage of the other nodes.
+    #[test]
+    fn a_node_deletes_by_the_earliest_credible_clock() {
+        let other = |days_ahead| Some((days_ahead, true));
+        // The node's own clock and the others', in days ahead, and the clock by which it deletes.
+        for (own, others, expected) in [
+            (-1, &[RIGHT, RIGHT][..], -1),
+            (1, &[RIGHT, RIGHT], 0),
+            (0, &[other(-1), RIGHT], 0),
+            (0, &[other(-1), None], -1),
+            (0, &[other(1), None], 0),
+            (0, &[None, None], 0),
+            (1, &[None, None], 0),
+            (1, &[], 0),
+            (-1, &[], -1),
+            (1, &[Some((1, false)); 2], 0),
+        ] {
+            let calendar = &mut booted(0);
+            judge(calendar, 0, 0, &[RIGHT, RIGHT]);
+            judge(calendar, 1, own, others);
+            // The verdict outlasts the nodes that it was reached with.
+            judge(calendar, 2, own, &[None, None]);
+            let expiry = calendar.expiry(MonoMillis::from_millis(120_000), time(2, own));
+            assert_eq!(expiry, Some(time(2, expected)), "{own} {others:?}");
+        }
+    }
+
+    #[test]
+    fn a_clock_that_nobody_has_confirmed_deletes_only_by_the_time_of_the_last_run() {
+        let calendar = &mut booted(365);
+        let minute = MonoMillis::from_millis(60_000);
+        judge(calendar, 1, 365, &[None, None]);
+        assert_eq!(calendar.expiry(minute, time(1, 365)), None);
+        calendar.resume(MonoMillis::ZERO, time(0, 0), Jumps::default());
+        judge(calendar, 1, 365, &[]);
+        assert_eq!(calendar.expiry(minute, time(1, 365)), Some(time(1, 0)));
     }
 
     #[test]

@@ -53,11 +53,12 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
     let (mut reporter, mut compared_at) = (Reporter::new(broker), clock::mono());
     loop {
         let (others, now, system) = (readings(&checkups), clock::mono(), clock::system());
-        let (verdict, origin, jumps) = {
+        let (verdict, origin, expiry, jumps) = {
             let mut calendar = checkups.calendar();
             (
                 calendar.judge(now, system, &others),
                 calendar.origin(),
+                calendar.expiry(now, system),
                 calendar.jumps.clone(),
             )
         };
@@ -69,13 +70,8 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
                 .filter(|_| verdict == Verdict::Disputed)
                 .unwrap_or(WallMillis::ZERO),
         );
-        match verdict {
-            Verdict::Confirmed => clock::confirm(system.saturating_add(CONFIRMED_FOR)),
-            Verdict::Returned(seen) => clock::confirm(seen),
-            Verdict::Uncompared => {}
-            Verdict::Jumped(_) | Verdict::Disputed | Verdict::Overruled(_) => {
-                clock::confirm(WallMillis::ZERO);
-            }
+        if let Some(expiry) = expiry {
+            clock::confirm(expiry.saturating_add(CONFIRMED_FOR));
         }
         let (confirmed_ms, last) = (system.as_millis(), to_store.borrow().clone());
         let is_due = last.jumps != jumps
@@ -130,7 +126,7 @@ fn problem(node: BrokerId, verdict: Verdict, system: WallMillis) -> Option<Probl
         Verdict::Confirmed => return None,
         Verdict::Uncompared => (
             Code::ClockUnconfirmed,
-            "cannot be compared with another node's, so the node deletes nothing by time"
+            "cannot be compared with another node's, so the node deletes by the last time that was confirmed, counted forward"
                 .to_owned(),
         ),
         Verdict::Returned(_) => (
@@ -142,18 +138,18 @@ fn problem(node: BrokerId, verdict: Verdict, system: WallMillis) -> Option<Probl
         Verdict::Jumped(before) => (
             Code::ClockWrong,
             format!(
-                "has jumped and is {} its earlier time, so the node deletes nothing by time for at least {minutes} minutes",
+                "has jumped and is {} its earlier time, so the node deletes by the earlier of the two for at least {minutes} minutes",
                 distance(system, before)
             ),
         ),
         Verdict::Disputed => (
             Code::ClockWrong,
-            "disagrees with another node's, so the node deletes nothing by time".to_owned(),
+            "disagrees with another node's, so the node deletes only what has expired by both".to_owned(),
         ),
         Verdict::Overruled(time) => (
             Code::ClockWrong,
             format!(
-                "is {} the other nodes, so the node uses their time and deletes nothing by time",
+                "is {} the other nodes, so the node uses their time, and deletes only what has expired by both",
                 distance(system, time)
             ),
         ),

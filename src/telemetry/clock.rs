@@ -67,7 +67,7 @@ pub fn expiry() -> WallMillis {
 
 /// Whether [`wall`] is a confirmed time, or that of a majority.
 pub fn is_trusted() -> bool {
-    IS_OVERRULED.load(Relaxed) || agree(expiry(), wall())
+    IS_OVERRULED.load(Relaxed) || agree(expiry(), latest())
 }
 
 /// Sets the time at which [`mono`] is believed to have been zero, and whether a majority holds that against the system's clock.

@@ -98,18 +98,13 @@ impl Round<'_> {
         let known = (shared.stable_end(), &mut producers);
         let found = survey(&view, &range, known, &mut course)?;
         let map = self.map(&view, &range, &found, &mut course)?;
-        let now = directory.clock.wall();
-        let is_time_confirmed = now <= directory.clock.confirmed();
         let rules = Rules {
             map: &map.0,
             end: map.1,
-            now,
+            now: directory.clock.wall(),
+            expiry: directory.clock.expiry(),
             delete_retention: compaction.delete_retention,
-            deletable_end: if is_time_confirmed {
-                shared.desk.deletable_end()
-            } else {
-                Offset::ZERO
-            },
+            deletable_end: shared.desk.deletable_end(),
             last_expired: found.last_expired,
             producers: &producers,
             records_bytes_max: compaction.records_bytes_max,

@@ -59,7 +59,10 @@ pub(crate) struct Rules<'a> {
     pub(crate) map: &'a OffsetMap,
     /// The keys of everything below are in the map.
     pub(crate) end: Offset,
+    /// New delete horizons are counted from this time.
     pub(crate) now: WallMillis,
+    /// A horizon has passed if it is no later than this time.
+    pub(crate) expiry: WallMillis,
     pub(crate) delete_retention: Duration,
     /// Tombstones and markers at or above this offset stay, whatever their horizon.
     pub(crate) deletable_end: Offset,
@@ -192,7 +195,7 @@ impl Rules<'_> {
             && Some(header.last_offset()) <= self.last_expired
             && header
                 .delete_horizon()
-                .is_some_and(|horizon| horizon <= self.now)
+                .is_some_and(|horizon| horizon <= self.expiry)
     }
 
     /// A later header without records counts too, because a clock that is behind does not see that its horizon has passed.

@@ -105,6 +105,22 @@ fn a_record_without_a_key_goes() {
     assert_eq!(offsets_of(&records(&log), "a"), [4]);
 }
 
+/// N2. While the node's own clock was behind the majority's, no tombstone was ever removed.
+#[test]
+fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
+    let (_disk, bench, mut log) = open(&config());
+    let lag = Duration::from_mins(10);
+    *bench.clock.lag.lock().unwrap() = Some(lag);
+    put(&mut log, &[("gone", None), ("other", Some("x"))]);
+    for (wait, count) in [(Duration::ZERO, 1), (DELETE_RETENTION, 1), (lag, 0)] {
+        bench.clock.advance(wait);
+        fill(&mut log);
+        settle(&mut log, &bench);
+        clean(&mut log, &bench);
+        assert_eq!(offsets_of(&records(&log), "gone").len(), count);
+    }
+}
+
 /// KIP-534: the first round to meet a tombstone writes into its batch until when it stays, and a later one takes it.
 #[test]
 fn a_tombstone_stays_for_its_time_and_no_longer() {

@@ -25,15 +25,19 @@ pub const TOPIC: &str = "orders";
 
 /// A clock that moves when it is told to.
 #[derive(Debug, Default)]
-pub struct TestClock(Mutex<u64>);
+pub struct TestClock {
+    millis: Mutex<u64>,
+    /// How far the confirmed time is behind the calendar, if there is any doubt.
+    pub lag: Mutex<Option<Duration>>,
+}
 
 impl TestClock {
     pub fn advance(&self, by: Duration) {
-        *self.0.lock().unwrap() += u64::try_from(by.as_millis()).unwrap();
+        *self.millis.lock().unwrap() += u64::try_from(by.as_millis()).unwrap();
     }
 
     pub fn millis(&self) -> u64 {
-        *self.0.lock().unwrap()
+        *self.millis.lock().unwrap()
     }
 }
 
@@ -44,6 +48,11 @@ impl Clock for TestClock {
 
     fn wall(&self) -> WallMillis {
         WallMillis::from_millis(1_000_000 + i64::try_from(self.millis()).unwrap())
+    }
+
+    fn confirmed(&self) -> WallMillis {
+        let lag = *self.lag.lock().unwrap();
+        lag.map_or(WallMillis::MAX, |lag| self.wall().saturating_sub(lag))
     }
 }
 

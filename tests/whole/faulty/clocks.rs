@@ -62,6 +62,20 @@ fn a_wrong_clock_deletes_nothing_and_stamps_nothing_too_early() {
     lab.until_empty();
 }
 
+/// N2. Such a node deleted nothing by time, so its partitions grew without end on every replica.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+fn a_wrong_clock_does_not_stop_retention() {
+    let mut lab = Lab::three().with_machines();
+    lab.listen("PLAINTEXT", &[FREQUENT_RETENTION]);
+    create(&lab, &[1, 2, 3], &[]);
+    lab.until_written(1);
+    lab.set_machine(1, "days-ahead", 1);
+    lab.until_problem("clock-wrong", "node:1");
+    lab.run("topic alter t --set retention.ms=1", "");
+    lab.until_empty();
+}
+
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_single_node_distrusts_a_jump_even_across_a_restart() {
