@@ -52,7 +52,6 @@ struct Settings {
     problems: Problems,
     wait_max: Duration,
     request_timeout: Duration,
-    lag_max: Duration,
     bytes_min: i32,
     response_bytes_max: i32,
     partition_bytes_max: i32,
@@ -112,7 +111,6 @@ impl Fetchers {
             problems: problems.clone(),
             wait_max: replica.fetch_wait_max,
             request_timeout: replica.request_timeout,
-            lag_max: replica.lag_max,
             bytes_min: wire(replica.fetch_size_min),
             response_bytes_max: wire(replica.fetch_response_size_max),
             partition_bytes_max: wire(replica.fetch_size_max),
@@ -182,7 +180,7 @@ async fn deal(
         followed.insert(key, leader);
         let task = leaders.entry(leader).or_insert_with(|| {
             let (task, orders) = following::queue();
-            tokio::spawn(leader::run(settings.clone(), leader, orders));
+            tokio::spawn(leader::run(settings.clone(), leader.0, orders));
             task
         });
         let _ = task.send(order);

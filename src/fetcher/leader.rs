@@ -32,6 +32,9 @@ use crate::wire::messages::fetch::{FetchResponse, PartitionData};
 
 /// The first and the longest pause after a leader could not be reached.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+/// A leader answers each incremental fetch after `replica.fetch.wait.max.ms` at the latest. If nothing arrives for this much longer, the
+/// connection is replaced: a firewall may have forgotten it.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How long a node that is not registered waits.
 const UNREGISTERED: Duration = Duration::from_millis(20);
 
@@ -44,8 +47,6 @@ struct Leader {
     /// Every partition was taken away since the connection was opened. The leader may be gone then, and its next process must not
     /// wait for this connection to time out.
     is_deserted: bool,
-    /// How long an answer may take before the connection is given up.
-    patience: Duration,
     partitions: Partitions,
     gauge: Gauge,
     /// The timer stays set when its deadline moves on, because that happens with every answer.
@@ -59,17 +60,10 @@ struct Leader {
 /// Runs until nobody gives orders any more.
 pub(super) async fn run(
     settings: Arc<Settings>,
-    (id, is_in_sync): (BrokerId, bool),
+    id: BrokerId,
     orders: mpsc::UnboundedReceiver<FetchOrder>,
 ) {
-    // A replica that has left the ISR and caught up again must not return to the silent connection that made it leave.
-    let timeout = if is_in_sync {
-        settings.request_timeout.min(settings.lag_max)
-    } else {
-        settings.request_timeout
-    };
     let mut leader = Leader {
-        patience: settings.wait_max.saturating_add(timeout),
         reporter: settings.problems.reporter(),
         settings,
         id,
@@ -177,8 +171,9 @@ impl Leader {
 
     /// Sends fetches and takes in their answers, until the connection is of no more use.
     async fn fetch(&mut self, connection: &PeerConnection) -> Result<(), ExchangeError> {
-        let (settings, patience) = (self.settings.clone(), self.patience);
+        let settings = self.settings.clone();
         let (mut pipeline, mut heard_at) = (Pipeline::default(), clock::mono());
+        let mut heard_bytes = connection.received_bytes();
         let mut out: VecDeque<(Duration, Awaited)> = VecDeque::new();
         loop {
             self.look();
@@ -208,6 +203,13 @@ impl Leader {
                 self.wait_for_change(next_look).await;
                 continue;
             };
+            // For the first fetches, the leader may have to open many logs.
+            let silence_max = if pipeline.is_settled() {
+                SILENCE_MAX.min(settings.request_timeout)
+            } else {
+                settings.request_timeout
+            };
+            let patience = settings.wait_max.saturating_add(silence_max);
             let deadline = pipeline
                 .expects_answer()
                 .then(|| heard_at.saturating_add(patience));
@@ -215,8 +217,10 @@ impl Leader {
                 biased;
                 frame = awaited => frame?,
                 () = self.wait_for_change(deadline.into_iter().chain(next_look).min()) => {
-                    if deadline.is_some_and(|it| clock::mono() >= it) {
-                        return Err(PeerError::Timeout { after: patience }.into());
+                    if connection.received_bytes() > heard_bytes {
+                        (heard_at, heard_bytes) = (clock::mono(), connection.received_bytes());
+                    } else if deadline.is_some_and(|it| clock::mono() >= it) {
+                        return self.silent(&pipeline, patience);
                     }
                     continue;
                 }
@@ -225,8 +229,17 @@ impl Leader {
                 return Ok(());
             }
             out.pop_front();
-            heard_at = clock::mono();
+            (heard_at, heard_bytes) = (clock::mono(), connection.received_bytes());
         }
+    }
+
+    /// Ends a silent connection. The leader counts as unreachable only if a new connection fails too.
+    fn silent(&self, pipeline: &Pipeline, after: Duration) -> Result<(), ExchangeError> {
+        if !pipeline.is_settled() {
+            return Err(PeerError::Timeout { after }.into());
+        }
+        tracing::info!(leader = %self.id, "a replication connection has been silent for {} ms, so this broker replaces it", after.as_millis());
+        Ok(())
     }
 
     /// Takes orders while `work` runs, and gives it up if the leader is deserted.

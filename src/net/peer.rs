@@ -12,7 +12,7 @@ use std::io;
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -101,6 +101,7 @@ pub struct PeerConnection {
     slots: Arc<Semaphore>,
     /// Only ever set.
     is_broken: Arc<AtomicBool>,
+    received_bytes: Arc<AtomicU64>,
     /// From then on the SASL session is too near its end for another request.
     stale_at: Option<Instant>,
     /// The task that reads answers holds half of the stream.
@@ -217,11 +218,13 @@ impl PeerConnection {
         let (reader, socket) = tokio::io::split(stream);
         let (pending, waiting) = mpsc::channel(limits.in_flight_count.max(1));
         let is_broken = Arc::new(AtomicBool::new(false));
+        let received_bytes = Arc::default();
         let reader = tokio::spawn(read_answers(
             BufReader::new(reader),
             limits.response_bytes,
             waiting,
             Arc::clone(&is_broken),
+            Arc::clone(&received_bytes),
         ));
         Self {
             stale_at: None,
@@ -234,7 +237,13 @@ impl PeerConnection {
             }),
             slots: Arc::new(Semaphore::new(limits.in_flight_count.max(1))),
             is_broken,
+            received_bytes,
         }
+    }
+
+    /// The bytes of answers that have arrived, including those of an answer that is not complete yet.
+    pub fn received_bytes(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether it is of no use any more.
@@ -358,13 +367,21 @@ async fn read_answers(
     size_max: usize,
     mut waiting: mpsc::Receiver<Pending>,
     is_broken: Arc<AtomicBool>,
+    received_bytes: Arc<AtomicU64>,
 ) {
     let (mut buffer, mut made) = (BytesMut::new(), Instant::now());
     while let Some(pending) = next(&mut reader, &mut waiting, &is_broken).await {
         if made.elapsed() > BUFFER_LIFE {
             (buffer, made) = (BytesMut::new(), Instant::now());
         }
-        let outcome = read_answer(&mut reader, &mut buffer, size_max, pending.correlation_id).await;
+        let outcome = read_answer(
+            &mut reader,
+            &mut buffer,
+            size_max,
+            pending.correlation_id,
+            &received_bytes,
+        )
+        .await;
         let failed = outcome.is_err();
         let is_long = outcome.as_ref().is_ok_and(|frame| frame.len() > SMALL);
         if failed {
@@ -407,6 +424,7 @@ async fn read_answer(
     buffer: &mut BytesMut,
     size_max: usize,
     correlation_id: i32,
+    received_bytes: &AtomicU64,
 ) -> Result<Bytes, PeerError> {
     let length = reader.read_i32().await.map_err(PeerError::Closed)?;
     let size = usize::try_from(length).ok();
@@ -419,9 +437,11 @@ async fn read_answer(
             buffer.reserve(missing.min(buffer.len().max(SMALL)));
         }
         let read = reader.read_buf(&mut buffer.limit(missing)).await;
-        if read.map_err(PeerError::Closed)? == 0 {
+        let count = read.map_err(PeerError::Closed)?;
+        if count == 0 {
             return Err(PeerError::Closed(io::ErrorKind::UnexpectedEof.into()));
         }
+        received_bytes.fetch_add(count as u64, Ordering::Relaxed);
     }
     let frame = buffer.split().freeze();
     let found = frame.first_chunk().copied().map_or(-1, i32::from_be_bytes);

@@ -77,3 +77,30 @@ fn a_leader_that_its_followers_cannot_reach_loses_its_partitions_and_returns() {
         lab.try_run("cluster health", "").code() == 0
     });
 }
+
+/// Writes with `acks=all` waited for `replica.lag.time.max.ms`, and health said "healthy" meanwhile.
+#[test]
+fn a_follower_replaces_a_connection_that_a_firewall_has_forgotten() {
+    let (mut lab, front) = (Lab::three(), free_address());
+    lab.add_flags(3, &["--advertise", &front.to_string()]);
+    // No other timeout ends the wait.
+    for setting in [
+        "replica.lag.time.max.ms=600000",
+        "request.timeout.ms=600000",
+        "broker.sideline.enable=false",
+    ] {
+        for id in [1, 2, 3] {
+            lab.add_flags(id, &["-c", setting]);
+        }
+    }
+    lab.start_all();
+    let gate = Gate::open(front, lab.address(3));
+    lab.let_control(1);
+    create(&lab, &[3, 1], &[]);
+    for _ in 0..3 {
+        lab.until_written(3);
+    }
+    gate.forget_connections();
+    lab.until_written(3);
+    assert_eq!(until_in_sync(&lab, &[1, 3]), 3);
+}

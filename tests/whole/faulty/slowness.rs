@@ -108,25 +108,3 @@ fn a_slow_disk_is_reported_and_no_longer_delays_acknowledgements() {
         lab.until_cured("quorum-disk-slow");
     });
 }
-
-/// The frozen leader keeps its partition here, so only the follower's own timeout can end the connection.
-#[test]
-fn an_in_sync_follower_gives_up_a_silent_connection_after_the_lag_time() {
-    let mut lab = Lab::three();
-    lab.listen(
-        "PLAINTEXT",
-        &[
-            "replica.lag.time.max.ms=3000",
-            "request.timeout.ms=600000",
-            "broker.session.timeout.ms=600000",
-            "broker.sideline.enable=false",
-        ],
-    );
-    lab.until_live(&[1, 2, 3]);
-    lab.let_control(1);
-    create(&lab, &[3, 1], &[]);
-    lab.run("produce t", "0\n");
-    signal(lab.node(3).id(), Signal::STOP);
-    lab.until_problem("leader-unreachable", "broker:3");
-    signal(lab.node(3).id(), Signal::CONT);
-}

@@ -4,11 +4,12 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::process::Command;
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::Lab;
 
@@ -34,7 +35,10 @@ impl Lab {
 }
 
 /// Passes connections on until it is dropped, which also ends the open ones.
-pub(crate) struct Gate(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+pub(crate) struct Gate {
+    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    forget: Arc<Notify>,
+}
 
 impl Gate {
     pub(crate) fn open(front: SocketAddr, behind: SocketAddr) -> Self {
@@ -43,27 +47,39 @@ impl Gate {
             .build()
             .unwrap();
         let listener = runtime.block_on(TcpListener::bind(front)).unwrap();
+        let forget = Arc::new(Notify::new());
+        let forgotten = forget.clone();
         runtime.spawn(async move {
             while let Ok((mut outer, _)) = listener.accept().await {
+                let forgotten = forgotten.clone();
                 tokio::spawn(async move {
                     let mut inner = TcpStream::connect(behind).await?;
                     outer.set_nodelay(true)?;
                     inner.set_nodelay(true)?;
-                    copy_bidirectional(&mut outer, &mut inner).await
+                    tokio::select! {
+                        copied = copy_bidirectional(&mut outer, &mut inner) => copied,
+                        () = forgotten.notified() => std::future::pending().await,
+                    }
                 });
             }
         });
         let (close, closed) = oneshot::channel();
-        Self(Some((
-            close,
-            thread::spawn(move || drop(runtime.block_on(closed))),
-        )))
+        let thread = thread::spawn(move || drop(runtime.block_on(closed)));
+        Self {
+            running: Some((close, thread)),
+            forget,
+        }
+    }
+
+    /// The connections that are open now stay open, and pass nothing any more.
+    pub(crate) fn forget_connections(&self) {
+        self.forget.notify_waiters();
     }
 }
 
 impl Drop for Gate {
     fn drop(&mut self) {
-        let (close, thread) = self.0.take().unwrap();
+        let (close, thread) = self.running.take().unwrap();
         drop(close);
         thread.join().unwrap();
     }
