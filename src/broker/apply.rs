@@ -7,9 +7,10 @@
 //! - One step that fails leaves the others to go on: each replica carries its own failure.
 
 use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
 use std::sync::Arc;
 
-use ottla_config::agreement;
+use ottla_config::agreement::{self, Holders};
 use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig, TopicOrigin};
 use ottla_metadata::mirror::Phase;
 use ottla_metadata::publisher::{Published, Subscription};
@@ -44,8 +45,30 @@ impl Broker {
     }
 }
 
-/// The effective configuration of a topic on this broker.
+/// The effective configuration of a topic on this broker. While the nodes differ, it keeps as much as any of its partitions.
 pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> TopicConfig {
+    let holders = match image.existing_or_kept(topic) {
+        Some(found) => Holders::of_topic(here.id, image, found),
+        None => Holders::ALL,
+    };
+    config_among(here, image, topic, &holders)
+}
+
+/// The effective configuration of one partition on this broker.
+pub fn partition_config(here: Here<'_>, image: &MetadataImage, key: ReplicaKey) -> TopicConfig {
+    let holders = match existing_or_kept(image, key) {
+        Some(found) => Holders::of(here.id, &found.replicas),
+        None => Holders::ALL,
+    };
+    config_among(here, image, key.topic, &holders)
+}
+
+fn config_among(
+    here: Here<'_>,
+    image: &MetadataImage,
+    topic: TopicId,
+    holders: &Holders,
+) -> TopicConfig {
     let layers = Layers {
         topic: image.topic_overrides(topic),
         broker: image.broker_overrides(here.id),
@@ -61,13 +84,13 @@ pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> To
             first_producer_id: promotion.first_producer_id,
         },
     };
-    let overrides = agreement::topic_overrides(&layers, image);
+    let overrides = holders.topic_overrides(&layers, image);
     let agreed = TopicConfig::resolve(&Layers {
         topic: Some(&overrides),
         ..layers
     });
-    let may_compact =
-        agreement::values(image, "log.cleanup.policy").any(|(_, it)| it.contains("compact"));
+    let mut policies = holders.values(image, "log.cleanup.policy");
+    let may_compact = policies.any(|it| it.contains("compact"));
     TopicConfig {
         origin,
         needs_keys: agreed.needs_keys || (may_compact && TopicConfig::resolve(&layers).needs_keys),
@@ -150,8 +173,9 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
 pub fn apply(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     here.replicas.set_feature_level(image.feature_level());
     delete(here, delta, image);
-    configure(here, delta, image);
-    create_and_lead(here, delta, image);
+    let mut configs = Configs::new(here, image);
+    configure(&mut configs, delta);
+    create_and_lead(&mut configs, delta);
     tell_of_brokers(here, delta, image.version());
     tell_of_directories(here, delta, image);
 }
@@ -214,50 +238,75 @@ fn delete(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     }
 }
 
-/// The configurations of some topics. Those without overrides share one, because resolving it costs more than changing a replica.
-struct Configs(HashMap<Option<TopicId>, TopicConfig>);
+/// The configurations of some partitions. Those with the same inputs share one, because resolving it costs more than changing a replica.
+struct Configs<'a> {
+    here: Here<'a>,
+    image: &'a MetadataImage,
+    do_holders_matter: bool,
+    resolved: HashMap<(Option<TopicId>, Holders), Rc<TopicConfig>>,
+}
 
-impl Configs {
-    fn of(here: Here<'_>, image: &MetadataImage, topics: impl Iterator<Item = TopicId>) -> Self {
-        let mut configs = HashMap::new();
-        for topic in topics {
-            let config = configs.entry(Self::key(image, topic));
-            config.or_insert_with(|| topic_config(here, image, topic));
+impl<'a> Configs<'a> {
+    fn new(here: Here<'a>, image: &'a MetadataImage) -> Self {
+        Self {
+            here,
+            image,
+            do_holders_matter: Holders::matter(image),
+            resolved: HashMap::new(),
         }
-        Self(configs)
     }
 
-    fn find(&self, image: &MetadataImage, topic: TopicId) -> Option<&TopicConfig> {
-        self.0.get(&Self::key(image, topic))
-    }
-
-    fn key(image: &MetadataImage, topic: TopicId) -> Option<TopicId> {
-        (image.topic_overrides(topic).is_some() || image.mirrors().topic(topic).is_some())
-            .then_some(topic)
+    fn of(&mut self, topic: TopicId, partition: &PartitionImage) -> Rc<TopicConfig> {
+        let (here, image) = (self.here, self.image);
+        let is_special =
+            image.topic_overrides(topic).is_some() || image.mirrors().topic(topic).is_some();
+        let holders = if self.do_holders_matter {
+            Holders::of(here.id, &partition.replicas)
+        } else {
+            Holders::ALL
+        };
+        let entry = self.resolved.entry((is_special.then_some(topic), holders));
+        let resolve =
+            |(_, holders): &(_, Holders)| config_among(here, image, topic, holders).into();
+        entry.or_insert_with_key(resolve).clone()
     }
 }
 
-fn create_and_lead(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
-    let own = delta.partitions.iter();
-    let own = own.filter(|(_, change)| is_here(here, &change.new));
-    let configs = Configs::of(here, image, own.clone().map(|((topic, _), _)| *topic));
-    let mut changes = Vec::new();
-    for ((topic, partition), change) in own {
-        let known = (image.topics().by_id(*topic), configs.find(image, *topic));
-        if let (Some(named), Some(config)) = known {
-            changes.push(PartitionChange {
-                key: ReplicaKey {
-                    topic: *topic,
-                    partition: *partition,
-                },
-                topic: named.name(),
-                partition: &change.new,
-                config,
-            });
+fn create_and_lead(configs: &mut Configs<'_>, delta: &MetadataDelta) {
+    let (here, image) = (configs.here, configs.image);
+    let mut own = Vec::new();
+    for ((topic, partition), change) in &delta.partitions {
+        let Some(named) = image
+            .topics()
+            .by_id(*topic)
+            .filter(|_| is_here(here, &change.new))
+        else {
+            continue;
+        };
+        let key = ReplicaKey {
+            topic: *topic,
+            partition: *partition,
+        };
+        let config = configs.of(*topic, &change.new);
+        let has_moved = change
+            .old
+            .as_ref()
+            .is_some_and(|old| old.replicas != change.new.replicas);
+        if has_moved && configs.do_holders_matter {
+            here.replicas.configure(key, &config);
         }
+        own.push((key, named.name(), &change.new, config));
     }
-    if !changes.is_empty() {
-        here.replicas.apply_with_tiers(changes, image);
+    let changes = own
+        .iter()
+        .map(|(key, topic, partition, config)| PartitionChange {
+            key: *key,
+            topic,
+            partition,
+            config,
+        });
+    if !own.is_empty() {
+        here.replicas.apply_with_tiers(changes.collect(), image);
     }
 }
 
@@ -338,7 +387,8 @@ fn is_about_broker(broker: BrokerId, delta: &MetadataDelta) -> bool {
     })
 }
 
-fn configure(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
+fn configure(configs: &mut Configs<'_>, delta: &MetadataDelta) {
+    let (here, image) = (configs.here, configs.image);
     // Another broker's value counts too, if it keeps more.
     let is_default =
         |it: &ConfigResource| matches!(it, ConfigResource::Cluster | ConfigResource::Broker(_));
@@ -351,15 +401,12 @@ fn configure(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
         });
         changed.collect()
     };
-    let configs = Configs::of(here, image, topics.iter().map(|topic| topic.id()));
     for topic in topics {
-        let Some(config) = configs.find(image, topic.id()) else {
-            continue;
-        };
-        for (partition, _) in topic.partitions() {
+        for (partition, state) in topic.partitions() {
             let topic = topic.id();
+            let config = configs.of(topic, state);
             here.replicas
-                .configure(ReplicaKey { topic, partition }, config);
+                .configure(ReplicaKey { topic, partition }, &config);
             if config.tiering.is_some()
                 && let Some(replica) = here.replicas.find(topic, partition)
             {

@@ -1,12 +1,13 @@
 //! The settings that all nodes should agree on, and what holds while they do not (decision 0045).
 //!
 //! Each node declares its values, and the controller records them in the metadata. A setting that deletes takes the value that keeps
-//! the most. Any other setting keeps its meaning, and a difference is only reported.
+//! the most. For a partition's records, only the nodes that hold its replicas count. Any other setting keeps its meaning, and a
+//! difference is only reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_metadata::{BrokerId, MetadataImage, Overrides};
+use ottla_metadata::{BrokerId, MetadataImage, Overrides, TopicImage};
 
 use crate::describe::{self, ConfigEntry, Synonym};
 use crate::key::list_items;
@@ -149,14 +150,103 @@ pub fn values<'a>(
         })
 }
 
-/// The value that the node with these `layers` has to use.
+/// The nodes that have a say in the retention of some records, as one node sees them.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Holders {
+    /// `None` stands for all nodes.
+    nodes: Option<BTreeSet<BrokerId>>,
+    /// Whether the node itself is one. Its settings then count even before it has declared them.
+    has_own: bool,
+}
+
+impl Holders {
+    /// Every node, whether it holds a replica or not.
+    pub const ALL: Self = Self {
+        nodes: None,
+        has_own: true,
+    };
+
+    /// The nodes with these replicas, as node `me` sees them.
+    pub fn of<'a>(me: BrokerId, replicas: impl IntoIterator<Item = &'a BrokerId>) -> Self {
+        let nodes: BTreeSet<_> = replicas.into_iter().copied().collect();
+        Self {
+            has_own: nodes.contains(&me),
+            nodes: Some(nodes),
+        }
+    }
+
+    /// The nodes with a replica of any partition of a topic. It looks at the partitions only while the nodes differ.
+    pub fn of_topic(me: BrokerId, image: &MetadataImage, topic: &TopicImage) -> Self {
+        if !Self::matter(image) {
+            return Self::ALL;
+        }
+        Self::of(me, topic.partitions().flat_map(|(_, it)| &it.replicas))
+    }
+
+    /// Whether the nodes differ in a default of topics that deletes.
+    pub fn matter(image: &MetadataImage) -> bool {
+        deleting_defaults().any(|(name, _)| {
+            let mut values = values(image, name).map(|(_, value)| value);
+            let first = values.next();
+            values.any(|value| Some(value) != first)
+        })
+    }
+
+    /// The values that count, other than the node's own.
+    pub fn values<'a>(
+        &'a self,
+        image: &'a MetadataImage,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a str> {
+        let counts = |node: &BrokerId| self.nodes.as_ref().is_none_or(|it| it.contains(node));
+        values(image, name).filter_map(move |(node, value)| counts(&node).then_some(value))
+    }
+
+    fn value(&self, layers: &Layers<'_>, image: &MetadataImage, name: &str) -> String {
+        let own = own_value(layers, name);
+        let all = self.has_own.then_some(own.as_str()).into_iter();
+        let all = all.chain(self.values(image, name));
+        let setting = SETTINGS.iter().find(|(other, ..)| *other == name);
+        setting
+            .and_then(|(.., safest)| safest.of(all))
+            .unwrap_or(own)
+    }
+
+    /// A topic's overrides, with the defaults added that keep the most.
+    pub fn topic_overrides(&self, layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
+        let mut overrides = layers.topic.cloned().unwrap_or_default();
+        for (name, topic_name) in deleting_defaults() {
+            if !overrides.contains_key(topic_name) {
+                overrides.insert(topic_name.to_owned(), self.value(layers, image, name));
+            }
+        }
+        overrides
+    }
+
+    /// Describes a topic with the values that are in force. Mirrors copy them, so one node's shorter default must not show.
+    pub fn topic_entries(
+        &self,
+        layers: &Layers<'_>,
+        image: &MetadataImage,
+        replication_factor: usize,
+    ) -> Vec<ConfigEntry> {
+        described(
+            layers,
+            self.topic_overrides(layers, image),
+            replication_factor,
+        )
+    }
+}
+
+/// The broker settings that delete and are defaults of topics, each with the name of its topic setting.
+fn deleting_defaults() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let deleting = SETTINGS.iter().filter(|(.., it)| *it != Safest::Own);
+    deleting.filter_map(|(name, ..)| Some((*name, topic_key(name)?.key.name)))
+}
+
+/// The value that the node with these `layers` has to use for a setting that belongs to no partition.
 pub fn value(layers: &Layers<'_>, image: &MetadataImage, name: &str) -> String {
-    let own = own_value(layers, name);
-    let all = std::iter::once(own.as_str()).chain(values(image, name).map(|(_, value)| value));
-    let setting = SETTINGS.iter().find(|(other, ..)| *other == name);
-    setting
-        .and_then(|(.., safest)| safest.of(all))
-        .unwrap_or(own)
+    Holders::ALL.value(layers, image, name)
 }
 
 /// Like [`value`], for a setting in milliseconds or minutes. The largest duration stands for no limit.
@@ -173,27 +263,25 @@ pub fn duration(layers: &Layers<'_>, image: &MetadataImage, name: &str) -> Durat
         })
 }
 
-/// A topic's overrides, with the defaults added for which another node keeps more than this one.
+/// [`Holders::topic_overrides`] for a topic that may be on any node.
 pub fn topic_overrides(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
-    let mut overrides = layers.topic.cloned().unwrap_or_default();
-    for (name, ..) in SETTINGS
-        .iter()
-        .filter(|(.., safest)| *safest != Safest::Own)
-    {
-        if let Some(key) = topic_key(name).filter(|it| !overrides.contains_key(it.key.name)) {
-            overrides.insert(key.key.name.to_owned(), value(layers, image, name));
-        }
-    }
-    overrides
+    Holders::ALL.topic_overrides(layers, image)
 }
 
-/// Describes a topic with the values that are in force. Mirrors copy them, so one node's shorter default must not show.
+/// [`Holders::topic_entries`] for a topic that may be on any node.
 pub fn topic_entries(
     layers: &Layers<'_>,
     image: &MetadataImage,
     replication_factor: usize,
 ) -> Vec<ConfigEntry> {
-    let mut agreed = topic_overrides(layers, image);
+    Holders::ALL.topic_entries(layers, image, replication_factor)
+}
+
+fn described(
+    layers: &Layers<'_>,
+    mut agreed: Overrides,
+    replication_factor: usize,
+) -> Vec<ConfigEntry> {
     let mut entries = describe::topic_entries(layers, replication_factor);
     for (entry, key) in entries
         .iter_mut()
@@ -241,8 +329,15 @@ pub struct Difference<'a> {
     pub name: &'static str,
     /// The nodes that have each value. The rarest value comes first.
     pub values: Vec<(&'a str, Vec<BrokerId>)>,
-    /// The value that all nodes use meanwhile, unless each uses its own.
+    /// The value that keeps the most, unless each node uses its own.
     pub used: Option<String>,
+}
+
+impl Difference<'_> {
+    /// Whether only the nodes that hold a partition's replicas decide its value.
+    pub fn is_by_partition(&self) -> bool {
+        deleting_defaults().any(|(name, _)| name == self.name)
+    }
 }
 
 /// All settings on which the nodes differ.
@@ -270,6 +365,42 @@ mod tests {
                 !name.starts_with("log.") || topic_key(name).is_some(),
                 "{name}"
             );
+        }
+    }
+
+    /// N2. A broker that joined once without the cluster's retention, and held nothing, made every topic keep a week.
+    #[test]
+    fn only_the_holders_of_a_partition_have_a_say_in_its_retention() {
+        use ottla_metadata::image::Condition;
+        use ottla_metadata::node::NodeRecord;
+        use ottla_metadata::record::Record;
+
+        let mut image = MetadataImage::default();
+        for (node, value) in [(1, "10"), (2, "20"), (3, "30")] {
+            let known = NodeRecord {
+                is_broker: false,
+                ..NodeRecord::default()
+            };
+            let values = vec![("log.retention.ms".to_owned(), value.to_owned())];
+            let settings = Condition::Settings { node, values }.into();
+            let value = Some(known);
+            let records = [Record::Node { node, value }, settings];
+            image.apply_records(&records).unwrap();
+        }
+        assert!(Holders::matter(&image));
+        // Node 9 has not declared its default of a week yet.
+        let fixed = crate::StaticConfig::default();
+        let id = |node: &i32| BrokerId::from_wire(*node).unwrap();
+        for (replicas, expected) in [
+            (&[1][..], "10"),
+            (&[1, 2], "20"),
+            (&[3, 1], "30"),
+            (&[1, 9], "604800000"),
+        ] {
+            let replicas: Vec<_> = replicas.iter().map(id).collect();
+            let holders = Holders::of(id(&9), &replicas);
+            let overrides = holders.topic_overrides(&Layers::of_static(&fixed), &image);
+            assert_eq!(overrides["retention.ms"], expected, "{replicas:?}");
         }
     }
 

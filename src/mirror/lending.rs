@@ -17,7 +17,7 @@ use super::reread::SourceLog;
 use super::source::Source;
 use super::topics::is_same_topic;
 use crate::broker::Broker;
-use crate::broker::apply::topic_config;
+use crate::broker::apply::partition_config;
 use crate::metadata::mirror::MirrorState;
 use crate::replica::repair::Lent;
 use crate::replica::view::View;
@@ -54,7 +54,7 @@ async fn lend(broker: &Broker, key: ReplicaKey, hole: Range<Offset>) -> Result<O
     let Some(piece) = Piece::of(&records, &hole, &log) else {
         return Ok(None);
     };
-    let config = topic_config(broker.here(), &broker.metadata.image(), key.topic);
+    let config = partition_config(broker.here(), &broker.metadata.image(), key);
     if config.cleanup.compact || broker.replicas.cleaned_to(&replica) > log.log_start() {
         // The two cleaners do not wait for each other, as those of replicas do (R10). The source's may have removed a tombstone or a
         // marker for an earlier local record, and the local one may have removed one for a record in the hole.

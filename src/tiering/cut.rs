@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition::{CHUNK_BYTES, Partition, offset};
 use super::{Agent, local, rounds, spawn};
-use crate::broker::apply::topic_config;
+use crate::broker::apply::partition_config;
 use crate::broker::transactions::HeldMarkers;
 use crate::clock;
 use crate::metadata::mirror::NO_MIRROR;
@@ -327,11 +327,7 @@ impl Cut {
 
     /// The part of the latest copy on which this cut can build. Reading the settings is too slow for the time when markers are held.
     async fn begin(&mut self, agent: &Agent, generation: u64) -> Result<Progress> {
-        let config = topic_config(
-            agent.broker.here(),
-            &agent.image(),
-            self.partition.key().topic,
-        );
+        let config = partition_config(agent.broker.here(), &agent.image(), self.partition.key());
         let log = self
             .partition
             .frozen

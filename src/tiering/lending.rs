@@ -17,7 +17,7 @@ use ottla_storage::{Excerpt, LogView, Offset};
 use super::losses::read_chunk;
 use super::partition::offset;
 use super::{Agent, aside, local};
-use crate::broker::apply::topic_config;
+use crate::broker::apply::partition_config;
 use crate::metadata::remote::{GENERATION_MARGIN, RemoteLog};
 use crate::replica::ReplicaKey;
 use crate::replica::repair::Lent;
@@ -59,7 +59,7 @@ pub(super) async fn lend(
         bucket: &connection.bucket,
         log: log.ok_or_else(|| local("the log is not open"))?,
         hole,
-        is_compacted: topic_config(agent.broker.here(), &image, key.topic)
+        is_compacted: partition_config(agent.broker.here(), &image, key)
             .cleanup
             .compact,
     };

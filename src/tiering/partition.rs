@@ -16,7 +16,7 @@ use ottla_storage::{Excerpt, LeaderEpoch, LogView, Offset, ReadError};
 
 use super::connection::Connection;
 use super::{Agent, aside, local, mirrored, transfers};
-use crate::broker::apply::topic_config;
+use crate::broker::apply::partition_config;
 use crate::clock;
 use crate::metadata::remote::{LogChange, RemoteChange, RemoteLog};
 use crate::metadata::{TopicId, TopicImage};
@@ -194,7 +194,7 @@ impl Leader for Partition {
         let mut survey = Survey {
             now: clock::wall(),
             expiry: clock::expiry(),
-            tiering: topic_config(self.agent.broker.here(), &image, topic)
+            tiering: partition_config(self.agent.broker.here(), &image, self.key())
                 .tiering
                 .ok_or(Error::Outdated)?,
             generation: image.remote().store().map_or(0, |it| it.generation),

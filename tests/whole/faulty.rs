@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla_jepsen::launch::NodeProcess;
+use serde_json::json;
 
 use crate::lab::records::{batch, consume, produce};
 use crate::lab::{Lab, PATIENCE, at, until};
@@ -21,6 +22,15 @@ const FREQUENT_RETENTION: &str = "log.retention.check.interval.ms=100";
 impl Lab {
     pub(crate) fn add_flags(&mut self, id: i32, flags: &[&str]) {
         self.commands[at(id)] = self.commands[at(id)].clone().arguments(flags);
+    }
+
+    /// Begins to move the partition to these brokers.
+    pub(crate) fn assign(&self, replicas: &[i32]) {
+        let partition = json!({"topic": "t", "partition": 0, "replicas": replicas});
+        let plan = json!({"version": 1, "partitions": [partition]});
+        self.write("plan.json", plan.to_string());
+        let path = self.path("plan.json");
+        self.run(&format!("reassign apply {}", path.display()), "");
     }
 
     fn let_control(&self, id: i32) {

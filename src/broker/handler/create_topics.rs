@@ -248,7 +248,13 @@ fn effective_configs(cx: &Context, created: &CreatedTopic) -> Vec<CreatableTopic
     let image = cx.broker.metadata.image();
     let layers = cx.broker.config_layers(&image, Some(&created.overrides));
     let replication_factor = usize::try_from(created.replication_factor).unwrap_or(0);
-    let entries = agreement::topic_entries(&layers, &image, replication_factor).into_iter();
+    let holders = match image.topics().by_id(created.id) {
+        Some(topic) => agreement::Holders::of_topic(cx.broker.id, &image, topic),
+        None => agreement::Holders::ALL,
+    };
+    let entries = holders
+        .topic_entries(&layers, &image, replication_factor)
+        .into_iter();
     let shown = entries.map(|entry| CreatableTopicConfigs {
         name: entry.name.into(),
         value: entry.value.map(Cow::Owned),

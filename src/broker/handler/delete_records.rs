@@ -17,7 +17,7 @@ use ottla_wire::messages::delete_records::{
 };
 
 use crate::ToErrorCode as _;
-use crate::apply::topic_config;
+use crate::apply::partition_config;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::partitions::{self, Named};
@@ -115,7 +115,7 @@ async fn find(
         return Err(ErrorCode::InvalidTopicException);
     }
     let image = cx.broker.metadata.image();
-    if !topic_config(cx.broker.here(), &image, replica.key().topic)
+    if !partition_config(cx.broker.here(), &image, replica.key())
         .cleanup
         .delete
     {

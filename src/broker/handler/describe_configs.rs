@@ -133,11 +133,8 @@ fn topic(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     let layers = cx
         .broker
         .config_layers(&image, image.topic_overrides(topic.id()));
-    Ok(agreement::topic_entries(
-        &layers,
-        &image,
-        topic.replication_factor(),
-    ))
+    let holders = agreement::Holders::of_topic(cx.broker.id, &image, topic);
+    Ok(holders.topic_entries(&layers, &image, topic.replication_factor()))
 }
 
 fn group(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {

@@ -61,15 +61,16 @@ fn of_difference(difference: &Difference<'_>) -> Problem {
         let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
         format!("{} on node {}", shown(value), nodes.join(", "))
     });
-    let used = difference
-        .used
-        .as_deref()
-        .map(|it| match it { "" => "; until they agree, topics without a policy of their own lose no records and keep growing".to_owned(), value => format!("; until they agree, all use {value}") });
+    let used = match difference.used.as_deref() {
+        None => String::new(),
+        Some("") => "; until they agree, partitions on nodes of both kinds lose no records and keep growing, unless their topic has a policy of its own".to_owned(),
+        Some(_) if difference.is_by_partition() => "; until they agree, each partition keeps as much as any node with one of its replicas would".to_owned(),
+        Some(value) => format!("; until they agree, all use {value}"),
+    };
     let message = format!(
-        "the nodes differ in {}: {}{}",
+        "the nodes differ in {}: {}{used}",
         difference.name,
         values.collect::<Vec<_>>().join(", but "),
-        used.unwrap_or_default()
     );
     let most = difference.values.last().map(|(_, nodes)| nodes.len());
     let is_tie = difference.values.first().map(|(_, nodes)| nodes.len()) == most;

@@ -6,7 +6,6 @@ use std::thread;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
-use serde_json::json;
 
 use crate::lab::records::{batch, consume, produce};
 use crate::lab::{Lab, until};
@@ -53,17 +52,9 @@ fn preferred_elections_a_drain_and_a_move_lose_no_record() {
     assert!(acknowledged.iter().any(|it| it.starts_with('3')));
 }
 
-fn assign(lab: &Lab, replicas: &[i32]) {
-    let partition = json!({"topic": "t", "partition": 0, "replicas": replicas});
-    let plan = json!({"version": 1, "partitions": [partition]});
-    lab.write("plan.json", plan.to_string());
-    let path = lab.path("plan.json");
-    lab.run(&format!("reassign apply {}", path.display()), "");
-}
-
 fn change_leaders(lab: &Lab) {
     for replicas in [[2, 3, 1], [3, 1, 2], [1, 2, 3]].repeat(3) {
-        assign(lab, &replicas);
+        lab.assign(&replicas);
         let request = ElectLeadersRequest {
             topic_partitions: None,
             timeout_ms: 60_000,
@@ -80,6 +71,6 @@ fn change_leaders(lab: &Lab) {
     until("the drained broker hands over", || {
         until_in_sync(lab, &[1, 2, 3]) == 2
     });
-    assign(lab, &[3, 1]);
+    lab.assign(&[3, 1]);
     until_in_sync(lab, &[1, 3]);
 }

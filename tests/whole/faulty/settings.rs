@@ -20,10 +20,12 @@ fn retention_keeps_more_until_all_nodes_agree() {
     lab.start_all();
     let problem = lab.until_problem("settings-differ", "node:3");
     assert!(
-        problem["message"].to_string().contains("all use 604800000"),
+        problem["message"]
+            .to_string()
+            .contains("each partition keeps as much"),
         "{problem}"
     );
-    create(&lab, &[3], &[]);
+    create(&lab, &[3, 1], &[]);
     lab.until_written(3);
     assert_eq!(lab.retained(3), 1);
     // Node 3 described its own value. A mirror copied that, and the standby deleted the records after its promotion.
@@ -44,6 +46,23 @@ fn retention_keeps_more_until_all_nodes_agree() {
     });
     lab.run("broker config set log.retention.ms=1", "");
     lab.until_cured("settings-differ");
+    lab.until_empty();
+}
+
+/// N2. A node that held no replica kept the records of every topic for its own, longer time.
+#[test]
+fn a_node_has_a_say_in_retention_only_while_it_holds_a_replica() {
+    let mut lab = Lab::three();
+    for id in [1, 2] {
+        lab.add_flags(id, &["-c", "log.retention.ms=1", "-c", FREQUENT_RETENTION]);
+    }
+    lab.start_all();
+    lab.until_problem("settings-differ", "node:3");
+    create(&lab, &[1, 2, 3], &[]);
+    lab.stop(3);
+    lab.until_written(1);
+    assert_eq!(lab.retained(1), 1);
+    lab.assign(&[1, 2]);
     lab.until_empty();
 }
 
