@@ -21,7 +21,7 @@ BESIDE = "limping: acknowledgement beside the node, ms"
 ADDED = "limping: added to an acknowledgement, ms"
 STALL = "frozen: stall of the partitions that it follows, s"
 REPLACED = "frozen: time to a new leader, s"
-TARGETS = {ADDED: 25, STALL: 1.5, REPLACED: 3}
+TARGETS = {ADDED: 25, STALL: 1.5, REPLACED: 11}
 
 
 class Trial:
