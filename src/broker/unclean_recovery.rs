@@ -232,7 +232,8 @@ fn reports(from: BrokerId, response: &DescribeLogsResponse<'_>) -> Reports {
             epochs: epochs.collect::<Option<_>>()?,
             high_watermark: Offset::from_wire(log.high_watermark)?,
             log_end: Offset::from_wire(log.log_end_offset)?,
-            is_intact: log.hole_count == 0 && !log.is_suspect && !log.is_in_doubt,
+            is_intact: log.hole_count == 0 && !log.is_suspect,
+            is_in_doubt: log.is_in_doubt,
         };
         let key = (topic, PartitionIndex::from_wire(log.partition_index)?);
         (log.error_code == ErrorCode::None).then_some((key, report))

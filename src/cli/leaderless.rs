@@ -88,12 +88,16 @@ impl Wait {
             .into_iter()
             .find(|ids| !ids.is_empty())
             .unwrap_or_else(|| partition.replicas.clone());
-        awaited.sort_unstable();
         // Replicas that are online have been asked already, unless the controller is asking them right now.
         let is_absent = |id: &i32| !is_live(*id) || partition.offline.contains(id);
+        if !is_one_enough && !awaited.iter().any(is_absent) {
+            // The last members are back and have not been elected, because their logs are in doubt.
+            awaited.extend(partition.replicas.iter().copied().filter(is_absent));
+        }
         if awaited.iter().any(is_absent) {
             awaited.retain(is_absent);
         }
+        awaited.sort_unstable();
         let (running, down) = awaited.into_iter().partition(|id| is_live(*id));
         Self {
             down,
@@ -161,6 +165,8 @@ mod tests {
         );
         let unclean = wait(&[], &[1, 2, 3], &[2, 3], &[1]).explain();
         assert!(unclean.starts_with("brokers 2,3 (down)"), "{unclean}");
+        let in_doubt = wait(&[], &[1], &[3], &[1, 2]).explain();
+        assert!(in_doubt.starts_with("broker 3 (down)"), "{in_doubt}");
     }
 
     /// Health advised deleting a topic of which two whole copies existed, because its last leader came back with an empty disk.

@@ -12,6 +12,10 @@ use ottla_storage::{LeaderEpoch, Offset};
 /// One replica's log, and the replica's standing in its partition.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent facts"
+)]
 pub struct Candidate<'a> {
     last_epoch: Option<LeaderEpoch>,
     epochs: &'a [EpochEntry],
@@ -19,6 +23,8 @@ pub struct Candidate<'a> {
     log_end: Offset,
     /// Whether the log has no known or suspected damage.
     pub is_intact: bool,
+    /// Whether the log may have lost synced records at its end. The records that it has are still right.
+    pub is_in_doubt: bool,
     /// Whether the replica was last known to hold all acknowledged records.
     pub is_member: bool,
     /// Whether its broker accepts new leaderships. This only decides between equal logs.
@@ -39,13 +45,19 @@ impl<'a> Candidate<'a> {
             high_watermark,
             log_end,
             is_intact: false,
+            is_in_doubt: false,
             is_member: false,
             is_wanted: false,
         }
     }
 
-    /// Whether the log is intact, and its epochs do not contradict that.
+    /// Whether the log is intact up to an end that is not in doubt.
     pub fn is_sound(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.has_true_epochs(leader_epoch) && !self.is_in_doubt
+    }
+
+    /// Whether the log is intact, and its epochs do not contradict that.
+    fn has_true_epochs(&self, leader_epoch: LeaderEpoch) -> bool {
         self.is_intact && self.is_plausible(leader_epoch)
     }
 
@@ -79,7 +91,7 @@ pub fn most_complete<K: Copy>(
     let extent = |log: &Candidate<'_>| (log.last_epoch, log.log_end);
     let logs = candidates.iter().map(|(_, log)| log);
     // A damaged or empty log may have forgotten its epochs, so it contradicts nothing.
-    let members = logs.filter(|it| it.is_member && it.is_sound(leader_epoch));
+    let members = logs.filter(|it| it.is_member && it.has_true_epochs(leader_epoch));
     let (witnesses, emptied): (Vec<_>, Vec<_>) = members.partition(|it| it.last_epoch.is_some());
     let best_member = witnesses.iter().max_by_key(|log| extent(log));
     // A log that retention emptied or that began anew has no epoch to rank it by, but its high watermark says how far the partition had

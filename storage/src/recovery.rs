@@ -251,7 +251,7 @@ impl Site {
         }
     }
 
-    /// Call this before removing whatever suggests that the damage was not a torn tail.
+    /// Call this before removing whatever suggests that the log was longer.
     fn doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
         if is_in_doubt {
             self.doubts.raise([self.key])

@@ -70,7 +70,8 @@ impl World<'_> {
                 epochs: log.epochs,
                 high_watermark: log.high_watermark,
                 log_end: log.log_end,
-                is_intact: log.holes.is_empty() && !log.is_suspect && !log.is_in_doubt,
+                is_intact: log.holes.is_empty() && !log.is_suspect,
+                is_in_doubt: log.is_in_doubt,
             };
             Some((*key, report))
         });

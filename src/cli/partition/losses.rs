@@ -11,7 +11,8 @@ use crate::replica_logs::{Offsets, ReplicaLog, State};
 pub(super) fn most_complete(replicas: &[ReplicaLog], members: &[i32], epoch: i32) -> Option<i32> {
     let logs = replicas.iter().filter_map(|one| {
         let mut log = candidate(one)?;
-        log.is_intact = one.state == State::Intact;
+        log.is_in_doubt = one.state == State::InDoubt;
+        log.is_intact = one.state == State::Intact || log.is_in_doubt;
         log.is_member = members.contains(&one.broker);
         Some((one.broker, log))
     });

@@ -25,8 +25,10 @@ pub struct LogReport {
     pub high_watermark: Offset,
     /// The log end offset.
     pub log_end: Offset,
-    /// Whether the log has no known or suspected damage, and its recovery left no doubt about its end.
+    /// Whether the log has no known or suspected damage.
     pub is_intact: bool,
+    /// Whether the log may have lost synced records at its end.
+    pub is_in_doubt: bool,
 }
 
 /// The reports on one partition that has no leader.

@@ -5,6 +5,7 @@
 //! - The controller waits for every replica that was last known to hold all acknowledged records. It stops waiting if one of them
 //!   is intact and synced what it acknowledged, if the topic allows unclean elections, or if an operator asks.
 //! - Only the last two cases are recorded as an unclean election, which permits followers to cut committed records.
+//! - If acknowledged records were synced and all those members are in doubt, it waits for the other replicas too.
 //! - After a recovery of the quorum, the members are the surviving replicas, and only an operator ends the wait for them.
 
 use std::collections::BTreeSet;
@@ -103,6 +104,7 @@ pub(crate) fn winner(
     let logs = reports.map(|it| {
         let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
         log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
+        log.is_in_doubt = it.is_in_doubt;
         log.is_member = members.clone().any(|id| *id == it.broker);
         log.is_wanted = Candidates::new(image).is_wanted(it.broker);
         (it.broker, log)
@@ -113,9 +115,12 @@ pub(crate) fn winner(
     let all_active_answered = available(image, partition).all(has_answered);
     let is_patience_over = all_active_answered || waited >= PATIENCE;
     let is_grace_over = waited >= GRACE;
-    let has_members = members.clone().next().is_some();
+    // Without `flush.on.ack` any crash can shorten a log, so a doubt is no reason to wait longer.
+    let has_credible_member = logs
+        .iter()
+        .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
     let is_complete = logs.len() == partition.replicas.len()
-        || (has_members
+        || (has_credible_member
             && members.clone().all(|id| has_answered(*id))
             && all_active_answered
             && is_grace_over);

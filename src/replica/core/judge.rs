@@ -141,6 +141,8 @@ pub(crate) struct Facts {
     pub(crate) last_epoch: Option<LeaderEpoch>,
     /// Whether the metadata record unclean elections. At older feature levels a follower has to believe its leader.
     pub(crate) knows_unclean_elections: bool,
+    /// `flush.on.ack`.
+    pub(crate) flushes_on_ack: bool,
 }
 
 impl Facts {
@@ -244,9 +246,16 @@ impl Facts {
     ) -> Result<Fate, Objection> {
         let is_overruled = self.last_epoch < following.unclean_epoch;
         let is_committed = to.max(self.bounds.start) < committed;
+        // One synced replica can be elected alone, and this log's high watermark may date from before a power cut. Such an election
+        // follows an epoch without a leader.
+        let has_missed_epoch = self
+            .last_epoch
+            .is_some_and(|last| last.get() < following.leader_epoch.get() - 1);
+        let may_be_acknowledged =
+            following.is_recovering || (self.flushes_on_ack && has_missed_epoch);
         if is_committed && self.knows_unclean_elections && !is_overruled {
             Err(Objection::Conflict(to))
-        } else if is_committed || is_overruled || following.is_recovering {
+        } else if is_committed || is_overruled || may_be_acknowledged {
             Ok(Fate::SetAside)
         } else {
             Ok(Fate::Deleted)

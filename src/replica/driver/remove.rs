@@ -40,6 +40,7 @@ impl Driver {
             bounds,
             last_epoch,
             knows_unclean_elections: self.directories.knows_unclean_elections(),
+            flushes_on_ack: self.config.settings.flush_on_ack,
         }
     }
 
@@ -188,8 +189,8 @@ impl Driver {
             counter.add(1);
             counters.offsets.add(removed);
         }
-        // A follower's truncation is routine, but the records that a leader sets aside may have no other copy.
-        if set_aside && counter.is_none() {
+        // A truncation is routine, but records that are set aside may have been acknowledged, and may have no other copy.
+        if set_aside {
             tracing::warn!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log");
         } else {
             tracing::info!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log");

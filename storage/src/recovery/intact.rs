@@ -45,8 +45,8 @@ pub(crate) struct Contents {
     pub(crate) holes: Vec<Hole>,
     /// Whether several batches in a row contradict the log's epochs. Then the epochs are wrong, and not the batches.
     pub(crate) are_epochs_wrong: bool,
-    /// Whether intact batches were dropped because they lie behind a torn tail.
-    pub(crate) has_cut_batches: bool,
+    /// Whether a torn tail was dropped, with any batches behind it.
+    pub(crate) has_cut_tail: bool,
 }
 
 /// Batches of one epoch with no gap between their bytes or their offsets.
@@ -85,7 +85,7 @@ pub(crate) fn survey(
     }
     Ok(Contents {
         are_epochs_wrong,
-        ..arrange(&kept, outline)
+        ..arrange(&kept, outline, file.map_or(0, |(_, size)| size))
     })
 }
 
@@ -287,13 +287,13 @@ fn keep(kept: &mut Vec<Run>, run: Run) {
     kept.push(run);
 }
 
-fn arrange(runs: &[Run], outline: Outline<'_>) -> Contents {
+fn arrange(runs: &[Run], outline: Outline<'_>, size: u64) -> Contents {
     let mut contents = Contents::default();
     let (mut position, mut offset, mut epoch) = (0, outline.base, None);
     for run in runs {
         let follows = run.bytes.start == position;
         if !follows && offset >= outline.recovery_point {
-            contents.has_cut_batches = true;
+            contents.has_cut_tail = true;
             return contents;
         }
         if !follows && offset < run.offsets.start {
@@ -317,5 +317,7 @@ fn arrange(runs: &[Run], outline: Outline<'_>) -> Contents {
     if offset < end && offset < outline.recovery_point {
         contents.holes.push((offset..end, epoch));
     }
+    contents.has_cut_tail =
+        outline.next.is_none() && position < size && offset >= outline.recovery_point;
     contents
 }

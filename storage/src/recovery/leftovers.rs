@@ -20,6 +20,11 @@ impl Listing {
     pub(super) fn has(&self, base: Offset, kind: FileKind) -> bool {
         self.files.binary_search(&(base, kind)).is_ok()
     }
+
+    /// The highest offset that any file is named after.
+    pub(super) fn highest_offset(&self) -> Option<Offset> {
+        self.files.last().map(|(offset, _)| *offset)
+    }
 }
 
 /// Lists a log's directory, finishing what was begun: cleaned segments that are whole take their originals' place,

@@ -64,9 +64,9 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
         pieces,
         holes,
         are_epochs_wrong,
-        has_cut_batches,
+        has_cut_tail,
     } = contents.map_err(|source| ReadError::Segment { base, source })?;
-    site.doubt_if(has_cut_batches)?;
+    site.doubt_if(has_cut_tail)?;
     if are_epochs_wrong {
         epochs::discard(home)?;
         epochs.clear();

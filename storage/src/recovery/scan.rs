@@ -61,7 +61,7 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
         }
         .into());
     }
-    site.doubt_if(!outcome.surplus.is_empty() || last.is_some_and(|last| last.hides_batches))?;
+    site.doubt_if(outcome.may_have_gone_on(state, &listing))?;
     if outcome.log_end < state.log_start {
         // The log was begun anew behind its end, and the crash came before the old segments were gone.
         outcome.drop_everything(&listing);
@@ -243,6 +243,11 @@ impl Scanned {
         }
     }
 
+    /// Whether the file has bytes after its valid batches.
+    fn has_tail(&self) -> bool {
+        self.size < self.file_size
+    }
+
     fn add(&mut self, header: &BatchHeader) {
         observe(&mut self.growing.index, None, header, self.size);
         if self.growing.first_timestamp.is_none() && header.max_timestamp() > WallMillis::NONE {
@@ -259,6 +264,17 @@ impl Scanned {
 }
 
 impl Outcome {
+    /// Whether the files suggest that the log was longer. The journal's recovery point may be out of date, so what looks like an
+    /// unfinished write may be a synced record that was damaged later.
+    fn may_have_gone_on(&self, state: &LogState, listing: &Listing) -> bool {
+        let has_cut_tail = self.scanned.last().is_some_and(Scanned::has_tail);
+        // A roll leaves a snapshot that is named after the next segment, even if that segment is now empty or missing.
+        let has_lost_segment = listing
+            .highest_offset()
+            .is_some_and(|named| named >= self.log_end && named > state.recovery_point);
+        has_cut_tail || has_lost_segment || !self.surplus.is_empty()
+    }
+
     /// Whether the log is small and has no index files, which could describe bytes that are now cut off.
     fn is_small_and_bare(&self, state: &LogState, listing: &Listing) -> bool {
         let has_index = |base| {
@@ -320,10 +336,13 @@ fn apply(
     }
     let count = outcome.scanned.len();
     for (at, mut scanned) in outcome.scanned.into_iter().enumerate() {
+        let from = scanned.end.next_offset();
         if scanned.hides_batches {
-            let from = scanned.end.next_offset();
             tracing::warn!(dir = %home.dir.display(), %from, "truncating the log at a damaged batch; the records after it were not known to be synced, and are set aside");
             aside::copy_tail(home, &*scanned.file, (scanned.size, from), site.now)?;
+        } else if at + 1 == count && scanned.has_tail() {
+            let bytes = scanned.file_size - scanned.size;
+            tracing::warn!(dir = %home.dir.display(), %from, bytes, "truncating the log at an unfinished or damaged last batch, which was not known to be synced");
         }
         scanned.file = cut(
             site,

@@ -79,6 +79,63 @@ fn the_last_segment_may_be_cut_at_every_byte() {
     }
 }
 
+/// A damaged last record was taken for an unfinished write, so its replica counted as complete and was elected alone.
+#[test]
+fn a_log_that_may_have_been_longer_stays_in_doubt() {
+    type Harm = fn(&mut Vec<u8>, usize);
+    let disk = SimDisk::new();
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+    bench.dir.store_doubts();
+    let config = small_config();
+    let mut log = bench.create(key(0), &config).unwrap();
+    let flush = |log: &mut PartitionLog| {
+        log.request_flush();
+        bench.dir.run_pending();
+    };
+    append_many(&mut log, 1);
+    flush(&mut log);
+    let journal = Path::new(DATA).join("partition-journal");
+    let outdated = disk.read(&journal).unwrap();
+    append_many(&mut log, 16);
+    let segment = file(&format!("{:020}.log", log.view().active_base().get()));
+    let last = disk.read(&segment).unwrap().len();
+    append_many(&mut log, 1);
+    flush(&mut log);
+    disk.kill();
+    // A power cut takes the later recovery points, because the journal is not synced for them.
+    disk.plant(&journal, outdated);
+
+    let is_in_doubt = |disk: &SimDisk| {
+        let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+        bench.recover(&config);
+        disk.kill();
+        let restarted = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+        restarted.dir.is_in_doubt(key(0))
+    };
+    assert!(!is_in_doubt(&disk.fork()));
+    let harms: [(&str, Harm); 8] = [
+        ("a record", |bytes, last| bytes[last + 65] ^= 1),
+        ("the length", |bytes, last| bytes[last + 10] ^= 1),
+        ("the magic", |bytes, last| bytes[last + 16] ^= 1),
+        ("a lower offset", |bytes, last| bytes[last + 7] ^= 1),
+        ("a lower epoch", |bytes, last| bytes[last + 15] ^= 1),
+        ("zeros", |bytes, last| bytes[last..].fill(0)),
+        ("a short file", |bytes, last| bytes.truncate(last + 20)),
+        ("an empty file", |bytes, _| bytes.clear()),
+    ];
+    let mut unnoticed = Vec::new();
+    for (what, harm) in harms {
+        let copy = disk.fork();
+        let mut bytes = copy.read(&segment).unwrap();
+        harm(&mut bytes, last);
+        copy.plant(&segment, bytes);
+        unnoticed.extend((!is_in_doubt(&copy)).then_some(what));
+    }
+    disk.lose(&segment);
+    unnoticed.extend((!is_in_doubt(&disk)).then_some("a missing file"));
+    assert_eq!(unnoticed, [""; 0]);
+}
+
 /// S8.
 #[test]
 fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {

@@ -68,7 +68,20 @@ impl World {
             high_watermark: Offset::ZERO,
             log_end: Offset::from_wire(end).unwrap(),
             is_intact,
+            is_in_doubt: false,
         }
+    }
+
+    /// An inquiry that has heard of one intact log whose end is in doubt.
+    fn doubting(&self, log: Log) -> Inquiry {
+        let mut inquiry = Inquiry::default();
+        self.asked(&mut inquiry);
+        let report = LogReport {
+            is_in_doubt: true,
+            ..self.report(log)
+        };
+        inquiry.hear(MonoMillis::from_millis(1_000_000), self.key(), report);
+        inquiry
     }
 
     /// The brokers that an inquiry asks about the current image.
@@ -262,10 +275,50 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     assert_eq!(world.asked(&mut Inquiry::default()), ids(&[1, 2]));
     assert_eq!(world.recover(&logs, NOW), None);
     assert_eq!(world.recover(&logs[1..], GRACE), None, "1 is recovering");
-    let in_doubt = [(1, 0, 8, true), (2, 0, 9, false)];
-    assert_eq!(world.recover(&in_doubt, MUCH_LATER), None);
+    let damaged = [(1, 0, 8, true), (2, 0, 9, false)];
+    assert_eq!(world.recover(&damaged, MUCH_LATER), None);
+    let in_doubt = world.doubting(logs[1]);
+    assert_eq!(world.inquire(in_doubt, &logs[..1], MUCH_LATER), None);
     assert_eq!(world.recover(&logs[1..], PATIENCE), Some(2));
     assert!(!world.is_election_chosen());
+}
+
+/// The only member had cut a damaged last record, and was elected over a replica that had left the ISR with that record.
+#[test]
+fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
+    let last_member_is_back = |settings| {
+        let mut world = World::with_brokers(super::settings(), 2).with_settings(&[1, 2], settings);
+        world.change(2, BrokerState::Fenced);
+        world.restart(1, false);
+        world
+    };
+    let shortened = (1, 0, 99, true);
+    let mut world = last_member_is_back(&[]);
+    let inquiry = world.doubting(shortened);
+    assert_eq!(world.inquire(inquiry, &[], GRACE), Some(1));
+
+    let mut world = last_member_is_back(&[FLUSHED]);
+    let inquiry = world.doubting(shortened);
+    assert_eq!(world.inquire(inquiry, &[], MUCH_LATER), None);
+    world.change(2, BrokerState::Unfenced);
+    let inquiry = world.doubting(shortened);
+    assert_eq!(world.inquire(inquiry, &[(2, 0, 100, true)], NOW), Some(2));
+}
+
+/// A power cut tears the tails of many logs, and an epoch that was never committed must not win because of that.
+#[test]
+fn a_member_in_doubt_still_contradicts_an_abandoned_epoch() {
+    let mut world = after_power_cut(&[]);
+    let mut inquiry = world.doubting((2, 0, 74, true));
+    let former_leader = LogReport {
+        epochs: vec![EpochEntry {
+            epoch: 1.into(),
+            start: 71.into(),
+        }],
+        ..world.report((1, 1, 80, true))
+    };
+    inquiry.hear(MonoMillis::ZERO, world.key(), former_leader);
+    assert_eq!(world.inquire(inquiry, &[(3, 0, 73, false)], NOW), Some(2));
 }
 
 /// The log of an older copy of the data directory is intact, and yet it lacks acknowledged records.

@@ -26,6 +26,7 @@ fn leader(writers: Writers, is_tiered: bool) -> Facts {
         },
         last_epoch: Some(3.into()),
         knows_unclean_elections: true,
+        flushes_on_ack: false,
     }
 }
 
@@ -90,6 +91,24 @@ fn r9_a_follower_keeps_committed_records_unless_an_election_overruled_them() {
         follower(None).judge(&Removal::BehindLeader(29.into())),
         DECLINED
     );
+}
+
+/// A replica whose file had lost a whole batch was elected alone, and the others deleted the record without a warning.
+#[test]
+fn r9_synced_records_are_set_aside_if_an_election_may_have_passed_over_them() {
+    for (flushes_on_ack, last_epoch, fate) in [
+        (true, 3_u16, Fate::SetAside),
+        (true, 4, Fate::Deleted),
+        (false, 3, Fate::Deleted),
+    ] {
+        let facts = Facts {
+            flushes_on_ack,
+            last_epoch: Some(last_epoch.into()),
+            ..follower(None)
+        };
+        let verdict = facts.judge(&Removal::Diverged(25.into()));
+        assert_eq!(verdict, Ok(Step::Truncate(25.into(), fate)));
+    }
 }
 
 #[test]

@@ -198,6 +198,7 @@ impl World {
             bounds: self.bounds,
             last_epoch: None,
             knows_unclean_elections: false,
+            flushes_on_ack: false,
         };
         match facts.judge(removal).unwrap() {
             judge::Step::AdvanceStart(to) => self.bounds.start = self.bounds.start.max(to),
