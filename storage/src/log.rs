@@ -39,6 +39,7 @@ mod config;
 pub(crate) mod files;
 mod follower;
 mod lost;
+mod recall;
 mod reindex;
 mod retention;
 mod roll;

@@ -4,7 +4,8 @@
 //! - A check changes nothing. What passes it is *staged*; a group of appends is staged together, so
 //!   that a check sees the appends prepared before it; the group is committed after its write, or
 //!   dropped, and then nothing has happened.
-//! - The state is a function of the log: replaying the log from a snapshot gives the same state.
+//! - The state is a function of the log: replaying the log from a snapshot gives the same state. A snapshot keeps only a producer's
+//!   last batch, so the ones before it are *recalled* from the log when a retry needs them.
 //!
 //! ```text
 //! check(staged, append) -> New ---> staged.add(..) ---> write ---> commit(staged)
@@ -19,6 +20,7 @@ mod transaction;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
+use std::ops::Range;
 use std::time::Duration;
 
 pub use entry::{AppendedBatch, ProducerAppend, ProducerEntry};
@@ -142,6 +144,8 @@ pub struct ProducerStates {
     /// The first offsets of the open transactions.
     open: BTreeSet<(Offset, ProducerId)>,
     end: Offset,
+    /// Another cluster wrote the batches below this offset, so they are never recalled.
+    own_from: Offset,
 }
 
 impl ProducerStates {
@@ -151,6 +155,7 @@ impl ProducerStates {
             entries: BTreeMap::new(),
             open: BTreeSet::new(),
             end,
+            own_from: Offset::ZERO,
         }
     }
 
@@ -245,6 +250,23 @@ impl ProducerStates {
         Ok(Verdict::New)
     }
 
+    /// Completes the last batches of a producer that came from a snapshot, once. `search` lists the log's batches in a range of
+    /// offsets, the latest first.
+    pub(crate) fn recall<I: Iterator<Item = BatchHeader>>(
+        &mut self,
+        staged: &mut StagedProducers,
+        id: ProducerId,
+        search: impl FnOnce(Range<Offset>) -> I,
+    ) {
+        let latest = staged.entries.get_mut(&id);
+        if let Some(entry) = latest.or_else(|| self.entries.get_mut(&id))
+            && let Some(end) = entry.forgotten_below()
+        {
+            let earlier = search(self.own_from..end);
+            entry.recall(earlier.filter(|header| header.producer_id() == Some(id)));
+        }
+    }
+
     /// The producer as what is staged will leave it.
     fn latest<'a>(
         &'a self,
@@ -306,6 +328,7 @@ impl ProducerStates {
     /// Forgets what the batches below `offset` have left of the producers with ids below `id`. Another cluster wrote those batches,
     /// so a producer of this one may have the same id.
     pub(crate) fn forget_foreign(&mut self, offset: Offset, id: i64) {
+        self.own_from = offset;
         self.entries.retain(|producer, entry| {
             if producer.get() >= id {
                 return true;

@@ -231,7 +231,8 @@ impl PartitionLog {
         let header = valid.as_ref().map_or(claimed, |valid| *valid.header());
         let producer = ProducerAppend::of(&header);
         if let Some(producer) = &producer
-            && let Verdict::Duplicate(at) = self.producers.check(&group.staged, producer, origin)?
+            && let Verdict::Duplicate(at) =
+                self.check_producer(&mut group.staged, producer, origin)?
         {
             return Ok(Prepared::Duplicate { at });
         }

@@ -77,12 +77,20 @@ pub(super) struct RememberedBatch {
     pub(super) at: AppendedBatch,
 }
 
+impl RememberedBatch {
+    pub(super) fn has_predecessors(&self) -> bool {
+        self.first_sequence != Sequence::ZERO
+    }
+}
+
 /// What the log says about one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
     pub(super) epoch: Option<ProducerEpoch>,
     /// The last batches of the current epoch, oldest first, at most five.
     pub(super) batches: Vec<RememberedBatch>,
+    /// Whether the log may have earlier batches that belong into `batches`, because a snapshot keeps only the last one.
+    pub(super) is_abridged: bool,
     pub(super) last_timestamp: WallMillis,
     /// -1 before the first marker.
     pub(super) coordinator_epoch: i32,
@@ -96,6 +104,7 @@ impl Default for ProducerEntry {
         Self {
             epoch: None,
             batches: Vec::new(),
+            is_abridged: false,
             last_timestamp: WallMillis::NONE,
             coordinator_epoch: -1,
             txn_first_offset: None,
@@ -150,6 +159,32 @@ impl ProducerEntry {
                 && batch.last_sequence == append.last_sequence
         };
         self.batches.iter().find(is_same).map(|batch| batch.at)
+    }
+
+    /// The offset below which the log may have batches that a snapshot has left out.
+    pub(super) fn forgotten_below(&self) -> Option<Offset> {
+        let earliest = self.batches.first()?;
+        let has_room = self.batches.len() < BATCHES_MAX;
+        (self.is_abridged && has_room).then_some(earliest.at.base_offset)
+    }
+
+    /// Takes back the batches that a snapshot has left out. `earlier` are this producer's batches below
+    /// [`Self::forgotten_below`], the latest first. No more of them are read than are needed.
+    pub(super) fn recall(&mut self, earlier: impl Iterator<Item = BatchHeader>) {
+        let mut appends = earlier.filter_map(|it| Some((ProducerAppend::of(&it)?, it)));
+        while self.forgotten_below().is_some()
+            && let Some((append, header)) = appends.next()
+            && Some(append.epoch) == self.epoch
+        {
+            let batch = RememberedBatch {
+                first_sequence: append.first_sequence,
+                last_sequence: append.last_sequence,
+                at: AppendedBatch::of(&header),
+            };
+            self.batches.insert(0, batch);
+            self.is_abridged = batch.has_predecessors();
+        }
+        self.is_abridged = false;
     }
 
     pub(super) fn check_epoch(&self, append: &ProducerAppend) -> Result<(), ProducerError> {
@@ -245,6 +280,7 @@ impl ProducerEntry {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batches.clear();
+            self.is_abridged = false;
         }
     }
 

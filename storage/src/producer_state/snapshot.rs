@@ -170,6 +170,7 @@ fn read_entry(c: &mut Cursor<'_>) -> Option<(ProducerId, ProducerEntry)> {
         id,
         ProducerEntry {
             epoch,
+            is_abridged: batches.iter().any(RememberedBatch::has_predecessors),
             batches,
             last_timestamp,
             coordinator_epoch,

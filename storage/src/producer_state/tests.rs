@@ -278,7 +278,7 @@ fn a_damaged_snapshot_is_refused() {
     add(&mut states, &append(3, 5, 2), placed(40, 2));
     let good = states.encode();
     let decode = |bytes: &[u8]| ProducerStates::decode(bytes, Offset::ZERO, WallMillis::ZERO, DAY);
-    assert_eq!(decode(&good).unwrap().get(id(7)), states.get(id(7)));
+    assert_eq!(decode(&good).unwrap().encode(), good);
     for cut in 0..good.len() {
         assert!(decode(&good[..cut]).is_err(), "cut at {cut}");
     }

@@ -29,5 +29,6 @@ mod open_files;
 mod recovery;
 mod rename;
 mod retention;
+mod retries;
 mod support;
 mod transactions;

@@ -1,0 +1,128 @@
+//! A log recognises a retry of any of a producer's last five batches, although a snapshot keeps only the last one.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_sim_disk::SimDisk;
+use ottla_storage::log::{PartitionLog, PrepareError, Prepared};
+use ottla_storage::producer_state::ProducerError;
+use ottla_storage::time::WallMillis;
+
+use crate::support::*;
+
+const PRODUCER: i64 = 9;
+
+fn started(disk: &SimDisk) -> (Bench, PartitionLog) {
+    let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
+    bench.recover(&small_config());
+    let log = bench.create(key(0), &small_config()).unwrap();
+    (bench, log)
+}
+
+fn reopened(bench: &Bench, log: PartitionLog) -> PartitionLog {
+    bench.close(log);
+    bench.create(key(0), &small_config()).unwrap()
+}
+
+fn send(log: &mut PartitionLog, id: i64, number: i32) -> Result<Prepared, PrepareError> {
+    let batch = producer_batch(id, 2 * number, &["a", "b"], 1_000_000);
+    append(log, epoch(1), batch).map(|(prepared, _)| prepared)
+}
+
+/// Writes seven batches of the producer over several segments, between other producers' batches, and returns their offsets.
+fn fill(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
+    let mut offsets = Vec::new();
+    for number in 0..7 {
+        offsets.push(log.log_end().get());
+        send(log, PRODUCER, number).unwrap();
+        send(log, PRODUCER + 1, number).unwrap();
+        append_many(log, 4);
+        bench.dir.run_pending();
+    }
+    offsets
+}
+
+/// The offset that the retry of a batch gets, or `None` if it is refused as out of order.
+fn retry(log: &mut PartitionLog, number: i32) -> Option<i64> {
+    match send(log, PRODUCER, number) {
+        Ok(Prepared::Duplicate { at }) => Some(at.base_offset.get()),
+        Err(PrepareError::Producer(ProducerError::OutOfOrderSequence { .. })) => None,
+        other => panic!("batch {number}: {other:?}"),
+    }
+}
+
+#[track_caller]
+fn assert_knows_last_five(log: &mut PartitionLog, offsets: &[i64]) {
+    for (number, offset) in (0..).zip(offsets) {
+        let is_recent = offsets.last_chunk::<5>().unwrap().contains(offset);
+        assert_eq!(retry(log, number), is_recent.then_some(*offset), "{number}");
+    }
+}
+
+/// All but the last batch were refused as out of order, so the client raised its epoch and wrote them again.
+#[test]
+fn five_batches_are_recognised_after_a_stop_or_a_kill() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = started(&disk);
+    let offsets = fill(&bench, &mut log);
+    assert_knows_last_five(&mut log, &offsets);
+    let killed = disk.fork();
+    killed.kill();
+    assert_knows_last_five(&mut started(&killed).1, &offsets);
+    assert_knows_last_five(&mut reopened(&bench, log), &offsets);
+}
+
+#[test]
+fn batches_after_the_snapshot_count_towards_the_five() {
+    let (bench, mut log) = started(&SimDisk::new());
+    let mut offsets = fill(&bench, &mut log);
+    let mut log = reopened(&bench, log);
+    offsets.push(log.log_end().get());
+    send(&mut log, PRODUCER, 7).unwrap();
+    assert_knows_last_five(&mut log, &offsets);
+}
+
+#[test]
+fn a_follower_that_has_truncated_recognises_them_when_it_leads() {
+    let (bench, mut leader) = started(&SimDisk::new());
+    let offsets = fill(&bench, &mut leader);
+    let (bench, mut log) = started(&SimDisk::new());
+    let now = WallMillis::from_millis(1_000_000);
+    while log.log_end() < leader.log_end() {
+        let range = leader.view().read(log.log_end(), limits(200)).unwrap();
+        let records = range.read_to_vec().unwrap();
+        log.append_as_follower(&records, now).unwrap();
+        bench.dir.run_pending();
+    }
+    let last = offset(offsets[6].try_into().unwrap());
+    log.truncate_to(last, now).unwrap();
+    bench.dir.run_pending();
+    assert_knows_last_five(&mut log, &offsets[..6]);
+}
+
+#[test]
+fn the_search_ends_at_the_start_of_the_log() {
+    let (bench, mut log) = started(&SimDisk::new());
+    let offsets = fill(&bench, &mut log);
+    log.advance_log_start(offset(offsets[4].try_into().unwrap()));
+    let mut log = reopened(&bench, log);
+    assert_eq!(retry(&mut log, 3), None);
+    assert_eq!(retry(&mut log, 4), Some(offsets[4]));
+}
+
+/// X3: a producer of a mirror's source may have had the same id.
+#[test]
+fn x3_the_batches_of_another_cluster_are_not_recalled() {
+    let (bench, mut log) = started(&SimDisk::new());
+    send(&mut log, PRODUCER, 0).unwrap();
+    log.forget_foreign_producers(2, 100);
+    let own = |number: i32| producer_batch(PRODUCER, 2 * number, &["c", "d"], 1_000_000);
+    append(&mut log, epoch(2), own(1)).unwrap();
+    let mut log = reopened(&bench, log);
+    log.forget_foreign_producers(2, 100);
+    let answer = append(&mut log, epoch(2), own(0));
+    assert!(
+        matches!(answer, Err(PrepareError::Producer(_))),
+        "{answer:?}"
+    );
+}
