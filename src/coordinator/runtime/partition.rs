@@ -29,7 +29,7 @@ use super::{Encoded, Job, Machine, Output};
 use crate::core::{AskId, BatchId, Cx, Event, Unserved};
 use crate::may_serve;
 
-/// How long a log that could not be read back is left alone.
+/// How long a log is left alone that could not be read back although it is not damaged, as for want of file descriptors.
 const LOAD_PAUSE: Duration = Duration::from_secs(10);
 /// How long a log that is full or busy is left alone.
 const APPEND_PAUSE: Duration = Duration::from_millis(500);
@@ -62,6 +62,8 @@ enum State<M: Machine> {
     /// Everything is read and not everything is committed yet.
     Settling(LeaderEpoch, Offset, Box<M>),
     Serving(Box<Serving<M>>),
+    /// The log is read again as soon as it has been repaired.
+    Damaged(LeaderEpoch),
     /// The log can't be read back in this leader epoch; when to try again.
     Broken(LeaderEpoch, MonoMillis),
 }
@@ -180,7 +182,7 @@ impl<M: Machine> Partition<M> {
                 Unserved::LoadInProgress
             }
             State::Opening(_) | State::Loading(..) => Unserved::LoadInProgress,
-            State::Broken(..) => Unserved::NotAvailable,
+            State::Damaged(_) | State::Broken(..) => Unserved::NotAvailable,
         };
         asked.refuse(why);
     }
@@ -235,7 +237,7 @@ impl<M: Machine> Partition<M> {
             self.act(cx);
         }
         match &self.state {
-            State::Elsewhere | State::Loading(..) | State::Settling(..) => None,
+            State::Elsewhere | State::Loading(..) | State::Settling(..) | State::Damaged(_) => None,
             State::Opening(at) | State::Broken(_, at) => Some(*at),
             State::Serving(serving) => {
                 let again = match serving.sending {
@@ -284,6 +286,7 @@ impl<M: Machine> Partition<M> {
         let is_of_epoch = match &self.state {
             State::Elsewhere | State::Opening(_) => false,
             State::Loading(of, ..) | State::Settling(of, ..) => *of == epoch,
+            State::Damaged(of) => *of == epoch && is_damaged(&led.log),
             State::Broken(of, until) => *of == epoch && *until > cx.now,
             State::Serving(serving) => serving.epoch == epoch,
         };
@@ -336,6 +339,16 @@ impl<M: Machine> Partition<M> {
                 return true;
             }
             Ok(false) => self.inbox.changed(self.index),
+            Err(error) if self.has_met_damage(led) => {
+                self.unload(Unserved::NotAvailable);
+                self.state = State::Damaged(epoch);
+                self.warn(
+                    "this partition of the internal topic is damaged, so it has no coordinator until it is repaired",
+                    &error,
+                );
+                // The load read an earlier view of the log, so the repair may have ended already.
+                self.inbox.changed(self.index);
+            }
             Err(error) => {
                 self.unload(Unserved::NotAvailable);
                 self.state = State::Broken(epoch, now.saturating_add(LOAD_PAUSE));
@@ -346,6 +359,12 @@ impl<M: Machine> Partition<M> {
             }
         }
         false
+    }
+
+    /// Whether damage explains the failure of a load.
+    fn has_met_damage(&self, led: &Led) -> bool {
+        let read_damaged_view = matches!(&self.state, State::Loading(_, log, _) if is_damaged(log));
+        read_damaged_view || is_damaged(&led.log)
     }
 
     /// Forgets the shard; whoever waits for it is refused.
@@ -462,6 +481,10 @@ impl<M: Machine> Serving<M> {
             let _ = to.send(Err(why));
         }
     }
+}
+
+fn is_damaged(log: &LogView) -> bool {
+    log.is_suspect() || log.holes().next().is_some()
 }
 
 /// Whether a log that did not take a batch may take it a moment later, with nothing else in between.

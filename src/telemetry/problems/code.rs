@@ -101,7 +101,7 @@ codes! {
         JobFailed "job-failed"
             "check the node's limits on threads, memory and open files, and restart it if the problem stays";
         CoordinatorUnavailable "coordinator-unavailable"
-            "run `ottla log repair` to see whether the partition has lost records, and restore or skip them";
+            "wait, because the coordinator loads the partition as soon as it can be read; if `ottla cluster health` reports lost records, restore or skip them";
         TransactionStuck "transaction-stuck"
             "give the partition a leader and enough in-sync replicas; the transaction then completes by itself";
         QueueStalled "queue-stalled"

@@ -3,6 +3,9 @@
 use std::fs;
 use std::io::Write as _;
 
+use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::list_groups::ListGroupsRequest;
+
 use super::FEW_PARTITIONS;
 use crate::lab::Lab;
 use crate::lab::problems::Health as _;
@@ -34,8 +37,20 @@ fn groups_have_no_coordinator_without_their_topic_or_with_a_hole_in_it() {
     fs::write(segment, bytes).unwrap();
     lab.start_all();
     lab.until_problem("records-lost", "partition:__consumer_offsets-0");
-    lab.until_problem("coordinator-unavailable", "partition:__consumer_offsets-0");
+    let problem = lab.until_problem("coordinator-unavailable", "partition:__consumer_offsets-0");
     lab.run("log repair --skip-lost --yes", "");
+    // The coordinator waited for a timer after the repair. The first request may overtake the news of the repair.
+    lab.run(
+        "consume __consumer_offsets --from-beginning -n 1 --json",
+        "",
+    );
+    let request = ListGroupsRequest::default();
+    let list = || lab.connect(1).call(4, &request, |it| it.error_code);
+    list();
+    let code = list();
+    let is_loading = code == ErrorCode::CoordinatorLoadInProgress;
+    assert!(code == ErrorCode::None || is_loading, "{code:?}");
+    assert!(!problem.to_string().contains("log repair"), "{problem}");
     lab.until_cured("coordinator-unavailable");
 }
 
