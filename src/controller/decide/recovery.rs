@@ -19,6 +19,7 @@ use ottla_storage::ids::LeaderEpoch;
 use crate::command::{ElectReplica, ElectReplicaError, LogReport, RecoverPartitions};
 use crate::decide::partitions::{Candidates, PartitionUpdate};
 use crate::decide::{Decision, Settings};
+use crate::{Command, PartitionKey};
 
 /// How long the controller waits for absent brokers that it can do without. After a power failure they are probably starting.
 pub(crate) const GRACE: Duration = Duration::from_secs(2);
@@ -87,6 +88,46 @@ pub(crate) fn current<'a>(
     })
 }
 
+/// The replicas that were last known to hold all acknowledged records.
+fn members(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+    partition
+        .last_known_elr
+        .iter()
+        .chain(&partition.elr)
+        .copied()
+}
+
+/// The logs of the replicas that have answered and can lead.
+fn candidates<'a>(
+    image: &MetadataImage,
+    partition: &PartitionImage,
+    reports: &'a [LogReport],
+) -> Vec<(BrokerId, Candidate<'a>)> {
+    let reports =
+        available(image, partition).filter_map(|id| current(image, partition, reports, id));
+    let logs = reports.map(|it| {
+        let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
+        log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
+        log.is_in_doubt = it.is_in_doubt;
+        log.is_member = members(partition).any(|id| id == it.broker);
+        log.is_wanted = Candidates::new(image).is_wanted(it.broker);
+        (it.broker, log)
+    });
+    logs.collect()
+}
+
+/// Whether one of the logs has all acknowledged records on its disk.
+fn has_synced_member(
+    partition: &PartitionImage,
+    policy: Policy,
+    logs: &[(BrokerId, Candidate<'_>)],
+) -> bool {
+    policy.is_flushed
+        && logs.iter().any(|(broker, log)| {
+            log.is_sound(partition.leader_epoch) && restarted(partition).any(|id| id == *broker)
+        })
+}
+
 /// The replica to elect, or `None` while the partition has to wait.
 pub(crate) fn winner(
     image: &MetadataImage,
@@ -98,18 +139,7 @@ pub(crate) fn winner(
     if partition.leader.is_some() || !partition.isr.is_empty() {
         return None;
     }
-    let reports =
-        available(image, partition).filter_map(|id| current(image, partition, reports, id));
-    let members = partition.last_known_elr.iter().chain(&partition.elr);
-    let logs = reports.map(|it| {
-        let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
-        log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
-        log.is_in_doubt = it.is_in_doubt;
-        log.is_member = members.clone().any(|id| *id == it.broker);
-        log.is_wanted = Candidates::new(image).is_wanted(it.broker);
-        (it.broker, log)
-    });
-    let logs: Vec<_> = logs.collect();
+    let logs = candidates(image, partition, reports);
     let has_answered = |id: BrokerId| logs.iter().any(|(broker, _)| *broker == id);
 
     let all_active_answered = available(image, partition).all(has_answered);
@@ -121,13 +151,10 @@ pub(crate) fn winner(
         .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
     let is_complete = logs.len() == partition.replicas.len()
         || (has_credible_member
-            && members.clone().all(|id| has_answered(*id))
+            && members(partition).all(has_answered)
             && all_active_answered
             && is_grace_over);
-    let has_synced_member = policy.is_flushed
-        && logs.iter().any(|(broker, log)| {
-            log.is_sound(partition.leader_epoch) && restarted(partition).any(|id| id == *broker)
-        });
+    let has_synced_member = has_synced_member(partition, policy, &logs);
     let may_be_unclean =
         policy.is_unclean_allowed && (is_grace_over || restarted(partition).all(has_answered));
     let can_do_without = may_be_unclean || (has_synced_member && is_grace_over);
@@ -136,6 +163,33 @@ pub(crate) fn winner(
     }
 
     ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())
+}
+
+/// The partitions of a command whose elections can lose no acknowledged record that survived the crashes. Either one member has
+/// synced them all, or all members have answered and one of them is sound.
+pub(crate) fn lossless(
+    settings: &Settings,
+    image: &MetadataImage,
+    command: &Command,
+) -> BTreeSet<PartitionKey> {
+    let Command::RecoverPartitions(command) = command else {
+        return BTreeSet::new();
+    };
+    let found = command.partitions.iter().filter_map(|one| {
+        let topic = image.topics().by_id(one.topic)?;
+        let partition = topic.partition(one.partition)?;
+        let policy = Policy::of(settings, image, topic, partition, command.is_chosen);
+        let logs = candidates(image, partition, &one.reports);
+        let has_all_members =
+            members(partition).all(|id| logs.iter().any(|(broker, _)| *broker == id));
+        let has_sound_member = logs
+            .iter()
+            .any(|(_, log)| log.is_member && log.is_sound(partition.leader_epoch));
+        let is_lossless =
+            (has_all_members && has_sound_member) || has_synced_member(partition, policy, &logs);
+        is_lossless.then_some((one.topic, one.partition))
+    });
+    found.collect()
 }
 
 /// Elects a leader for each partition of the command that no longer has to wait.

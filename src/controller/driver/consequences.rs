@@ -5,6 +5,7 @@
 //!   reason.
 
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -18,9 +19,9 @@ use ottla_telemetry::counters::Counters;
 use uuid::Uuid;
 
 use super::Driver;
-use crate::Command;
 use crate::command::Checkup;
 use crate::command::{BrokerState, ChangeBroker, Heartbeat};
+use crate::{Command, PartitionKey};
 
 /// Partitions that a line names.
 const NAMED_MAX: u64 = 5;
@@ -53,6 +54,8 @@ pub(super) struct Consequences {
     /// Moves that have ended.
     moved: Named,
     fenced: Option<(BrokerId, BrokerEpoch)>,
+    /// A broker that has registered with the data directories of an earlier run than its last.
+    restored: Option<BrokerId>,
     /// What happened to whole topics: a message, and the topic's name and id.
     topics: Vec<(&'static str, Arc<str>, TopicId)>,
 }
@@ -105,10 +108,16 @@ impl fmt::Display for Named {
 }
 
 impl Consequences {
-    /// What `records` made of one image in the next.
-    pub(super) fn of(before: &MetadataImage, after: &MetadataImage, records: &[Record]) -> Self {
+    /// What `records` made of one image in the next. A comparison of logs has shown that the elections of `lossless` lose nothing.
+    pub(super) fn of(
+        before: &MetadataImage,
+        after: &MetadataImage,
+        records: &[Record],
+        lossless: &BTreeSet<PartitionKey>,
+    ) -> Self {
         let mut found = Self::default();
         let standing = LazyCell::new(|| standing(before));
+        let has_lost_brokers = LazyCell::new(|| before.lost_brokers().next().is_some());
         let is_only_sidelined = |id, partition: &PartitionImage| {
             let place = after.brokers().find(id).zip(partition.directory_of(id));
             before.ailment(id).is_some()
@@ -125,7 +134,10 @@ impl Consequences {
                         && let Some(old) = before.partition(index)
                         && let Some(new) = after.partition(index)
                     {
-                        found.partition(format_args!("{}-{index}", after.name()), old, new);
+                        let is_best = lossless.contains(&(topic, index)) || has_returned(old, new);
+                        let is_lossless = is_best && !(old.awaits_survivors() && *has_lost_brokers);
+                        let name = format_args!("{}-{index}", after.name());
+                        found.partition(name, old, new, is_lossless);
                         found.has_other_departure |= old
                             .isr
                             .iter()
@@ -175,12 +187,36 @@ impl Consequences {
         found
     }
 
+    /// Notes a broker that returns from an older copy. The elections of its sole replicas look like those after a crash.
+    pub(super) fn note_restored(
+        &mut self,
+        before: &MetadataImage,
+        after: &MetadataImage,
+        command: &Command,
+    ) {
+        let epoch = |image: &MetadataImage, id| Some(image.brokers().find(id)?.epoch);
+        if let Command::RegisterBroker(new) = command
+            && let Some(stopped) = new.previous_epoch
+            && let Some(last) = epoch(before, new.broker)
+            && stopped < last
+            && epoch(after, new.broker) > Some(last)
+        {
+            self.restored = Some(new.broker);
+        }
+    }
+
     fn topic(&mut self, message: &'static str, topic: Option<&Arc<TopicImage>>) {
         self.topics
             .extend(topic.map(|topic| (message, topic.name().clone(), topic.id())));
     }
 
-    fn partition(&mut self, name: fmt::Arguments<'_>, old: &PartitionImage, new: &PartitionImage) {
+    fn partition(
+        &mut self,
+        name: fmt::Arguments<'_>,
+        old: &PartitionImage,
+        new: &PartitionImage,
+        is_lossless: bool,
+    ) {
         let left = old.isr.iter().any(|member| !new.isr.contains(member));
         let joined = new.isr.iter().any(|member| !old.isr.contains(member));
         let isr = Ids(&new.isr);
@@ -211,10 +247,10 @@ impl Consequences {
             &mut self.clean
         } else if old.elr.contains(&leader) {
             &mut self.from_elr
-        } else if new.recovery_state == RecoveryState::Recovering {
+        } else if new.recovery_state == RecoveryState::Recovering && !is_lossless {
             &mut self.unclean
         } else {
-            // It came into sync with this very change, and that ended a move.
+            // It has the most complete log after a crash, or it came into sync with this very change, which ended a move.
             &mut self.clean
         };
         elections.add(format_args!(
@@ -277,7 +313,11 @@ impl Consequences {
         for (message, topic, id) in &self.topics {
             tracing::info!(%topic, %id, "{message}");
         }
+        if let Some(broker) = self.restored {
+            tracing::warn!(%broker, "a broker has started from an older copy of its data, so partitions without another replica may lack acknowledged records");
+        }
         let already_said = Self {
+            restored: self.restored,
             moves: self.moves.clone(),
             topics: self.topics.clone(),
             ..Self::default()
@@ -350,7 +390,9 @@ impl Consequences {
             }
             Why::Room => "a disk is full, or has room again",
             Why::Preferred => "automatic balancing, such as the election of preferred leaders",
-            Why::Recovery => "unclean recovery elected the replica with the most complete log",
+            Why::Recovery => {
+                "no in-sync replica was left, so the controller elected the one with the most complete log"
+            }
             Why::Operator => "an admin request",
         }
     }
@@ -445,6 +487,12 @@ fn standing(image: &MetadataImage) -> Standing {
     standing
 }
 
+/// Whether a partition's only replica is back with the log that it had. An operator elects one that has lost its disk.
+fn has_returned(old: &PartitionImage, new: &PartitionImage) -> bool {
+    let is_chosen = new.unclean_epoch == Some(new.leader_epoch);
+    old.replicas.len() == 1 && old.last_known_elr == old.replicas && !is_chosen
+}
+
 /// A list of brokers as people write it.
 struct Ids<'a>(&'a [BrokerId]);
 
@@ -521,7 +569,7 @@ mod tests {
     fn counted(before: &MetadataImage, records: &[Record]) -> (Consequences, [u64; 6]) {
         let mut after = before.clone();
         after.apply_records(records).unwrap();
-        let found = Consequences::of(before, &after, records);
+        let found = Consequences::of(before, &after, records, &BTreeSet::new());
         let counters = Counters::default();
         found.count(Why::Leader, &counters);
         let (isr, elections) = (&counters.isr, &counters.elections);
@@ -572,6 +620,40 @@ mod tests {
         assert_eq!(found.unclean.to_string(), "t-0 by 3 (epoch 5)");
     }
 
+    /// Every `kill -9` of the last in-sync replicas, or of a single node, raised the alert for lost records.
+    #[test]
+    fn an_election_after_a_crash_is_unclean_only_if_it_can_lose_records() {
+        let mut records = [change(0, &[1], &[], Some(1))];
+        if let [Record::PartitionChange(change)] = &mut records {
+            change.recovering = Some(true);
+            change.last_known_elr = Some(Vec::new());
+            change.partition_epoch += 1;
+        }
+        let key = (TopicId::from_wire(TOPIC).unwrap(), PartitionIndex::ZERO);
+        for (replicas, last_known, lossless, unclean) in [
+            (vec![1, 2, 3], vec![1, 2], BTreeSet::from([key]), 0),
+            (vec![1, 2, 3], vec![1, 2], BTreeSet::new(), 1),
+            (vec![1], vec![1], BTreeSet::new(), 0),
+            (vec![1], vec![], BTreeSet::new(), 1),
+        ] {
+            let mut crash = change(0, &[], &[], None);
+            if let Record::PartitionChange(change) = &mut crash {
+                change.directories = Some(vec![DIRECTORY; replicas.len()]);
+                change.replicas = Some(replicas);
+                change.last_known_elr = Some(last_known);
+            }
+            let mut before = image(1, &[], &[]);
+            before.apply_records(&[crash]).unwrap();
+            let mut after = before.clone();
+            after.apply_records(&records).unwrap();
+            let found = Consequences::of(&before, &after, &records, &lossless);
+            assert_eq!(
+                (found.unclean.count, found.clean.count),
+                (unclean, 1 - unclean)
+            );
+        }
+    }
+
     /// A log that was moved to another broker was reported as led by one that may lack records.
     #[test]
     fn who_ends_a_move_and_leads_is_no_unclean_leader() {
@@ -589,6 +671,22 @@ mod tests {
         assert!(said.ends_with("t-4 by 2 (epoch 5) and 3 more"), "{said}");
     }
 
+    fn registration(epoch: i64) -> Record {
+        Record::BrokerRegistration(BrokerRegistration {
+            broker: 2,
+            epoch,
+            incarnation: [1; 16],
+            registered_at: 1,
+            endpoints: Vec::new(),
+            rack: None,
+            directories: vec![DIRECTORY],
+            feature_min: 1,
+            feature_max: FEATURE_MAX,
+            fenced: false,
+            in_controlled_shutdown: false,
+        })
+    }
+
     /// One partition whose ISR still contains the sidelined broker 2.
     fn with_sidelined_broker() -> MetadataImage {
         let mut before = image(1, &[1, 2, 3], &[]);
@@ -597,19 +695,7 @@ mod tests {
                 name: FEATURE.to_owned(),
                 level: FEATURE_MAX,
             },
-            Record::BrokerRegistration(BrokerRegistration {
-                broker: 2,
-                epoch: 2,
-                incarnation: [1; 16],
-                registered_at: 1,
-                endpoints: Vec::new(),
-                rack: None,
-                directories: vec![DIRECTORY],
-                feature_min: 1,
-                feature_max: FEATURE_MAX,
-                fenced: false,
-                in_controlled_shutdown: false,
-            }),
+            registration(2),
             Condition::Sidelined {
                 broker: 2,
                 epoch: 2,
@@ -619,6 +705,22 @@ mod tests {
         ];
         before.apply_records(&records).unwrap();
         before
+    }
+
+    #[test]
+    fn a_broker_that_returns_from_an_older_copy_is_named() {
+        let before = with_sidelined_broker();
+        let mut after = before.clone();
+        after.apply_records(&[registration(3)]).unwrap();
+        for (stopped, is_named) in [(-1, false), (2, false), (1, true)] {
+            let command = Command::RegisterBroker(crate::command::RegisterBroker {
+                previous_epoch: BrokerEpoch::from_wire(stopped),
+                ..crate::testing::registration(2)
+            });
+            let mut found = Consequences::default();
+            found.note_restored(&before, &after, &command);
+            assert_eq!(found.restored.is_some(), is_named, "{stopped}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage};
 
+use crate::decide::recovery;
 use crate::decide::{Draw, Settings, decide};
 use crate::driver::GROUP_SIZE_MAX;
 use crate::driver::consequences::Consequences;
@@ -122,7 +123,9 @@ impl<'a> Group<'a> {
             self.consequences.push(Consequences::default());
             return true;
         }
-        let consequences = Consequences::of(&self.so_far, &next, &decision.records);
+        let lossless = recovery::lossless(self.settings, &self.so_far, command);
+        let mut consequences = Consequences::of(&self.so_far, &next, &decision.records, &lossless);
+        consequences.note_restored(&self.so_far, &next, command);
         self.consequences.push(consequences);
         self.so_far = next;
         self.size += size;

@@ -11,7 +11,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::*;
-use crate::decide::recovery::{GRACE, PATIENCE};
+use crate::decide::recovery::{GRACE, PATIENCE, lossless};
 use crate::{Inquiry, PartitionKey};
 
 const FLUSHED: (&str, &str) = ("flush.on.ack", "true");
@@ -416,6 +416,34 @@ fn the_setting_and_an_operator_choose_the_most_complete_log_that_answers() {
         assert_eq!(world.inquire(first, &logs[..1], GRACE), None);
         assert_eq!(world.inquire(second, &logs, NOW), Some(2));
         assert!(world.is_election_chosen());
+    }
+}
+
+#[test]
+fn an_election_loses_nothing_if_all_members_answer_or_one_has_synced() {
+    let [outsider, member, other_member] = [1, 2, 3].map(|id| (id, 0, 9, true));
+    let damaged = [(2, 0, 9, false), (3, 0, 9, false)];
+    for (settings, logs, expected) in [
+        (&[][..], &[member, other_member][..], true),
+        (&[UNCLEAN], &[member, other_member], true),
+        (&[UNCLEAN], &[outsider, member], false),
+        (&[FLUSHED], &[member], true),
+        (&[FLUSHED, UNCLEAN], &[outsider], false),
+        (&[], &damaged, false),
+    ] {
+        let world = after_power_cut(settings);
+        let (topic, partition) = world.key();
+        let command = Command::RecoverPartitions(RecoverPartitions {
+            partitions: vec![PartitionLogs {
+                topic,
+                partition,
+                reports: logs.iter().map(|log| world.report(*log)).collect(),
+                waited: MUCH_LATER,
+            }],
+            is_chosen: false,
+        });
+        let found = lossless(&world.settings, &world.image, &command);
+        assert_eq!(!found.is_empty(), expected, "{settings:?} {logs:?}");
     }
 }
 
