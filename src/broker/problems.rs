@@ -53,7 +53,7 @@ impl Broker {
             if is_controller {
                 derived.extend(cluster::of_metadata(&image));
                 derived.extend(registry::unchecked_topics(self, &image));
-                derived.extend(settings::of_cluster(&image, |_| true));
+                derived.extend(settings::of_cluster(self, &image, |_| true));
             }
             survey.of_metadata.replace(derived, Vec::new());
         }

@@ -13,6 +13,7 @@ use ottla_wire::messages::incremental_alter_configs::{
 use serde::Serialize;
 
 use crate::output::{named, optional};
+use crate::value::KeyValue;
 use crate::{embedded, say};
 
 /// What has settings, with Kafka's codes.
@@ -142,6 +143,23 @@ pub(super) fn check_removal<'a>(
         _ => return Ok(()),
     };
     bail!("nothing was changed: {reason} (`ottla {command}` lists the settings)")
+}
+
+/// Tells somebody who sets `flush.messages` or its broker setting, without `flush.on.ack`, that it promises less than in Kafka.
+pub(super) fn note_flush(settings: &[KeyValue]) {
+    let is_waiting = |it: &KeyValue| it.key == "flush.on.ack" && it.value == "true";
+    if settings.iter().any(is_waiting) {
+        return;
+    }
+    for KeyValue { key, value } in settings {
+        let is_count = matches!(
+            key.as_str(),
+            "flush.messages" | "log.flush.interval.messages"
+        );
+        if is_count && value.parse() != Ok(i64::MAX) {
+            say(&format!("note: {}", TopicConfig::flush_notice(key)));
+        }
+    }
 }
 
 /// A setting as a broker describes it.

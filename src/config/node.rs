@@ -360,6 +360,12 @@ impl NodeConfig {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.values.remarks.clone();
         warnings.extend(self.security_warnings());
+        let defaults = crate::TopicConfig::resolve(&Layers::of_static(&self.values));
+        if defaults.acknowledges_before_flush() {
+            warnings.push(crate::TopicConfig::flush_notice(
+                "log.flush.interval.messages",
+            ));
+        }
         if self.values.text("backup.passphrase") == Some("") && self.remote.url.is_some() {
             warnings.push("backup.passphrase is empty, so backups leave out the users' credentials and other secrets".to_owned());
         }

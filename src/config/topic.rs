@@ -337,6 +337,18 @@ impl TopicConfig {
         Ok(checked)
     }
 
+    /// Whether `flush.messages` starts fsyncs for which Kafka would delay an acknowledgement, and ottla does not.
+    pub const fn acknowledges_before_flush(&self) -> bool {
+        self.flush_messages.is_some() && !self.flush_on_ack
+    }
+
+    /// Tells somebody who has set `key`, which is `flush.messages` or its broker setting, how ottla differs from Kafka.
+    pub fn flush_notice(key: &str) -> String {
+        format!(
+            "{key} starts an fsync, but unlike Kafka, ottla acknowledges the write without waiting for it; only flush.on.ack=true waits for the disk"
+        )
+    }
+
     /// The overrides that are kept and have no effect.
     pub fn unused(overrides: &Overrides) -> impl Iterator<Item = &str> {
         overrides.keys().map(String::as_str).filter(|name| {

@@ -220,7 +220,7 @@ pub static TOPIC_KEYS: &[TopicKey] = &[
             valid: Valid::AtLeast(1),
             update: Update::Dynamic,
             effect: Effect::Used,
-            doc: "The log is synced to disk after this many records.",
+            doc: "An fsync starts after this many records. Unlike in Kafka, acknowledgements do not wait for it: only flush.on.ack does that.",
         },
         synonyms: &[Synonym {
             broker: "log.flush.interval.messages",

@@ -47,7 +47,7 @@ async fn machine(cx: &Context) -> Machine {
     let (unresolved, disks) = tokio::join!(unresolved(&cx.broker), disks(&cx.broker));
     let image = cx.broker.metadata.image();
     let mut idle = settings::of_node(&cx.broker, &image);
-    idle.extend(settings::of_cluster(&image, |topic| {
+    idle.extend(settings::of_cluster(&cx.broker, &image, |topic| {
         permits(cx, Operation::DescribeConfigs, Resource::Topic(topic))
     }));
     let idle = idle.into_iter().map(|it| IdleSetting {

@@ -10,6 +10,7 @@ use crate::Broker;
 
 /// Keeps the list short in a cluster whose many topics all have the same unused setting.
 const TOPIC_SETTINGS_MAX: usize = 20;
+const FLUSH_MESSAGES: &str = "flush.messages";
 
 pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let mut found = given_at_start(&broker.config);
@@ -22,11 +23,20 @@ pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
             "correct the setting with `ottla broker config set` or `ottla broker config unset`";
         found.push(Problem::new(Code::SettingUnsafe, message).with_cure(cure));
     }
+    if TopicConfig::resolve(&broker.config_layers(image, None)).acknowledges_before_flush() {
+        let cure = "run `ottla broker config set flush.on.ack=true`, or remove the setting";
+        let key = "log.flush.interval.messages";
+        found.push(unsafe_setting(key, &TopicConfig::flush_notice(key), cure));
+    }
     found
 }
 
 /// The dynamic defaults of all brokers, and the settings of the topics for which `is_visible` holds.
-pub(crate) fn of_cluster(image: &MetadataImage, is_visible: impl Fn(&str) -> bool) -> Vec<Problem> {
+pub(crate) fn of_cluster(
+    broker: &Broker,
+    image: &MetadataImage,
+    is_visible: impl Fn(&str) -> bool,
+) -> Vec<Problem> {
     let mut found = dynamic(image.cluster_overrides(), "");
     let topics = image.topics().iter().flat_map(|topic| {
         let overrides = image.topic_overrides(topic.id()).into_iter();
@@ -44,7 +54,25 @@ pub(crate) fn of_cluster(image: &MetadataImage, is_visible: impl Fn(&str) -> boo
         let cure = format!("remove it with `ottla topic alter {topic} --delete {key}`");
         found.push(unused(key, &message, &cure).affecting("topic", [topic]));
     }
+    let early = image.topics().iter().filter(|topic| {
+        let own = image.topic_overrides(topic.id());
+        own.is_some_and(|own| own.contains_key(FLUSH_MESSAGES))
+            && TopicConfig::resolve(&broker.config_layers(image, own)).acknowledges_before_flush()
+            && is_visible(topic.name())
+    });
+    for topic in early.map(|it| it.name()).take(TOPIC_SETTINGS_MAX) {
+        let cure = format!(
+            "run `ottla topic alter {topic} --set flush.on.ack=true`, or remove {FLUSH_MESSAGES} from the topic"
+        );
+        let message = TopicConfig::flush_notice(&format!("{FLUSH_MESSAGES} of topic {topic}"));
+        found.push(unsafe_setting(FLUSH_MESSAGES, &message, &cure).affecting("topic", [topic]));
+    }
     found
+}
+
+fn unsafe_setting(key: &str, message: &str, cure: &str) -> Problem {
+    let problem = Problem::new(Code::SettingUnsafe, message);
+    problem.with_cure(cure).affecting("setting", [key])
 }
 
 fn unused(key: &str, message: &str, cure: &str) -> Problem {
@@ -63,23 +91,19 @@ fn given_at_start(config: &NodeConfig) -> Vec<Problem> {
 /// Settings of the node over which the cluster's metadata takes precedence.
 fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
     let mut found = Vec::new();
-    let mut report = |key: &str, message: &str, cure: &str| {
-        let problem = Problem::new(Code::SettingUnsafe, message);
-        found.push(problem.with_cure(cure).affecting("setting", [key]));
-    };
     if config.security.authorizer.is_some() && !is_enforced(image) {
-        report(
+        found.push(unsafe_setting(
             "authorizer.class.name",
             "authorizer.class.name has no effect at the cluster's feature level, so every user may do everything",
             "run `ottla cluster upgrade`; its --dry-run lists who would be denied",
-        );
+        ));
     }
     let agreed = image.cluster_overrides();
     let agreed = agreed.and_then(|all| all.get(MIN_INSYNC_REPLICAS));
     if let Some(given) = config.values.text(MIN_INSYNC_REPLICAS)
         && agreed.is_none_or(|agreed| agreed != given)
     {
-        report(
+        found.push(unsafe_setting(
             MIN_INSYNC_REPLICAS,
             &format!(
                 "{MIN_INSYNC_REPLICAS}={given} in the node's configuration has no effect, because it counts only when a cluster is created"
@@ -87,7 +111,7 @@ fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
             &format!(
                 "run `ottla broker config set {MIN_INSYNC_REPLICAS}={given}`, or remove it from the node's configuration"
             ),
-        );
+        ));
     }
     found
 }

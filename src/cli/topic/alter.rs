@@ -85,6 +85,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     if !changes.is_empty() {
         alter_configs(&mut client, &options, &changes, &mut outcomes).await?;
+        configs::note_flush(&options.set);
     }
     if let Some(count) = options.partitions {
         grow(&mut client, &options, count, &mut outcomes).await?;

@@ -26,6 +26,31 @@ fn settings_without_an_effect_are_reported_until_they_are_corrected() {
     lab.until_cured("setting-unsafe");
 }
 
+/// A topic that came from Kafka with `flush.messages=1` lost its protection against power failures without a warning.
+#[test]
+fn whoever_counts_on_flush_messages_is_told_that_only_flush_on_ack_waits() {
+    let lab = Lab::with(&[]);
+    for (set, affected, cure) in [
+        (
+            "topic create t -c flush.messages=1",
+            "topic:t",
+            "topic alter t --set flush.on.ack=true",
+        ),
+        (
+            "broker config set log.flush.interval.messages=1",
+            "setting:log.flush.interval.messages",
+            "broker config set flush.on.ack=true",
+        ),
+    ] {
+        let said = lab.try_run(set, "");
+        let problem = lab.until_problem("setting-unsafe", affected);
+        assert!(problem.to_string().contains(cure), "{problem}");
+        assert!(said.stderr().contains("only flush.on.ack=true waits"));
+        lab.run(cure, "");
+        lab.until_cured("setting-unsafe");
+    }
+}
+
 #[test]
 fn certificates_token_keys_and_the_audit_log_are_watched() {
     let mut lab = Lab::alone().with_keys();

@@ -57,7 +57,9 @@ pub(super) async fn set(Set { settings, options }: Set) -> Result<()> {
     let values = settings
         .iter()
         .map(|one| (one.key.as_str(), Some(one.value.clone())));
-    change(values.collect(), &options).await
+    change(values.collect(), &options).await?;
+    configs::note_flush(&settings);
+    Ok(())
 }
 
 pub(super) async fn unset(Unset { keys, options }: Unset) -> Result<()> {
