@@ -73,11 +73,10 @@ impl Inner {
         if *self.log.blocked().borrow() {
             return Err(Refusal::DiskFull);
         }
-        let checked = request.call.vote().check(self.log.vote());
-        if checked == Err(Refusal::UnknownSender) {
-            self.fork.refused(from.node);
+        if !is_well_formed(&request.call) {
+            return Err(Refusal::Malformed);
         }
-        checked?;
+        self.check_history(from.node, &request.call)?;
         match request.call {
             Call::Append {
                 vote,
@@ -85,21 +84,13 @@ impl Inner {
                 entries,
                 committed,
             } => {
-                if !append::is_well_formed(&vote, previous, &entries, committed) {
-                    return Err(Refusal::Malformed);
-                }
-                let ids = previous
-                    .into_iter()
-                    .chain(entries.iter().map(|entry| entry.id));
-                if self.log.contradicts_committed(ids) {
-                    self.fork.refused(from.node);
-                    return Err(Refusal::UnknownSender);
-                }
                 let _hearing = self.hear(&vote);
                 let size = entries.iter().map(entry_size).sum();
                 if !entries.is_empty() && !self.log.has_room(size).await {
                     return Err(Refusal::DiskFull);
                 }
+                let last = entries.last().map(|entry| entry.id).or(previous);
+                let covers_committed = last.map(|id| id.index) >= self.log.committed();
                 let rpc = AppendEntriesRequest::<Types> {
                     vote: vote.into(),
                     prev_log_id: previous.map(Into::into),
@@ -108,7 +99,7 @@ impl Inner {
                 };
                 let answer = self.engine.append_entries(rpc).await;
                 let answer = answer.map_err(|_| Refusal::Stopped)?;
-                if previous.is_some() && answer.is_success() {
+                if covers_committed && answer.is_success() {
                     self.fork.agreed();
                 }
                 let answer = Answer::Append(append_answer(&answer));
@@ -190,6 +181,19 @@ impl Inner {
         let is_leader = vote.is_committed && vote.term >= term;
         is_leader.then(|| self.elections.silence.hear_leader())
     }
+}
+
+fn is_well_formed(call: &Call) -> bool {
+    let has_possible_entries = match call {
+        Call::Append {
+            vote,
+            previous,
+            entries,
+            committed,
+        } => append::is_well_formed(vote, *previous, entries, *committed),
+        _ => true,
+    };
+    call.vote().is_well_formed() && has_possible_entries
 }
 
 /// Refuses to tell a leader or a candidate of a later vote for its own id: that is another disk's, under the same id. openraft

@@ -406,10 +406,10 @@ impl Line {
         | Answer::Vote { vote, .. }
         | Answer::Snapshot { vote } = response.answer
         {
-            let checked = vote
-                .check(Some(sent))
-                .and_then(|()| vote.check(self.log.vote()));
-            checked.map_err(|_| AnswerError::ImpossibleVote)?;
+            let mut known = self.log.vote().into_iter().chain([sent]);
+            if !vote.is_well_formed() || known.any(|known| vote.is_rival_of(known)) {
+                return Err(AnswerError::ImpossibleVote);
+            }
         }
         self.contacts.note(self.peer.id);
         Ok(response.answer)

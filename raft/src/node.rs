@@ -386,9 +386,9 @@ impl Raft {
         self.inner.log.writes().age()
     }
 
-    /// Whether this node refuses the leader's entries, because they contradict what is committed here.
+    /// Whether this node refuses the leader's entries and snapshots, because they contradict what is committed here.
     pub fn is_forked(&self) -> bool {
-        self.inner.fork.is_reported()
+        self.inner.fork.is_found()
     }
 
     /// How long the writes to the log have lately taken at least.

@@ -115,17 +115,15 @@ impl Call {
 }
 
 impl VoteRecord {
-    /// Checks a peer's vote before openraft compares it with `own`. openraft panics on a leader without an id, on a term that
-    /// overflows, and on two leaders of one term, which voters with restored disks can elect.
-    pub(crate) fn check(self, own: Option<Self>) -> Result<(), Refusal> {
-        let is_rival = |own: Self| own.is_committed && own.term == self.term && own != self;
-        if self.term > u64::MAX / 2 || (self.is_committed && self.voted_for.is_none()) {
-            Err(Refusal::Malformed)
-        } else if self.is_committed && own.is_some_and(is_rival) {
-            Err(Refusal::UnknownSender)
-        } else {
-            Ok(())
-        }
+    /// Whether the vote can exist. openraft panics on a leader without an id, and on a term that overflows.
+    pub(crate) fn is_well_formed(self) -> bool {
+        self.term <= u64::MAX / 2 && (self.voted_for.is_some() || !self.is_committed)
+    }
+
+    /// Whether the two votes name different leaders of one term. Voters with restored disks can elect them, and openraft panics
+    /// when it compares them.
+    pub(crate) fn is_rival_of(self, other: Self) -> bool {
+        self.is_committed && other.is_committed && self.term == other.term && self != other
     }
 }
 

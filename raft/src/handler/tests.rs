@@ -99,8 +99,12 @@ async fn an_append_with_a_hole_or_a_falling_term_is_refused_and_changes_nothing(
 }
 
 async fn piece(raft: &Raft, offset: u64, is_last: bool) -> Answer {
+    call(raft, snapshot(LEADER, (4, 9), offset, is_last)).await
+}
+
+fn snapshot(vote: VoteRecord, (term, index): (u64, u64), offset: u64, is_last: bool) -> Call {
     let meta = SnapshotRecord {
-        last: Some(LogIdRecord { term: 4, index: 9 }),
+        last: Some(LogIdRecord { term, index }),
         membership_at: None,
         membership: MembershipRecord {
             voters: vec![vec![2]],
@@ -110,17 +114,15 @@ async fn piece(raft: &Raft, offset: u64, is_last: bool) -> Answer {
                 address: String::new(),
             }],
         },
-        id: "4-9".to_owned(),
+        id: format!("{term}-{index}"),
     };
-    let data = vec![1; 10];
-    let snapshot = Call::Snapshot {
-        vote: LEADER,
+    Call::Snapshot {
+        vote,
         meta,
         offset,
-        data,
+        data: vec![1; 10],
         is_last,
-    };
-    call(raft, snapshot).await
+    }
 }
 
 /// W1: openraft seeks to the offset of a piece in a vector, which grew up to there.
@@ -185,4 +187,85 @@ async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
         committed: id(4, 100),
     };
     assert_eq!(call(&raft, bad).await, Answer::Refused(Refusal::Malformed));
+}
+
+const FORKED: Answer = Answer::Refused(Refusal::UnknownSender);
+const TAKEN: Answer = Answer::Append(AppendAnswer::Success);
+
+/// No two terms have the same leader.
+fn leader_of(term: u64) -> VoteRecord {
+    VoteRecord {
+        term,
+        voted_for: Some(term),
+        is_committed: true,
+    }
+}
+
+/// An append of the leader of `term`, whose log has entries of these terms. It has committed the first `committed` of them.
+fn whole_log(term: u64, terms: &[u64], committed: usize) -> Call {
+    let ids = terms.iter().zip(0..);
+    let ids = ids.map(|(&term, index)| LogIdRecord { term, index });
+    let entries = ids.clone().map(|id| EntryRecord {
+        id,
+        payload: PayloadRecord::Blank,
+    });
+    Call::Append {
+        vote: leader_of(term),
+        previous: None,
+        entries: entries.collect(),
+        committed: ids.take(committed).last(),
+    }
+}
+
+/// A node that has committed entries of the terms 1, 5 and 5.
+async fn start_with_history() -> Raft {
+    let raft = start().await;
+    assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, TAKEN);
+    let mut applied = raft.applied();
+    let all = applied.wait_for(|applied| *applied == Some(LogIndex(2)));
+    all.await.unwrap();
+    raft
+}
+
+/// The node refused the entries of the other history, but took its snapshot as soon as that leader had purged its log.
+#[tokio::test]
+async fn a_node_that_has_found_a_fork_takes_no_snapshot_until_a_leader_has_its_history() {
+    let raft = start_with_history().await;
+    assert_eq!(call(&raft, whole_log(6, &[1, 6], 2)).await, FORKED);
+    for term in [6, 7] {
+        // Both histories begin with this entry, so it does not show that the fork has ended.
+        assert_eq!(call(&raft, whole_log(term, &[1], 1)).await, TAKEN);
+        let other = snapshot(leader_of(term), (6, 9), 0, true);
+        assert_eq!(call(&raft, other).await, FORKED);
+    }
+    assert!(raft.is_forked());
+    assert_eq!(*raft.applied().borrow(), Some(LogIndex(2)));
+
+    assert_eq!(call(&raft, whole_log(8, &[1, 5, 5, 8], 3)).await, TAKEN);
+    assert!(!raft.is_forked());
+    let vote = leader_of(8);
+    let answer = call(&raft, snapshot(vote, (8, 9), 0, true)).await;
+    assert_eq!(answer, Answer::Snapshot { vote });
+}
+
+/// Only appends were compared with the log, so a snapshot that itself showed the fork was taken.
+#[tokio::test]
+async fn a_snapshot_that_contradicts_what_is_committed_is_a_fork() {
+    for last in [(6, 1), (4, 9)] {
+        let raft = start_with_history().await;
+        let other = snapshot(leader_of(6), last, 0, true);
+        assert_eq!(call(&raft, other).await, FORKED, "{last:?}");
+        assert!(raft.is_forked());
+    }
+}
+
+#[tokio::test]
+async fn a_leader_of_an_earlier_term_is_a_fork_only_if_it_has_committed_other_entries() {
+    let raft = start_with_history().await;
+    let answer = call(&raft, whole_log(4, &[1, 4], 1)).await;
+    let term_is_over = AppendAnswer::HigherVote(leader_of(5));
+    assert_eq!(answer, Answer::Append(term_is_over));
+    assert!(!raft.is_forked());
+    assert_eq!(call(&raft, whole_log(4, &[1, 4], 2)).await, FORKED);
+    assert!(raft.is_forked());
 }

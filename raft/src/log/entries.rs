@@ -139,6 +139,22 @@ impl Entries {
         }
     }
 
+    /// Whether no log can hold both `id` and these entries up to `committed`. Where the entry at that index is unknown, the terms
+    /// still tell, because they never fall within a log.
+    pub(super) fn contradicts(&self, id: LogIdRecord, committed: LogIdRecord) -> bool {
+        if id.index > committed.index {
+            return id.term < committed.term;
+        }
+        match self.purged {
+            Some(purged) if id.index < purged.index => id.term > purged.term,
+            Some(purged) if id.index == purged.index => id.term != purged.term,
+            _ => {
+                let mut held = self.range(id.index..id.index + 1);
+                held.any(|slot| slot.term != id.term)
+            }
+        }
+    }
+
     /// The slots of those entries in `range` that are held.
     pub(super) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &Slot> {
         let at = |index: u64| {
@@ -166,5 +182,37 @@ impl Entries {
 
     fn end(&self) -> u64 {
         self.first + u64::try_from(self.slots.len()).unwrap_or(u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_contradicts_by_its_term_also_where_the_entry_is_unknown() {
+        let id = |term, index| LogIdRecord { term, index };
+        let mut entries = Entries::starting_after(Some(id(3, 10)));
+        for held in [id(3, 11), id(5, 12), id(5, 13)] {
+            entries.append(held, Bytes::new()).unwrap();
+        }
+        for (other, contradicts) in [
+            (id(2, 9), false),
+            (id(3, 9), false),
+            (id(4, 9), true),
+            (id(2, 10), true),
+            (id(3, 10), false),
+            (id(3, 11), false),
+            (id(4, 11), true),
+            (id(5, 12), false),
+            (id(6, 12), true),
+            // The entry at 13 is not committed, so a later leader may replace it.
+            (id(6, 13), false),
+            (id(4, 13), true),
+            (id(4, 99), true),
+        ] {
+            let found = entries.contradicts(other, id(5, 12));
+            assert_eq!(found, contradicts, "{other:?}");
+        }
     }
 }

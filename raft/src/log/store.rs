@@ -113,6 +113,12 @@ impl State {
         }
     }
 
+    /// The last entry that is known to be committed. A received snapshot can be ahead of the committed index.
+    fn last_committed(&self) -> Option<LogIdRecord> {
+        let known = self.committed.into_iter().chain(self.entries.purged());
+        known.max_by_key(|id| id.index)
+    }
+
     /// The committed index, if it is to be written.
     pub(super) fn pending_committed(&self) -> Option<LogIdRecord> {
         self.committed.filter(|_| self.is_committed_pending)
@@ -422,16 +428,14 @@ impl LogStore {
         self.submit_and_wait(ops).await
     }
 
-    /// Whether another entry is committed where one of `ids` stands: no leader of this quorum has such a log.
-    pub(crate) fn contradicts_committed(&self, ids: impl IntoIterator<Item = LogIdRecord>) -> bool {
+    /// The lowest index among `ids` that cannot lie in one log with what is committed here.
+    pub(crate) fn first_contradiction(&self, ids: Vec<LogIdRecord>) -> Option<u64> {
         self.shared.with_state(|state| {
-            let committed = state.committed.map(|committed| committed.index);
-            let mut ids = ids.into_iter().filter(|id| Some(id.index) <= committed);
-            ids.any(|id| {
-                let mut held = state.entries.range(id.index..id.index + 1);
-                let is_held = state.entries.standing(id.index) == Standing::Held;
-                is_held && held.next().is_some_and(|slot| slot.term != id.term)
-            })
+            let committed = state.last_committed()?;
+            let contradictions = ids
+                .into_iter()
+                .filter(|id| state.entries.contradicts(*id, committed));
+            contradictions.map(|id| id.index).min()
         })
     }
 
@@ -450,7 +454,7 @@ impl LogStore {
 
     pub(crate) fn committed(&self) -> Option<u64> {
         self.shared
-            .with_state(|state| state.committed)
+            .with_state(|state| state.last_committed())
             .map(|id| id.index)
     }
 
