@@ -1,16 +1,20 @@
 //! Between openraft's types and what this crate writes of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use openraft::{CommittedLeaderId, EntryPayload, LeaderId};
+use openraft::EntryPayload;
+use openraft::impls::leader_id_std::LeaderId;
+use openraft::vote::leader_id_std::CommittedLeaderId;
 use rkyv::rancor::Error;
 
 use crate::archive::{
     self, ArchivedPayloadRecord, EntryRecord, LogIdRecord, MemberRecord, MembershipRecord,
     PayloadRecord, SnapshotRecord, VoteRecord,
 };
-use crate::engine::{Command, Entry, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
+use crate::engine::{
+    Command, Entry, LogId, Membership, NOBODY, SnapshotMeta, StoredMembership, Vote,
+};
 use crate::types::{DirectoryId, Member, NodeId};
 
 impl From<LogId> for LogIdRecord {
@@ -24,15 +28,16 @@ impl From<LogId> for LogIdRecord {
 
 impl From<LogIdRecord> for LogId {
     fn from(id: LogIdRecord) -> Self {
-        Self::new(CommittedLeaderId::new(id.term, NodeId::default()), id.index)
+        Self::new(CommittedLeaderId::new(id.term), id.index)
     }
 }
 
 impl From<&Vote> for VoteRecord {
     fn from(vote: &Vote) -> Self {
+        let LeaderId { term, voted_for } = vote.leader_id;
         Self {
-            term: vote.leader_id.term,
-            voted_for: vote.leader_id.voted_for.map(|node| node.0),
+            term,
+            voted_for: (voted_for != NOBODY).then_some(voted_for.0),
             is_committed: vote.committed,
         }
     }
@@ -42,7 +47,7 @@ impl From<VoteRecord> for Vote {
     fn from(vote: VoteRecord) -> Self {
         let leader_id = LeaderId {
             term: vote.term,
-            voted_for: vote.voted_for.map(NodeId),
+            voted_for: vote.voted_for.map_or(NOBODY, NodeId),
         };
         Self {
             leader_id,
@@ -70,25 +75,21 @@ impl From<&Membership> for MembershipRecord {
 
 impl From<MembershipRecord> for Membership {
     fn from(membership: MembershipRecord) -> Self {
-        let voters = membership.voters.into_iter();
-        let voters = voters
+        let sets = membership.voters.into_iter();
+        let sets: Vec<BTreeSet<NodeId>> = sets
             .map(|set| set.into_iter().map(NodeId).collect())
             .collect();
-        let members: BTreeMap<NodeId, Member> = membership
-            .members
-            .into_iter()
-            .map(|member| {
-                let directory = DirectoryId(member.directory);
-                (
-                    NodeId(member.node),
-                    Member {
-                        directory,
-                        address: member.address,
-                    },
-                )
-            })
-            .collect();
-        Self::new(voters, members)
+        // Only a broken peer names a voter that is no member. No directory has the default id, so that voter never answers.
+        let voters = sets.iter().flatten();
+        let mut members: BTreeMap<NodeId, Member> =
+            voters.map(|voter| (*voter, Member::default())).collect();
+        for member in membership.members {
+            let directory = DirectoryId(member.directory);
+            let address = member.address;
+            members.insert(NodeId(member.node), Member { directory, address });
+        }
+        #[expect(clippy::expect_used, reason = "every voter was made a member above")]
+        Self::new(sets, members).expect("every voter is a member")
     }
 }
 
@@ -96,7 +97,7 @@ impl From<&Entry> for EntryRecord {
     fn from(entry: &Entry) -> Self {
         let payload = match &entry.payload {
             EntryPayload::Blank => PayloadRecord::Blank,
-            EntryPayload::Normal(command) => PayloadRecord::Command(command.bytes.to_vec()),
+            EntryPayload::Normal(command) => PayloadRecord::Command(command.0.to_vec()),
             EntryPayload::Membership(membership) => PayloadRecord::Membership(membership.into()),
         };
         Self {
@@ -110,9 +111,7 @@ impl From<EntryRecord> for Entry {
     fn from(entry: EntryRecord) -> Self {
         let payload = match entry.payload {
             PayloadRecord::Blank => EntryPayload::Blank,
-            PayloadRecord::Command(bytes) => {
-                EntryPayload::Normal(Command::from_log(Bytes::from(bytes)))
-            }
+            PayloadRecord::Command(bytes) => EntryPayload::Normal(Command(Bytes::from(bytes))),
             PayloadRecord::Membership(membership) => EntryPayload::Membership(membership.into()),
         };
         Self {
@@ -132,7 +131,7 @@ pub(crate) fn entry_in_place(bytes: &Bytes) -> Option<Entry> {
     let payload = match &entry.payload {
         ArchivedPayloadRecord::Blank => EntryPayload::Blank,
         ArchivedPayloadRecord::Command(command) => {
-            EntryPayload::Normal(Command::from_log(bytes.slice_ref(command)))
+            EntryPayload::Normal(Command(bytes.slice_ref(command)))
         }
         ArchivedPayloadRecord::Membership(membership) => {
             let record = rkyv::deserialize::<MembershipRecord, Error>(membership).ok()?;
@@ -147,11 +146,14 @@ pub(crate) fn entry_in_place(bytes: &Bytes) -> Option<Entry> {
 
 impl From<&SnapshotMeta> for SnapshotRecord {
     fn from(meta: &SnapshotMeta) -> Self {
+        let last = meta.last_log_id.map(LogIdRecord::from);
+        let (term, index) = last.map_or((0, 0), |id| (id.term, id.index));
         Self {
-            last: meta.last_log_id.map(Into::into),
+            last,
             membership_at: meta.last_membership.log_id().map(Into::into),
             membership: meta.last_membership.membership().into(),
-            id: meta.snapshot_id.clone(),
+            // Equal on every node for an equal state, so that a transfer can go on from another.
+            id: format!("{term}-{index}"),
         }
     }
 }
@@ -164,7 +166,6 @@ impl From<SnapshotRecord> for SnapshotMeta {
                 meta.membership_at.map(Into::into),
                 meta.membership.into(),
             ),
-            snapshot_id: meta.id,
         }
     }
 }

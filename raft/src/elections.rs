@@ -1,8 +1,8 @@
 //! When this node stands for election, and for whom it votes.
 //!
-//! openraft's own elections are off. It draws its election timeout once for a process, so two nodes that drew nearly the
-//! same split their votes again and again; and it knows a voter by its id alone, so a node whose disk was replaced would
-//! count itself among the voters of the oldest entries that it reads, and lead them.
+//! openraft holds the pre-vote and the election, but its timer is off. That timer waits for openraft's lease, which never ends
+//! here (see [`voting`]). openraft also knows a voter by its id alone, so a node whose disk was replaced would count itself among
+//! the voters of the oldest entries that it reads, and lead them.
 //!
 //! - A node stands after a silence whose length is drawn anew each time, and only if a majority grants its pre-vote.
 //! - It stands, and votes, only if the newest membership that it holds, committed or not, names it *with its directory*. The
@@ -10,29 +10,28 @@
 //! - A leader that others should replace, because its disk is full or it leaves the quorum, stops its heartbeats, so that one
 //!   of them takes over.
 
-mod pre_vote;
 mod silence;
 mod standing;
 mod unfit_leader;
+mod voting;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::error::Fatal;
-use tokio::task::JoinSet;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, timeout};
 
 use crate::config::Timing;
-use crate::engine::Engine;
+use crate::engine::{Engine, EngineFatal};
 use crate::log::LogStore;
-use crate::network::Network;
 use crate::types::{DirectoryId, NodeId};
 
 pub(crate) use silence::{Hearing, Silence};
 pub(crate) use standing::Standing;
 use unfit_leader::UnfitLeader;
+pub(crate) use voting::ENGINE_LEASE;
 
 /// Between two looks of a leader whether it should go on.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -42,11 +41,6 @@ const UNFIT_WAIT: Duration = unfit_leader::ASIDE.saturating_mul(2);
 
 /// A candidate writes its vote, its victory and its first entry, one after the other.
 const WRITES_PER_ELECTION: u32 = 3;
-
-/// How long the voters must be without a leader before a process stands that no member has called.
-const UNREACHED_WAIT: Duration = Duration::from_secs(2);
-/// The pre-votes of one node that may wait for answers at once.
-const ATTEMPTS_MAX: usize = 12;
 
 /// Who this node is, how it keeps time, and what it watches.
 #[derive(Clone)]
@@ -64,7 +58,7 @@ pub(crate) struct Elections {
 
 impl Elections {
     /// What the engine is at, and what this node is. The metrics tell of it a moment later.
-    async fn look(&self, engine: &Engine) -> Result<(ServerState, Standing), Fatal<NodeId>> {
+    async fn look(&self, engine: &Engine) -> Result<(ServerState, Standing), EngineFatal> {
         let (node, directory) = (self.node, self.directory);
         let look = engine.with_raft_state(move |state| {
             let membership = state.membership_state.effective().membership();
@@ -77,10 +71,10 @@ impl Elections {
     }
 
     /// Stands at once if nobody else can win: waiting would only delay the start.
-    pub(crate) async fn stand_if_alone(&self, engine: &Engine) -> Result<(), Fatal<NodeId>> {
+    pub(crate) async fn stand_if_alone(&self, engine: &Engine) -> Result<(), EngineFatal> {
         let (_, standing) = self.look(engine).await?;
         if standing == Standing::Alone {
-            engine.trigger().elect().await?;
+            engine.trigger().elect(false).await?;
         }
         Ok(())
     }
@@ -91,9 +85,7 @@ impl Elections {
     }
 
     /// Stands for election whenever it is time, until the engine stops.
-    pub(crate) async fn run(self, engine: Engine, network: Network) {
-        // A voter that does not answer must not delay the next attempt, and a slow one must still count. So attempts overlap.
-        let mut attempts = JoinSet::new();
+    pub(crate) async fn run(self, engine: Engine) {
         let mut unfit = UnfitLeader::default();
         let mut was_busy = false;
         // The engine's end is the only error.
@@ -130,40 +122,10 @@ impl Elections {
             } else if state != ServerState::Leader {
                 was_busy = false;
                 self.silence.canvasses();
-                while attempts.try_join_next().is_some() {}
-                if attempts.len() < ATTEMPTS_MAX {
-                    attempts.spawn(self.clone().stand(engine.clone(), network.clone()));
+                if voting::canvass(&engine).await.is_err() {
+                    return;
                 }
             }
-        }
-    }
-
-    /// Stands for election if a majority agrees, unless another election or a leader has come first.
-    async fn stand(self, engine: Engine, network: Network) {
-        let before = self.silence.events();
-        // No call ever reaches a clone of a running node, so such a process lets the others go first. A new quorum has no callers yet.
-        let has_had_leader = engine
-            .data_metrics()
-            .borrow()
-            .last_log
-            .is_some_and(|it| it.index > 0);
-        if has_had_leader
-            && !self.silence.is_reached()
-            && self
-                .look(&engine)
-                .await
-                .is_ok_and(|(_, it)| it != Standing::Alone)
-        {
-            if !pre_vote::canvass(self.node, &engine, &network).await {
-                return;
-            }
-            tokio::time::sleep(UNREACHED_WAIT).await;
-        }
-        if pre_vote::canvass(self.node, &engine, &network).await && self.silence.events() == before
-        {
-            self.silence.stood();
-            // This fails only if the engine has stopped.
-            drop(engine.trigger().elect().await);
         }
     }
 
@@ -173,12 +135,13 @@ impl Elections {
         self.set_aside(engine, unfit.steps_aside(Instant::now(), is_unfit));
         self.silence.has_leader();
         let mut metrics = engine.server_metrics();
-        metrics.mark_unchanged();
+        drop(metrics.borrow_and_update());
         drop(timeout(LOOK_EVERY, metrics.changed()).await);
     }
 
     fn set_aside(&self, engine: &Engine, is_aside: bool) {
-        self.is_aside.store(is_aside, Ordering::Relaxed);
-        engine.runtime_config().heartbeat(!is_aside);
+        if self.is_aside.swap(is_aside, Ordering::Relaxed) != is_aside {
+            engine.runtime_config().heartbeat(!is_aside);
+        }
     }
 }

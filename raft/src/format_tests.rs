@@ -271,7 +271,7 @@ proptest! {
             prop_assert_eq!(&frame.content, &Content::Entry(entry.id));
             let body = bytes::Bytes::copy_from_slice(&bytes[frame.body.clone()]);
             let in_place = convert::entry_in_place(&body).unwrap();
-            prop_assert_eq!(in_place.log_id, openraft::LogId::from(entry.id));
+            prop_assert_eq!(in_place.log_id, crate::engine::LogId::from(entry.id));
             let owned = archive::from_bytes::<EntryRecord>(&body);
             prop_assert_eq!(owned.as_ref(), Some(entry));
             position = frame.end;

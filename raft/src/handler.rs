@@ -12,17 +12,14 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use openraft::SnapshotMeta;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, VoteRequest,
-};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 
 use crate::archive::VoteRecord;
 use crate::elections::{Hearing, Standing};
 use crate::engine::Types;
 use crate::node::{Inner, Raft};
 use crate::rpc::{self, Address, Answer, AppendAnswer, Call, Identity, Refusal, Response};
-use crate::types::NodeId;
 
 pub(crate) use fork::Fork;
 pub(crate) use pieces::Pieces;
@@ -99,27 +96,16 @@ impl Inner {
                 };
                 let answer = self.engine.append_entries(rpc).await;
                 let answer = answer.map_err(|_| Refusal::Stopped)?;
-                if covers_committed && answer.is_success() {
+                if covers_committed && answer.is_ok() {
                     self.fork.agreed();
                 }
                 let answer = Answer::Append(append_answer(&answer));
                 unless_of_a_namesake(answer, &vote, from)
             }
             Call::Vote { vote, last } => {
-                if !self.standing().may_vote() || self.leads_a_majority() {
-                    return Ok(self.refuse_vote());
-                }
-                let rpc = VoteRequest::new(vote.into(), last.map(Into::into));
-                let answer = self.engine.vote(rpc).await.map_err(|_| Refusal::Stopped)?;
+                let answer = self.vote(vote.into(), last.map(Into::into)).await;
+                let answer = answer.map_err(|_| Refusal::Stopped)?;
                 let is_granted = answer.vote_granted;
-                // A candidate that only the lease has kept from this vote asks again, as it does in a transfer. Standing against it
-                // would split the votes.
-                let is_put_off = answer.vote.committed
-                    && answer.vote.leader_id.term < vote.term
-                    && answer.last_log_id <= last.map(Into::into);
-                if is_granted || is_put_off {
-                    self.elections.silence.voted();
-                }
                 tracing::debug!(candidate = from.node, is_granted, "was asked for a vote");
                 let answer = Answer::Vote {
                     vote: (&answer.vote).into(),
@@ -128,9 +114,11 @@ impl Inner {
                 };
                 unless_of_a_namesake(answer, &vote, from)
             }
-            Call::PreVote { last, .. } => Ok(Answer::PreVote {
-                is_granted: self.would_vote(last.map(Into::into)).await,
-            }),
+            Call::PreVote { last, .. } => {
+                let is_granted = self.would_vote(last.map(Into::into)).await;
+                let is_granted = is_granted.map_err(|_| Refusal::Stopped)?;
+                Ok(Answer::PreVote { is_granted })
+            }
             Call::Stand { vote } => Ok(Answer::Stand {
                 is_standing: self.stand_for(vote),
             }),
@@ -142,15 +130,8 @@ impl Inner {
                 is_last,
             } => {
                 let _hearing = self.hear(&vote);
-                let meta = SnapshotMeta::from(meta);
-                let rpc = InstallSnapshotRequest::<Types> {
-                    vote: vote.into(),
-                    meta,
-                    offset,
-                    data,
-                    done: is_last,
-                };
-                let answer = self.take_piece(rpc).await?;
+                let taken = self.take_piece(vote.into(), meta, offset, &data, is_last);
+                let answer = taken.await?;
                 unless_of_a_namesake(answer, &vote, from)
             }
         }
@@ -158,42 +139,39 @@ impl Inner {
 
     pub(crate) fn standing(&self) -> Standing {
         let metrics = self.engine.server_metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         Standing::of(self.config.node, self.config.directory, membership)
     }
 
-    /// What openraft answers to a candidate with a shorter log.
-    fn refuse_vote(&self) -> Answer {
-        let metrics = self.engine.data_metrics();
-        let last = metrics.borrow().last_log.map(Into::into);
-        let vote = self.engine.server_metrics().borrow().vote;
-        Answer::Vote {
-            vote: (&vote).into(),
-            is_granted: false,
-            last,
-        }
-    }
-
     /// A leader's call ends the silence, unless its term is over.
     fn hear(&self, vote: &VoteRecord) -> Option<Hearing> {
-        let term = self.engine.server_metrics().borrow().vote.leader_id.term;
+        let term = self
+            .engine
+            .server_metrics()
+            .borrow_watched()
+            .vote
+            .leader_id
+            .term;
         let is_leader = vote.is_committed && vote.term >= term;
         is_leader.then(|| self.elections.silence.hear_leader())
     }
 }
 
 fn is_well_formed(call: &Call) -> bool {
-    let has_possible_entries = match call {
+    let is_possible = match call {
         Call::Append {
             vote,
             previous,
             entries,
             committed,
-        } => append::is_well_formed(vote, *previous, entries, *committed),
-        _ => true,
+        } => vote.is_committed && append::is_well_formed(vote, *previous, entries, *committed),
+        Call::Snapshot { vote, meta, .. } => {
+            vote.is_committed && meta.last.is_none_or(|last| last.term <= vote.term)
+        }
+        Call::Vote { .. } | Call::PreVote { .. } | Call::Stand { .. } => true,
     };
-    call.vote().is_well_formed() && has_possible_entries
+    call.vote().is_well_formed() && is_possible
 }
 
 /// Refuses to tell a leader or a candidate of a later vote for its own id: that is another disk's, under the same id. openraft
@@ -205,8 +183,7 @@ fn unless_of_a_namesake(
 ) -> Result<Answer, Refusal> {
     let later = match &answer {
         Answer::Append(AppendAnswer::HigherVote(vote)) => vote,
-        Answer::Snapshot { vote } if vote != asked => vote,
-        Answer::Vote { vote, .. } if vote.term > asked.term => vote,
+        Answer::Snapshot { vote } | Answer::Vote { vote, .. } if vote.term > asked.term => vote,
         _ => return Ok(answer),
     };
     if later.voted_for == Some(from.node) {
@@ -215,14 +192,11 @@ fn unless_of_a_namesake(
     Ok(answer)
 }
 
-fn append_answer(answer: &AppendEntriesResponse<NodeId>) -> AppendAnswer {
+fn append_answer(answer: &AppendResult<Types>) -> AppendAnswer {
     match answer {
-        AppendEntriesResponse::Success => AppendAnswer::Success,
-        AppendEntriesResponse::PartialSuccess(matching) => {
-            AppendAnswer::PartialSuccess(matching.map(Into::into))
-        }
-        AppendEntriesResponse::Conflict => AppendAnswer::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => AppendAnswer::HigherVote(vote.into()),
+        Ok(_) => AppendAnswer::Success,
+        Err(AppendError::Conflict { .. }) => AppendAnswer::Conflict,
+        Err(AppendError::HigherVote(vote)) => AppendAnswer::HigherVote(vote.into()),
     }
 }
 

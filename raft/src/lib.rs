@@ -25,6 +25,7 @@ mod error;
 pub mod fs;
 mod handler;
 pub mod inspect;
+mod jitter;
 mod log;
 mod machine;
 pub mod majority;
@@ -38,7 +39,6 @@ mod remains;
 mod repair;
 mod rpc;
 mod snapshot;
-mod ticks;
 mod transfer;
 mod types;
 

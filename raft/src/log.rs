@@ -30,3 +30,4 @@ pub(crate) use recovery::{set_aside, verify};
 pub(crate) use salvage::{Intact, salvage};
 pub(crate) use segment::SPARE;
 pub(crate) use store::LogStore;
+pub(crate) use writes::SYNC_MAX;

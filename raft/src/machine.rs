@@ -4,16 +4,17 @@
 //!
 //! Snapshots and large commands are worked on in another thread, so that the quorum's heartbeats go on meanwhile.
 
-use std::io::{self, Cursor};
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
+use futures_util::{Stream, TryStreamExt as _};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
 use crate::config::{IoMode, RaftConfig};
 use crate::engine::{
-    self, Entry, LogId, Response, SnapshotMeta, StorageError, StoredMembership, Types,
+    LogId, Response, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types,
 };
 use crate::error::StartError;
 use crate::ports::StateMachine;
@@ -108,28 +109,27 @@ impl Machine {
 }
 
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.last_applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
         let mut responses = Vec::new();
         let mut size = 0_usize;
-        for entry in entries {
+        while let Some((entry, responder)) = entries.try_next().await? {
             let mut response = Response::default();
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(command) => {
                     let index = LogIndex(entry.log_id.index);
-                    size = size.saturating_add(command.bytes.len());
-                    let apply =
-                        move |user: &mut dyn StateMachine| user.apply(index, &command.bytes);
+                    size = size.saturating_add(command.0.len());
+                    let apply = move |user: &mut dyn StateMachine| user.apply(index, &command.0);
                     response.0 = self.with_user(size > INLINE_SIZE_MAX, apply).await;
                 }
                 EntryPayload::Membership(membership) => {
@@ -137,54 +137,49 @@ impl RaftStateMachine<Types> for Machine {
                 }
             }
             self.last_applied = Some(entry.log_id);
-            responses.push(response);
+            responses.extend(responder.map(|responder| (responder, response)));
         }
         self.applied
             .send_replace(self.last_applied.map(|id| LogIndex(id.index)));
+        // A proposer that has its answer also finds its command among the applied ones.
+        for (responder, response) in responses {
+            responder.send(response);
+        }
         self.uncovered = self.uncovered.saturating_add(size);
         if self.uncovered > self.uncovered_max {
             self.uncovered = 0;
             self.snapshot_due.send_replace(());
         }
-        Ok(responses)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        let term = self.last_applied.map_or(0, |id| id.leader_id.term);
-        let index = self.last_applied.map_or(0, |id| id.index);
         let meta = SnapshotMeta {
             last_log_id: self.last_applied,
             last_membership: self.membership.clone(),
-            // Equal on every node for an equal state, so that a transfer can go on from another.
-            snapshot_id: format!("{term}-{index}"),
         };
         let state = self.with_user(true, |user| user.snapshot()).await;
         self.uncovered = 0;
         Builder {
             meta,
-            state,
+            state: Arc::new(state),
             snapshots: self.snapshots.clone(),
         }
-    }
-
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
-        Ok(Box::default())
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), StorageError> {
-        let state = snapshot.into_inner();
+        state: SnapshotData,
+    ) -> io::Result<()> {
         let index = LogIndex(meta.last_log_id.map_or(0, |id| id.index));
-        // Durable first: openraft purges the log up to it once this returns.
-        let saved = self.snapshots.save(meta.clone(), state.clone()).await;
-        saved.map_err(|error| engine::snapshot_error(&error))?;
+        self.snapshots
+            .save(meta.clone(), Arc::clone(&state))
+            .await?;
         let restored = self
             .with_user(true, move |user| user.restore(index, &state))
             .await;
-        restored.map_err(|error| engine::snapshot_error(&io::Error::other(error)))?;
+        restored.map_err(io::Error::other)?;
         self.uncovered = 0;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -193,10 +188,10 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let current = self.snapshots.current();
         Ok(current.map(|current| Snapshot {
-            snapshot: Box::new(Cursor::new(current.state().to_vec())),
+            snapshot: current.state,
             meta: current.meta,
         }))
     }
@@ -205,18 +200,19 @@ impl RaftStateMachine<Types> for Machine {
 /// A state on its way to disk.
 pub(crate) struct Builder {
     meta: SnapshotMeta,
-    state: Vec<u8>,
+    state: SnapshotData,
     snapshots: Snapshots,
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
-        let state = std::mem::take(&mut self.state);
-        let saved = self.snapshots.save(self.meta.clone(), state.clone()).await;
-        saved.map_err(|error| engine::snapshot_error(&error))?;
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let state = Arc::clone(&self.state);
+        self.snapshots.save(self.meta.clone(), state).await?;
         Ok(Snapshot {
             meta: self.meta.clone(),
-            snapshot: Box::new(Cursor::new(state)),
+            snapshot: Arc::clone(&self.state),
         })
     }
 }

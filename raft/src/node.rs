@@ -4,28 +4,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use openraft::error::{
-    ChangeMembershipError, CheckIsLeaderError, ClientWriteError, ForwardToLeader, RaftError,
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, LinearizableReadError, RaftError};
+use openraft::{
+    ChangeMembers, Config, LinearizerOption, ReadPolicy, ServerState, SnapshotPolicy,
+    StepDownPolicy,
 };
-use openraft::{ChangeMembers, Config, SnapshotPolicy};
 use tokio::sync::watch;
 
 use crate::config::RaftConfig;
-use crate::elections::{Elections, Silence};
-use crate::engine::{self, Command, Engine};
+use crate::elections::{ENGINE_LEASE, Elections, Silence};
+use crate::engine::{self, Command, Engine, EngineFatal, EngineMetrics, ServerMetrics, Vote};
 use crate::error::{
     BarrierError, Fatal, InitializeError, MembershipError, ProposeError, StartError,
 };
 use crate::fs::Fs;
 use crate::handler::{Fork, Pieces};
+use crate::jitter;
 use crate::log::LogStore;
 use crate::machine::Machine;
 use crate::members::{Change, Seen};
-use crate::network::{Core, Network};
+use crate::network::Network;
 use crate::ports::{StateMachine, Transport};
 use crate::progress::Progress;
 use crate::repair;
@@ -41,10 +44,9 @@ mod tests;
 pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 /// Entries that one append carries at most; [`LogStore`] limits their bytes.
-pub(crate) const APPEND_ENTRIES_MAX: u64 = 300;
-pub(crate) const SNAPSHOT_PIECE_SIZE: u64 = 1 << 20;
-/// For a majority to answer: several times the way around the world.
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
+const APPEND_ENTRIES_MAX: u64 = 300;
+/// For a majority to answer. That can take two round trips, because openraft first waits for the heartbeat that is under way.
+const BARRIER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A running node of a quorum. Clones are the same node.
 ///
@@ -57,16 +59,17 @@ pub struct Raft {
 pub(crate) struct Inner {
     pub(crate) config: RaftConfig,
     pub(crate) engine: Engine,
-    core: Arc<Core>,
     pub(crate) log: LogStore,
     pub(crate) elections: Elections,
     /// What has arrived of the snapshot that a leader is sending.
-    pub(crate) pieces: tokio::sync::Mutex<Pieces>,
+    pub(crate) pieces: Mutex<Pieces>,
     pub(crate) fork: Fork,
     snapshots: Snapshots,
     pub(crate) network: Network,
     /// Shared by the commands under way. A transfer of the leadership takes it exclusively.
     pub(crate) proposing: tokio::sync::RwLock<()>,
+    /// Keeps the order of the commands that wait for a new leader to take office.
+    turn: tokio::sync::Mutex<()>,
     progress: Progress,
     applied: watch::Receiver<Option<LogIndex>>,
     leadership: watch::Receiver<Leadership>,
@@ -131,7 +134,7 @@ impl Raft {
         if config.segment_size <= 64 << 10 {
             return Err(StartError::Config("a segment must be larger than 64 KiB"));
         }
-        engine::seed_this_thread(config.seed);
+        jitter::seed_this_thread(config.seed);
         fs.create_dir(&dir).map_err(|source| StartError::Io {
             action: "create directory",
             path: dir.clone(),
@@ -154,7 +157,6 @@ impl Raft {
         }
         let silence = Silence::new();
         let is_aside = Arc::default();
-        let core = Arc::new(Core::default());
         let network = Network {
             transport,
             cluster: config.cluster,
@@ -166,9 +168,8 @@ impl Raft {
             heartbeat: config.timing.heartbeat,
             silence: silence.clone(),
             is_aside: Arc::clone(&is_aside),
-            core: Arc::clone(&core),
+            server: Arc::default(),
             log: log.clone(),
-            snapshots: snapshots.clone(),
         };
         let engine_config = Arc::new(engine_config(&config)?);
         let engine = Engine::new(
@@ -178,10 +179,10 @@ impl Raft {
             log.clone(),
             machine,
         );
-        let engine = crate::ticks::only_as_leader(engine)
+        let engine = engine
             .await
             .map_err(|error| StartError::Engine(fatal(error)))?;
-        core.set(Some(engine.clone()));
+        network.server.get_or_init(|| engine.server_metrics());
         let elections = Elections {
             node: config.node,
             directory: config.directory,
@@ -193,8 +194,7 @@ impl Raft {
         };
         let stood = elections.stand_if_alone(&engine).await;
         stood.map_err(|error| StartError::Engine(fatal(error)))?;
-        tokio::spawn(elections.clone().run(engine.clone(), network.clone()));
-        tokio::spawn(stand_still_while_blocked(engine.clone(), log.blocked()));
+        tokio::spawn(elections.clone().run(engine.clone()));
         tokio::spawn(log.look_for_space());
         tokio::spawn(snapshot_when_due(engine.clone(), snapshot_due));
         let (leadership, fatal) = watch_engine(&engine, &log, elections.silence.leader_lost());
@@ -202,14 +202,14 @@ impl Raft {
         let inner = Inner {
             config,
             engine,
-            core,
             log,
             elections,
-            pieces: tokio::sync::Mutex::default(),
+            pieces: Mutex::default(),
             fork: Fork::default(),
             snapshots,
             network,
             proposing: tokio::sync::RwLock::default(),
+            turn: tokio::sync::Mutex::default(),
             progress,
             applied,
             leadership,
@@ -247,12 +247,10 @@ impl Raft {
             .initialize(members)
             .await
             .map_err(|error| match error {
-                RaftError::APIError(error) => match error {
-                    openraft::error::InitializeError::NotAllowed(_) => InitializeError::NotEmpty,
-                    openraft::error::InitializeError::NotInMembers(_) => {
-                        InitializeError::NotAMember
-                    }
-                },
+                RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_)) => {
+                    InitializeError::NotEmpty
+                }
+                RaftError::APIError(_) => InitializeError::NotAMember,
                 RaftError::Fatal(error) => InitializeError::Stopped(fatal(error)),
             })
     }
@@ -280,15 +278,12 @@ impl Raft {
             });
         }
         let _proposing = inner.proposing.read().await;
-        let (term, leader) = inner.current_leader();
-        if leader != Some(inner.config.node) {
-            return Err(ProposeError::NotLeader { leader });
-        }
+        let term = inner.term_in_office().await;
+        let term = term.map_err(|leader| ProposeError::NotLeader { leader })?;
         let Some(_claim) = inner.log.claim(command.len()).await else {
             return Err(ProposeError::DiskFull);
         };
-        let taken = Arc::new(AtomicBool::new(false));
-        let command = Command::proposed(command, Arc::clone(&taken));
+        let command = Command(command.into());
         let written = tokio::select! {
             biased;
             written = inner.engine.client_write(command) => written,
@@ -299,20 +294,13 @@ impl Raft {
                 index: LogIndex(written.log_id.index),
                 response: written.data.0,
             }),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))
-                if taken.load(Ordering::Acquire) =>
-            {
-                Err(ProposeError::OutcomeUnknown)
-            }
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                 Err(ProposeError::NotLeader {
                     leader: forward.leader_id,
                 })
             }
-            // Only membership changes are answered so.
-            Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_))) => {
-                Err(ProposeError::OutcomeUnknown)
-            }
+            // The entry was cut off here, but another node may hold it and lead next.
+            Err(RaftError::APIError(_)) => Err(ProposeError::OutcomeUnknown),
             Err(RaftError::Fatal(error)) => Err(ProposeError::Stopped(fatal(error))),
         }
     }
@@ -322,7 +310,7 @@ impl Raft {
     ///
     /// # Errors
     ///
-    /// This node does not lead, or no majority answered within a second.
+    /// This node does not lead, or no majority answered within 1.5 s.
     pub async fn barrier(&self) -> Result<LogIndex, BarrierError> {
         let inner = &*self.inner;
         inner.check_running()?;
@@ -334,22 +322,24 @@ impl Raft {
         if inner.elections.is_aside.load(Ordering::Relaxed) {
             return Err(BarrierError::NoQuorum);
         }
+        let by_majority =
+            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(BARRIER_TIMEOUT);
         let confirmed = tokio::select! {
             biased;
-            confirmed = inner.engine.ensure_linearizable() => confirmed,
+            confirmed = inner.engine.ensure_linearizable(by_majority) => confirmed,
             () = tokio::time::sleep(BARRIER_TIMEOUT) => return Err(BarrierError::NoQuorum),
             () = inner.leadership_lost(term) => {
                 return Err(BarrierError::NotLeader { leader: inner.current_leader().1 });
             }
         };
         match confirmed {
-            Ok(read) => Ok(LogIndex(read.map_or(0, |id| id.index))),
-            Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(forward))) => {
+            Ok(read) => Ok(LogIndex(read.index())),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(BarrierError::NotLeader {
                     leader: forward.leader_id,
                 })
             }
-            Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                 Err(BarrierError::NoQuorum)
             }
             Err(RaftError::Fatal(error)) => Err(BarrierError::Stopped(fatal(error))),
@@ -400,7 +390,7 @@ impl Raft {
     pub async fn membership_after(&self, at: Option<LogIndex>) -> bool {
         let mut metrics = self.inner.engine.server_metrics();
         let changed = metrics
-            .wait_for(|now| now.membership_config.log_id().map(|id| LogIndex(id.index)) != at);
+            .wait_until(|now| now.membership_config.log_id().map(|id| LogIndex(id.index)) != at);
         changed.await.is_ok()
     }
 
@@ -412,7 +402,7 @@ impl Raft {
     /// A picture of this node now.
     pub fn metrics(&self) -> Metrics {
         let inner = &*self.inner;
-        let engine = inner.engine.metrics().borrow().clone();
+        let engine = inner.engine.metrics().borrow_watched().clone();
         let next = |index: Option<u64>| LogIndex(index.map_or(0, |index| index + 1));
         let index = |id: engine::LogId| LogIndex(id.index);
         let membership = engine.membership_config.membership();
@@ -428,7 +418,7 @@ impl Raft {
             .max(engine.last_applied.map(|id| id.index));
         Metrics {
             node: inner.config.node,
-            term: Term(engine.current_term),
+            term: Term(engine.vote.leader_id.term),
             leader: inner.current_leader().1,
             log_end: next(inner.log.last()),
             high_watermark: next(committed),
@@ -538,10 +528,8 @@ impl Raft {
     ) -> Result<LogIndex, MembershipError> {
         let inner = &*self.inner;
         inner.check_running()?;
-        let (term, leader) = inner.current_leader();
-        if leader != Some(inner.config.node) {
-            return Err(MembershipError::NotLeader { leader });
-        }
+        let term = inner.term_in_office().await;
+        let term = term.map_err(|leader| MembershipError::NotLeader { leader })?;
         let changed = tokio::select! {
             biased;
             changed = inner.engine.change_membership(change, keeps_learners) => changed,
@@ -549,21 +537,20 @@ impl Raft {
         };
         match changed {
             Ok(changed) => Ok(LogIndex(changed.log_id.index)),
-            // openraft says the same of a change that it took and then lost.
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(ForwardToLeader {
-                ..
-            }))) => Err(MembershipError::OutcomeUnknown),
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
                 Err(match error {
-                    ChangeMembershipError::InProgress(_) => MembershipError::InProgress,
                     ChangeMembershipError::EmptyMembership(_) => MembershipError::NoVoters,
                     ChangeMembershipError::LearnerNotFound(missing) => {
                         MembershipError::NotALearner {
                             node: missing.node_id,
                         }
                     }
+                    // The other errors belong to kinds of changes and quorums that this crate does not use.
+                    _ => MembershipError::InProgress,
                 })
             }
+            // A change may have two steps, and the first may have been taken.
+            Err(RaftError::APIError(_)) => Err(MembershipError::OutcomeUnknown),
             Err(RaftError::Fatal(error)) => Err(MembershipError::Stopped(fatal(error))),
         }
     }
@@ -611,7 +598,6 @@ impl Raft {
         if let Err(error) = self.inner.engine.shutdown().await {
             tracing::warn!(%error, "the consensus engine did not stop cleanly");
         }
-        self.inner.core.set(None);
         self.inner.snapshots.close().await;
         // An error was reported as fatal already; what was acknowledged is durable anyway.
         let _ = self.inner.log.flush().await;
@@ -634,22 +620,41 @@ impl Inner {
     /// Who leads, as far as this node can know: it hears of nothing while its log waits for space.
     fn current_leader(&self) -> (Term, Option<NodeId>) {
         let is_blocked = *self.log.blocked().borrow();
-        let metrics = self.engine.server_metrics();
-        let metrics = metrics.borrow();
+        let named = leadership_of(&self.engine.server_metrics().borrow_watched());
         let is_lost = *self.elections.silence.leader_lost().borrow();
-        let leader =
-            known_leader(metrics.id, metrics.current_leader, is_lost).filter(|_| !is_blocked);
-        (Term(metrics.vote.leader_id.term), leader)
+        let leader = known_leader(self.config.node, named.leader, is_lost).filter(|_| !is_blocked);
+        (named.term, leader)
+    }
+
+    /// Waits until this leader has committed an entry of its own term, because openraft refuses changes until then. Returns the
+    /// term, or who leads instead.
+    async fn term_in_office(&self) -> Result<Term, Option<NodeId>> {
+        let _turn = self.turn.lock().await;
+        let (term, leader) = self.current_leader();
+        if leader != Some(self.config.node) {
+            return Err(leader);
+        }
+        let is_in_office = |now: &EngineMetrics| {
+            let committed_in = now.cluster_committed.map(|id| Term(id.leader_id.term));
+            committed_in == Some(term) && now.last_quorum_acked.is_some()
+        };
+        let mut metrics = self.engine.metrics();
+        while !is_in_office(&metrics.borrow_and_update()) {
+            tokio::select! {
+                biased;
+                () = self.leadership_lost(term) => return Err(None),
+                // If the engine has stopped, the leadership is lost too.
+                _ = metrics.changed() => {}
+            }
+        }
+        Ok(term)
     }
 
     /// Returns once this node is known not to lead `term` any more, or can't know it because its log waits for space.
     async fn leadership_lost(&self, term: Term) {
         let mut metrics = self.engine.server_metrics();
-        let node = self.config.node;
-        let lost = metrics.wait_for(|metrics| {
-            let leader = (Term(metrics.vote.leader_id.term), metrics.current_leader);
-            leader != (term, Some(node))
-        });
+        let leader = Some(self.config.node);
+        let lost = metrics.wait_until(|now| leadership_of(now) != Leadership { term, leader });
         let mut blocked = self.log.blocked();
         tokio::select! {
             // Without a sender the engine is gone, and with it the leadership.
@@ -659,12 +664,29 @@ impl Inner {
     }
 }
 
+/// The durable vote's term, and its leader if that vote is still the current one.
+fn leadership_of(server: &ServerMetrics) -> Leadership {
+    let Vote {
+        leader_id,
+        committed,
+    } = server.vote;
+    let leader = leader_id.voted_for;
+    let is_current = committed && server.current_leader == Some(leader);
+    // A leader that has left the quorum keeps its vote.
+    let has_resigned =
+        leader == server.id && matches!(server.state, ServerState::Learner | ServerState::Follower);
+    Leadership {
+        term: Term(leader_id.term),
+        leader: (is_current && !has_resigned).then_some(leader),
+    }
+}
+
 /// The leader that the engine names, unless that is another node and has been silent for too long.
 fn known_leader(me: NodeId, named: Option<NodeId>, is_lost: bool) -> Option<NodeId> {
     named.filter(|leader| *leader == me || !is_lost)
 }
 
-fn fatal(error: openraft::error::Fatal<NodeId>) -> Fatal {
+fn fatal(error: impl std::error::Error + Send + Sync + 'static) -> Fatal {
     Fatal(Arc::new(error))
 }
 
@@ -673,15 +695,16 @@ fn engine_config(config: &RaftConfig) -> Result<Config, StartError> {
     let engine_config = Config {
         cluster_name: "ottla".to_owned(),
         heartbeat_interval: millis(config.timing.heartbeat),
-        // Only the lease counts: elections are this crate's own.
+        // Elections begin when this crate says so, and a leader that restarts waits for that too.
         enable_elect: false,
-        election_timeout_min: millis(config.timing.lease).saturating_sub(1),
-        election_timeout_max: millis(config.timing.lease),
-        snapshot_max_chunk_size: SNAPSHOT_PIECE_SIZE,
+        enable_leader_restore: Some(false),
+        election_timeout_min: millis(config.timing.lease),
+        election_timeout_max: millis(ENGINE_LEASE),
+        removed_leader_step_down: StepDownPolicy::After(millis(config.timing.heartbeat)),
+        // A member whose directory was restored from a backup gets its entries again.
+        allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every.max(1)),
         max_in_snapshot_log_to_keep: config.entries_kept,
-        // A follower that needs entries which are gone gets a snapshot, whatever the distance.
-        replication_lag_threshold: config.snapshot_every.saturating_add(config.entries_kept),
         max_payload_entries: APPEND_ENTRIES_MAX,
         ..Config::default()
     };
@@ -694,19 +717,12 @@ fn engine_config(config: &RaftConfig) -> Result<Config, StartError> {
 /// that are a little behind.
 async fn snapshot_when_due(engine: Engine, mut due: watch::Receiver<()>) {
     while due.changed().await.is_ok() {
-        let previous = engine.metrics().borrow().snapshot;
+        let previous = engine.metrics().borrow_watched().snapshot;
         // These fail only if the engine has stopped.
         if let Some(previous) = previous {
             drop(engine.trigger().purge_log(previous.index).await);
         }
         drop(engine.trigger().snapshot().await);
-    }
-}
-
-/// Stops the engine's clock while a write waits for space: its ticks would pile up in the engine's queue.
-async fn stand_still_while_blocked(engine: Engine, mut blocked: watch::Receiver<bool>) {
-    while blocked.changed().await.is_ok() {
-        engine.runtime_config().tick(!*blocked.borrow_and_update());
     }
 }
 
@@ -719,35 +735,21 @@ fn watch_engine(
     let (leadership, leadership_watch) = watch::channel(Leadership::default());
     let (fatal_sender, fatal_watch) = watch::channel(None);
     let mut metrics = engine.metrics();
+    let server = engine.server_metrics();
+    let node = server.borrow_watched().id;
     let mut log_failure = log.failure();
     let mut blocked = log.blocked();
     tokio::spawn(async move {
         loop {
-            // The engine stands still, and the others elect a leader of which it does not hear.
+            // This node refuses all calls, and the others elect a leader of which it does not hear.
             let is_blocked = *blocked.borrow_and_update();
             let is_lost = *leader_lost.borrow_and_update();
-            let now = {
-                let metrics = metrics.borrow_and_update();
-                let term = Term(metrics.current_term);
-                let stopped = metrics.running_state.clone().err();
-                (
-                    Leadership {
-                        term,
-                        leader: known_leader(metrics.id, metrics.current_leader, is_lost)
-                            .filter(|_| !is_blocked),
-                    },
-                    stopped,
-                )
-            };
-            leadership.send_if_modified(|current| {
-                let is_new = *current != now.0;
-                *current = now.0;
-                is_new
-            });
+            let stopped = metrics.borrow_and_update().running_state.clone().err();
+            let mut now = leadership_of(&server.borrow_watched());
+            now.leader = known_leader(node, now.leader, is_lost).filter(|_| !is_blocked);
+            leadership.send_if_modified(|current| std::mem::replace(current, now) != now);
             let log_failed = log_failure.borrow_and_update().clone();
-            let stopped = now
-                .1
-                .filter(|error| *error != openraft::error::Fatal::Stopped);
+            let stopped = stopped.filter(|error| *error != EngineFatal::Stopped);
             if let Some(reason) = log_failed.or_else(|| stopped.map(fatal)) {
                 fatal_sender.send_replace(Some(reason));
                 return;

@@ -30,13 +30,13 @@ pub trait StateMachine: Send + 'static {
     ) -> Result<(), Box<dyn Error + Send + Sync>>;
 }
 
-/// The kinds of calls between two nodes. Each has a connection of its own, so that an append's
-/// answer never queues behind a snapshot.
+/// The kinds of calls between two nodes. Each has a connection of its own, so that a heartbeat
+/// never queues behind entries or a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CallClass {
-    /// Votes and appends: small and urgent.
+    /// Votes and heartbeats: small and urgent.
     Consensus,
-    /// Pieces of a snapshot: large.
+    /// Entries and pieces of a snapshot: large.
     Snapshot,
 }
 

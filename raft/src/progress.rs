@@ -1,17 +1,15 @@
 //! How far each member is, and when it last had everything: what `DescribeQuorum` shows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use openraft::RaftMetrics;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::Instant;
 
-use crate::engine::Engine;
+use crate::engine::{Engine, EngineMetrics, Vote};
 use crate::metrics::Replica;
 use crate::network::Contacts;
-use crate::types::{LogIndex, Member, NodeId};
-
-type EngineMetrics = RaftMetrics<NodeId, Member>;
+use crate::types::{LogIndex, NodeId};
 
 /// When each member was last seen with all of the leader's log.
 #[derive(Clone, Debug, Default)]
@@ -24,8 +22,16 @@ impl Progress {
         let noted = progress.clone();
         let mut metrics = engine.metrics();
         tokio::spawn(async move {
+            let mut acknowledged = Acknowledged::default();
             while metrics.changed().await.is_ok() {
-                noted.note(&metrics.borrow_and_update());
+                let now = metrics.borrow_and_update();
+                noted.note(&now);
+                for node in acknowledged.lost_since_last(&now) {
+                    tracing::warn!(
+                        "the data directory of node {node} went back in time: it has lost metadata that it had acknowledged, \
+                         and now receives it again"
+                    );
+                }
             }
         });
         progress
@@ -79,5 +85,35 @@ impl Progress {
             (*node, replica)
         });
         replicas.collect()
+    }
+}
+
+/// The members that have acknowledged entries to this leader. openraft forgets that only of a member whose log has shrunk.
+#[derive(Default)]
+struct Acknowledged {
+    vote: Option<Vote>,
+    members: BTreeSet<NodeId>,
+}
+
+impl Acknowledged {
+    /// The members that have lost what they had acknowledged at the last call.
+    fn lost_since_last(&mut self, metrics: &EngineMetrics) -> Vec<NodeId> {
+        let Some(replication) = &metrics.replication else {
+            self.members.clear();
+            return Vec::new();
+        };
+        if self.vote.replace(metrics.vote) != Some(metrics.vote) {
+            self.members.clear();
+        }
+        self.members.retain(|node| replication.contains_key(node));
+        let mut lost = Vec::new();
+        for (node, matching) in replication {
+            if matching.is_some() {
+                self.members.insert(*node);
+            } else if self.members.remove(node) {
+                lost.push(*node);
+            }
+        }
+        lost
     }
 }

@@ -115,13 +115,12 @@ impl Call {
 }
 
 impl VoteRecord {
-    /// Whether the vote can exist. openraft panics on a leader without an id, and on a term that overflows.
+    /// Whether the vote can exist: a leader has an id, and openraft panics on a term that overflows.
     pub(crate) fn is_well_formed(self) -> bool {
         self.term <= u64::MAX / 2 && (self.voted_for.is_some() || !self.is_committed)
     }
 
-    /// Whether the two votes name different leaders of one term. Voters with restored disks can elect them, and openraft panics
-    /// when it compares them.
+    /// Whether the two votes name different leaders of one term, which voters with restored disks can elect.
     pub(crate) fn is_rival_of(self, other: Self) -> bool {
         self.is_committed && other.is_committed && self.term == other.term && self != other
     }

@@ -21,9 +21,10 @@ use tokio::sync::watch;
 
 use crate::archive::SnapshotRecord;
 use crate::config::IoMode;
-use crate::engine::{self, SnapshotMeta};
+use crate::engine::SnapshotMeta;
 use crate::error::StartError;
 use crate::fs::{self, Fs};
+use crate::jitter;
 
 const SUFFIX: &str = ".snapshot";
 const UNFINISHED: &str = "snapshot.unfinished";
@@ -71,7 +72,7 @@ pub(crate) struct Coverage {
 pub(crate) struct Current {
     pub(crate) meta: SnapshotMeta,
     pub(crate) path: PathBuf,
-    state: Arc<Vec<u8>>,
+    pub(crate) state: Arc<Vec<u8>>,
 }
 
 impl Current {
@@ -213,8 +214,7 @@ impl Snapshots {
 
     /// Makes a snapshot durable. An older one than the current is dropped. On a full disk it tries
     /// again until there is space.
-    pub(crate) async fn save(&self, meta: SnapshotMeta, state: Vec<u8>) -> io::Result<()> {
-        let state = Arc::new(state);
+    pub(crate) async fn save(&self, meta: SnapshotMeta, state: Arc<Vec<u8>>) -> io::Result<()> {
         let mut is_closing = self.0.is_closing.subscribe();
         loop {
             let saved = self.try_save(meta.clone(), Arc::clone(&state)).await;
@@ -250,7 +250,7 @@ impl Snapshots {
             }
             IoMode::Task { delay_max } => {
                 let delay_max = u64::try_from(delay_max.as_micros()).unwrap_or(u64::MAX);
-                let delay = Duration::from_micros(engine::random_up_to(delay_max));
+                let delay = Duration::from_micros(jitter::up_to(delay_max));
                 tokio::time::sleep(delay).await;
                 inner.save(meta, state)
             }

@@ -1,11 +1,15 @@
-//! Hands the leadership to a chosen voter. openraft 0.9 has no such operation.
+//! Hands the leadership to a chosen voter.
+//!
+//! openraft's own transfer needs messages that earlier releases lack, and a leader whose successor fails takes no command again.
 //!
 //! The leader holds back new commands, waits until the voter has its whole log, and asks it to stand for election at once. That
 //! is an ordinary election, so safety does not depend on anything in this file.
 
 use std::time::Duration;
 
-use tokio::time::{sleep, sleep_until, timeout};
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::{sleep, timeout};
 
 use crate::archive::VoteRecord;
 use crate::members::OrderError;
@@ -35,12 +39,12 @@ impl Raft {
         if let Some(elected) = elected.map_err(|_| OrderError::NotLeader)?
             && to != inner.config.node
         {
-            sleep_until(elected + inner.config.timing.lease).await;
+            sleep(inner.config.timing.lease.saturating_sub(elected.elapsed())).await;
         }
         let _no_commands = inner.proposing.write().await;
         let is_leader = |leader| leader == Some(inner.config.node);
         let mut metrics = inner.engine.metrics();
-        let caught_up = metrics.wait_for(|now| {
+        let caught_up = metrics.wait_until(|now| {
             let matching = now.replication.as_ref().and_then(|all| *all.get(&to)?);
             !is_leader(now.current_leader) || matching.map(|id| id.index) >= now.last_log_index
         });
@@ -66,7 +70,7 @@ impl Raft {
 impl Inner {
     /// Stands for election at the request of the leader that has `vote`. Returns whether this node does.
     pub(crate) fn stand_for(&self, vote: VoteRecord) -> bool {
-        let is_current = self.engine.server_metrics().borrow().vote == vote.into();
+        let is_current = self.engine.server_metrics().borrow_watched().vote == vote.into();
         if !is_current || !self.standing().may_stand() || self.elections.is_unfit() {
             return false;
         }
@@ -74,12 +78,12 @@ impl Inner {
         let (engine, timing) = (self.engine.clone(), self.config.timing);
         tokio::spawn(async move {
             // These calls fail only if the engine has stopped.
-            drop(engine.trigger().elect().await);
+            drop(engine.trigger().elect(false).await);
             // With three voters, the old leader's vote is enough. The others refuse theirs until their leases have ended.
             sleep(timing.lease + timing.spread / 10).await;
-            let now = engine.server_metrics().borrow().vote;
+            let now = engine.server_metrics().borrow_watched().vote;
             if !now.committed && now.leader_id.term == vote.term.saturating_add(1) {
-                drop(engine.trigger().elect().await);
+                drop(engine.trigger().elect(false).await);
             }
         });
         true

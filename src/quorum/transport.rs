@@ -1,6 +1,6 @@
 //! Calls to the other nodes of the quorum.
 //!
-//! - A connection for each kind of calls to each node, never shared: an append's answer must not queue behind a
+//! - A connection for each kind of calls to each node, never shared: a heartbeat must not queue behind entries or a
 //!   piece of a snapshot.
 //! - A node is looked for where `--peers` says, and where the membership says: one of them may be out of date, and
 //!   somebody else may answer there. The [`Roster`] keeps a copy of a cluster from calling the original.

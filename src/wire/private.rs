@@ -17,9 +17,9 @@ const ANSWER_HEADER_BYTES: usize = 4;
 pub enum PrivateApi {
     /// Who are you, and what do you know of a cluster?
     Hello = 30_000,
-    /// A vote or an append of the quorum.
+    /// A vote or a heartbeat of the quorum.
     Consensus = 30_001,
-    /// A piece of a snapshot of the quorum.
+    /// Entries or a piece of a snapshot of the quorum.
     Snapshot = 30_002,
     /// What a broker asks the controller for itself.
     Broker = 30_003,

@@ -1,7 +1,7 @@
 //! How long no leader was heard of, and how long that may last.
 
 use std::cmp::Ordering;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::WRITES_PER_ELECTION;
 use crate::config::Timing;
-use crate::engine;
-use crate::network::SYNC_MAX;
+use crate::jitter;
+use crate::log::SYNC_MAX;
 
 /// Doublings of the pause between elections that nobody won.
 const DOUBLINGS_MAX: u32 = 3;
@@ -88,6 +88,8 @@ struct Shared {
     heard: Mutex<Option<Instant>>,
     /// The elections in which this node has stood or voted since it last had a leader.
     elections: AtomicU32,
+    /// The last term in which this node has stood.
+    stood_in: AtomicU64,
     /// Whether any member has called this process.
     is_reached: AtomicBool,
     is_leader_lost: watch::Sender<bool>,
@@ -113,6 +115,7 @@ impl Silence {
             calls: AtomicUsize::new(0),
             heard: Mutex::default(),
             elections: AtomicU32::new(0),
+            stood_in: AtomicU64::new(0),
             is_reached: AtomicBool::new(false),
             is_leader_lost: watch::Sender::new(false),
         }))
@@ -138,11 +141,6 @@ impl Silence {
         self.0.is_leader_lost.subscribe()
     }
 
-    /// A value that changes when a leader calls, and when this node stands or votes.
-    pub(super) fn events(&self) -> (Option<Instant>, u32) {
-        (*self.heard(), self.0.elections.load(Relaxed))
-    }
-
     /// When a leader last called this process.
     pub(crate) fn heard(&self) -> MutexGuard<'_, Option<Instant>> {
         self.0.heard.lock().unwrap_or_else(PoisonError::into_inner)
@@ -152,7 +150,7 @@ impl Silence {
         self.0.is_reached.store(true, Relaxed);
     }
 
-    pub(super) fn is_reached(&self) -> bool {
+    pub(crate) fn is_reached(&self) -> bool {
         self.0.is_reached.load(Relaxed)
     }
 
@@ -176,10 +174,12 @@ impl Silence {
         }
     }
 
-    /// This node stands for election.
-    pub(super) fn stood(&self) {
-        self.0.elections.fetch_add(1, Relaxed);
-        self.lasting().since = Instant::now();
+    /// This node asks a voter for its vote in `term`.
+    pub(crate) fn stands_in(&self, term: u64) {
+        if self.0.stood_in.fetch_max(term, Relaxed) < term {
+            self.0.elections.fetch_add(1, Relaxed);
+            self.lasting().since = Instant::now();
+        }
     }
 
     /// This node asks for pre-votes.
@@ -218,7 +218,7 @@ impl Silence {
         let mut was_late = false;
         loop {
             let lasting = *self.lasting();
-            let limit = lasting.limit(timing, engine::random_share());
+            let limit = lasting.limit(timing, jitter::share());
             // What came while this task slept may have ended a while ago: that is not late.
             let mut due = (lasting.since + limit).max(Instant::now());
             sleep_until(due).await;

@@ -62,7 +62,7 @@ mod tests {
             (NodeId(*node), Member { directory, address })
         };
         let members: BTreeMap<_, _> = members.iter().map(member).collect();
-        Membership::new(vec![voters], members)
+        Membership::new(vec![voters], members).unwrap()
     }
 
     #[test]

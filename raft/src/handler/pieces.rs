@@ -1,20 +1,14 @@
-//! How much of a snapshot has arrived, so that a piece can be placed before openraft sees it.
-//!
-//! openraft seeks to whatever offset a piece names and writes there: in memory, everything before it
-//! is allocated.
+//! What has arrived of a snapshot. Pure.
 
 /// Bytes of a state that are taken at most. It is held in memory while it arrives, and no metadata
 /// come near this size: a sender of more is broken.
-pub(super) const SNAPSHOT_SIZE_MAX: u64 = 1 << 30;
+const SNAPSHOT_SIZE_MAX: usize = 1 << 30;
 
 /// The snapshot that is arriving.
-#[derive(Debug, Default)]
-pub(crate) struct Pieces(Option<Arriving>);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Arriving {
+#[derive(Default)]
+pub(crate) struct Pieces {
     snapshot: String,
-    size: u64,
+    state: Vec<u8>,
 }
 
 /// Why a piece has no place.
@@ -28,31 +22,39 @@ pub(super) enum Misplaced {
 }
 
 impl Pieces {
-    /// How much of `snapshot` will have arrived with the piece. It may repeat what was received.
-    pub(super) fn place(&self, snapshot: &str, offset: u64, len: usize) -> Result<u64, Misplaced> {
-        let arriving = self.0.as_ref();
-        let received = arriving
-            .filter(|arriving| arriving.snapshot == snapshot)
-            .map_or(0, |arriving| arriving.size);
-        if offset > received {
-            return Err(Misplaced::Gap { received });
-        }
-        let end = offset.saturating_add(u64::try_from(len).unwrap_or(u64::MAX));
-        if end > SNAPSHOT_SIZE_MAX {
-            return Err(Misplaced::TooLarge);
-        }
-        Ok(received.max(end))
+    /// Adds a piece of `snapshot`. It replaces whatever was received from `offset` on.
+    pub(super) fn add(
+        &mut self,
+        snapshot: &str,
+        offset: u64,
+        data: &[u8],
+    ) -> Result<(), Misplaced> {
+        let is_same = self.snapshot == snapshot;
+        let received = if is_same { self.state.len() } else { 0 };
+        let start = place(received, offset, data.len())?;
+        snapshot.clone_into(&mut self.snapshot);
+        self.state.truncate(start);
+        self.state.extend_from_slice(data);
+        Ok(())
     }
 
-    /// Notes that so much of `snapshot` has arrived.
-    pub(super) fn note(&mut self, snapshot: String, size: u64) {
-        self.0 = Some(Arriving { snapshot, size });
+    /// Returns the state, and forgets the snapshot.
+    pub(super) fn take(&mut self) -> Vec<u8> {
+        std::mem::take(self).state
     }
+}
 
-    /// Forgets the snapshot, as openraft does once the last piece came.
-    pub(super) fn take(&mut self) -> Self {
-        Self(self.0.take())
+/// Where a piece of `size` bytes begins, if it may follow the `received` ones.
+fn place(received: usize, offset: u64, size: usize) -> Result<usize, Misplaced> {
+    let start = usize::try_from(offset).ok();
+    let Some(start) = start.filter(|start| *start <= received) else {
+        let received = received as u64;
+        return Err(Misplaced::Gap { received });
+    };
+    if start.saturating_add(size) > SNAPSHOT_SIZE_MAX {
+        return Err(Misplaced::TooLarge);
     }
+    Ok(start)
 }
 
 #[cfg(test)]
@@ -61,35 +63,31 @@ mod tests {
 
     #[test]
     fn pieces_are_placed_up_to_what_was_received() {
+        let gap = |received| Err(Misplaced::Gap { received });
         let mut pieces = Pieces::default();
-        assert_eq!(pieces.place("a", 0, 10), Ok(10));
-        assert_eq!(
-            pieces.place("a", 1, 10),
-            Err(Misplaced::Gap { received: 0 })
-        );
-        pieces.note("a".to_owned(), 10);
-        assert_eq!(pieces.place("a", 10, 0), Ok(10));
-        assert_eq!(pieces.place("a", 10, 5), Ok(15));
+        assert_eq!(pieces.add("a", 1, b"bc"), gap(0));
+        assert_eq!(pieces.add("a", 0, b"ab"), Ok(()));
+        assert_eq!(pieces.add("a", 2, b"cd"), Ok(()));
         // A piece whose answer was lost comes again.
-        assert_eq!(pieces.place("a", 0, 4), Ok(10));
-        let gap = Err(Misplaced::Gap { received: 10 });
-        assert_eq!(pieces.place("a", 11, 1), gap);
-        assert_eq!(
-            pieces.place("b", 10, 1),
-            Err(Misplaced::Gap { received: 0 })
-        );
-        assert_eq!(pieces.place("b", 0, 1), Ok(1));
+        assert_eq!(pieces.add("a", 2, b"cd"), Ok(()));
+        assert_eq!(pieces.add("a", 5, b"f"), gap(4));
+        assert_eq!(pieces.add("b", 4, b"e"), gap(0));
+        assert_eq!(pieces.add("a", 4, b"e"), Ok(()));
+        assert_eq!(pieces.take(), b"abcde");
+    }
+
+    #[test]
+    fn another_snapshot_replaces_the_one_that_was_arriving() {
+        let mut pieces = Pieces::default();
+        assert_eq!(pieces.add("a", 0, b"abc"), Ok(()));
+        assert_eq!(pieces.add("b", 0, b"x"), Ok(()));
+        assert_eq!(pieces.take(), b"x");
     }
 
     #[test]
     fn a_snapshot_has_a_largest_size() {
-        let mut pieces = Pieces::default();
-        pieces.note("a".to_owned(), SNAPSHOT_SIZE_MAX);
-        assert_eq!(
-            pieces.place("a", SNAPSHOT_SIZE_MAX, 0),
-            Ok(SNAPSHOT_SIZE_MAX)
-        );
-        let placed = pieces.place("a", SNAPSHOT_SIZE_MAX, 1);
-        assert_eq!(placed, Err(Misplaced::TooLarge));
+        let end = SNAPSHOT_SIZE_MAX as u64;
+        assert_eq!(place(SNAPSHOT_SIZE_MAX, end, 0), Ok(SNAPSHOT_SIZE_MAX));
+        assert_eq!(place(SNAPSHOT_SIZE_MAX, end, 1), Err(Misplaced::TooLarge));
     }
 }

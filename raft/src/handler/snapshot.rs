@@ -1,58 +1,59 @@
-//! Takes the pieces of a snapshot.
+//! Collects the pieces of a snapshot, and hands the whole of it to openraft.
 
-use openraft::error::{InstallSnapshotError, RaftError};
-use openraft::raft::InstallSnapshotRequest;
+use std::sync::{Arc, PoisonError};
+
+use openraft::async_runtime::WatchReceiver as _;
 
 use super::pieces::Misplaced;
-use crate::engine::Types;
+use crate::archive::SnapshotRecord;
+use crate::engine::{Snapshot, Vote};
 use crate::node::Inner;
 use crate::rpc::{Answer, Refusal};
 
 impl Inner {
-    /// Hands a piece on if it continues what was received.
+    /// Takes a piece if it continues what was received, and installs the snapshot after the last one.
     pub(super) async fn take_piece(
         &self,
-        piece: InstallSnapshotRequest<Types>,
+        vote: Vote,
+        meta: SnapshotRecord,
+        offset: u64,
+        data: &[u8],
+        is_last: bool,
     ) -> Result<Answer, Refusal> {
         // The last piece would have openraft wait for the disk, and the whole node with it.
         if self.is_disk_full() {
             self.log.nudge();
             return Err(Refusal::DiskFull);
         }
-        // Held while openraft has the piece: what it received and what is noted here stay the same.
-        let mut pieces = self.pieces.lock().await;
-        let id = piece.meta.snapshot_id.clone();
-        let size = match pieces.place(&id, piece.offset, piece.data.len()) {
-            Ok(size) => size,
-            // The sender begins again.
-            Err(Misplaced::Gap { received }) => {
-                return Ok(Answer::SnapshotMismatch {
-                    expected: (id.clone(), received),
-                    found: (id, piece.offset),
-                });
-            }
-            Err(Misplaced::TooLarge) => return Err(Refusal::Malformed),
+        let own = self.engine.server_metrics().borrow_watched().vote;
+        let own_vote = Answer::Snapshot {
+            vote: (&own).into(),
         };
-        let (vote, is_last) = (piece.vote, piece.done);
-        // Should this call be dropped on the way, nobody knows what openraft did with the piece. To
-        // have forgotten all of the snapshot is then right: it is sent from its beginning.
-        let before = pieces.take();
-        let answer = match self.engine.install_snapshot(piece).await {
-            Ok(answer) => answer,
-            Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(error))) => {
-                return Ok(Answer::SnapshotMismatch {
-                    expected: (error.expect.id, error.expect.offset),
-                    found: (error.got.id, error.got.offset),
-                });
-            }
-            Err(RaftError::Fatal(_)) => return Err(Refusal::Stopped),
-        };
-        if vote < answer.vote {
-            // openraft doesn't look at what a former leader sends.
-            *pieces = before;
-        } else if !is_last {
-            pieces.note(id, size);
+        // A former leader's piece must not disturb the snapshot of its successor.
+        if own > vote {
+            return Ok(own_vote);
         }
+        let state = {
+            let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
+            match pieces.add(&meta.id, offset, data) {
+                Ok(()) if is_last => pieces.take(),
+                Ok(()) => return Ok(own_vote),
+                // The sender begins again.
+                Err(Misplaced::Gap { received }) => {
+                    return Ok(Answer::SnapshotMismatch {
+                        expected: (meta.id.clone(), received),
+                        found: (meta.id, offset),
+                    });
+                }
+                Err(Misplaced::TooLarge) => return Err(Refusal::Malformed),
+            }
+        };
+        let snapshot = Snapshot {
+            meta: meta.into(),
+            snapshot: Arc::new(state),
+        };
+        let answer = self.engine.install_full_snapshot(vote, snapshot).await;
+        let answer = answer.map_err(|_| Refusal::Stopped)?;
         Ok(Answer::Snapshot {
             vote: (&answer.vote).into(),
         })

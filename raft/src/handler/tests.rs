@@ -13,7 +13,7 @@ use crate::archive::{
 use crate::config::RaftConfig;
 use crate::fs::memory::Memory;
 use crate::ports::{CallClass, CallFuture, StateMachine, Transport, TransportError};
-use crate::types::{ClusterId, DirectoryId, LogIndex, Peer};
+use crate::types::{ClusterId, DirectoryId, LogIndex, NodeId, Peer};
 
 struct Nothing;
 

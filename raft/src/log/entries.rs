@@ -139,6 +139,19 @@ impl Entries {
         }
     }
 
+    /// Whether the log holds this very entry, or has purged up to it.
+    pub(super) fn has_passed(&self, id: LogIdRecord) -> bool {
+        let mut held = self.range(id.index..id.index + 1);
+        self.standing(id.index) == Standing::Purged || held.any(|slot| slot.term == id.term)
+    }
+
+    /// The highest index in `range` at which an entry is held.
+    pub(super) fn last_held_in(&self, range: Range<u64>) -> Option<u64> {
+        let last = range.end.min(self.end()).checked_sub(1)?;
+        let is_held = last >= range.start && self.standing(last) == Standing::Held;
+        is_held.then_some(last)
+    }
+
     /// Whether no log can hold both `id` and these entries up to `committed`. Where the entry at that index is unknown, the terms
     /// still tell, because they never fall within a log.
     pub(super) fn contradicts(&self, id: LogIdRecord, committed: LogIdRecord) -> bool {

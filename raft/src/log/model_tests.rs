@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{EntryPayload, RaftLogReader};
 use proptest::prelude::*;
@@ -10,7 +11,7 @@ use proptest::prelude::*;
 use super::LogStore;
 use crate::archive::LogIdRecord;
 use crate::config::{IoMode, RaftConfig};
-use crate::engine::{Command, Entry, Vote};
+use crate::engine::{Command, Entry, Flushed, Vote};
 use crate::fs::Fs;
 use crate::fs::memory::Memory;
 use crate::types::{ClusterId, DirectoryId, NodeId};
@@ -88,7 +89,7 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
                 };
                 let command = vec![u8::try_from(id.index % 251).unwrap(); size];
                 model.entries.push((id, command.clone()));
-                let payload = EntryPayload::Normal(Command::from_log(command.into()));
+                let payload = EntryPayload::Normal(Command(command.into()));
                 entries.push(Entry {
                     log_id: id.into(),
                     payload,
@@ -105,11 +106,13 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
                 .filter(|(id, _)| Some(id.index) <= committed)
                 .count();
             let keep = model.entries.len().saturating_sub(count).max(fixed);
-            if let Some((id, _)) = model.entries.get(keep).cloned() {
+            if keep < model.entries.len() {
                 model.entries.truncate(keep);
                 // Index and term name an entry: what comes in its place is of a later leader.
                 model.term += 1;
-                log.truncate(id.into()).await.unwrap();
+                log.truncate_after(model.last().map(Into::into))
+                    .await
+                    .unwrap();
             }
         }
         Step::Purge(count) => {
@@ -170,7 +173,7 @@ async fn check(log: &mut LogStore, model: &Model) {
     let entries: Vec<_> = entries
         .into_iter()
         .map(|entry| match entry.payload {
-            EntryPayload::Normal(command) => (entry.log_id.into(), command.bytes.to_vec()),
+            EntryPayload::Normal(command) => (entry.log_id.into(), command.0.to_vec()),
             other => panic!("{other:?}"),
         })
         .collect();
@@ -183,6 +186,45 @@ async fn check(log: &mut LogStore, model: &Model) {
     assert_eq!(log.read_vote().await.unwrap(), model.vote);
     let committed = log.read_committed().await.unwrap();
     assert_eq!(committed.map(LogIdRecord::from), model.committed);
+}
+
+/// Q1: a majority can commit an entry before it is written here. If the committed index came first in the file, a power cut could
+/// leave it with the older entry that this one replaces.
+#[tokio::test(start_paused = true)]
+async fn the_committed_index_is_written_after_its_entry() {
+    let fs = Memory::default();
+    let mut log = open(&fs);
+    let id = LogIdRecord { term: 7, index: 0 };
+    let entry = Entry {
+        log_id: id.into(),
+        payload: EntryPayload::Normal(Command("the command".into())),
+    };
+    log.append([entry], Flushed::noop()).await.unwrap();
+    log.save_committed(Some(id.into())).await.unwrap();
+    log.flush().await.unwrap();
+    let path = PathBuf::from("/log").join(super::segment::name(1));
+    let bytes = crate::fs::read_all(&fs, &path).unwrap();
+    let find = |part: &[u8]| bytes.windows(part.len()).position(|it| it == part).unwrap();
+    // The entry's own id follows its command.
+    assert!(find(b"the command") < find(&crate::archive::to_bytes(&id)));
+}
+
+/// A leader applied and acknowledged what only its followers had written, so a recovery from its disk lost that.
+#[tokio::test(start_paused = true)]
+async fn an_entry_is_sent_at_once_and_applied_only_when_it_is_durable() {
+    let mut log = open(&Memory::default());
+    // The second entry replaces one that is durable.
+    for term in [1, 2] {
+        let entry = Entry {
+            log_id: LogIdRecord { term, index: 0 }.into(),
+            payload: EntryPayload::Blank,
+        };
+        log.append([entry], Flushed::noop()).await.unwrap();
+        let to_send = log.limited_get_log_entries(0, 1).now_or_never();
+        assert_eq!(to_send.unwrap().unwrap().len(), 1);
+        assert!(log.try_get_log_entries(0..1).now_or_never().is_none());
+        assert_eq!(log.try_get_log_entries(0..1).await.unwrap().len(), 1);
+    }
 }
 
 proptest! {

@@ -65,7 +65,7 @@ async fn a_large_entry_is_written_into_a_file_that_was_made_before_it_was_taken(
     let mut log = open(&memory);
     assert!(log.has_room(400 << 10).await);
     let spare = memory.open(Path::new("/log/spare.log")).unwrap();
-    let command = Command::from_log(vec![7; 400 << 10].into());
+    let command = Command(vec![7; 400 << 10].into());
     let entry = Entry {
         log_id: LogIdRecord { term: 1, index: 0 }.into(),
         payload: EntryPayload::Normal(command),

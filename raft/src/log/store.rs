@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
-use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -23,11 +23,10 @@ use super::writes::Writes;
 use crate::archive::{self, EntryRecord, LogIdRecord, VoteRecord};
 use crate::config::RaftConfig;
 use crate::convert;
-use crate::engine::{self, Entry, LogFlushed, LogId, StorageError, Types, Vote};
+use crate::engine::{Entry, Flushed, LogId, Types, Vote};
 use crate::error::{Fatal, StartError};
 use crate::fs::{Fs, is_full, list_if_there};
 use crate::snapshot::Coverage;
-use crate::types::NodeId;
 
 /// An attempt to make a segment briefly takes the disk's last space, so attempts are rare.
 const SPACE_CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -35,8 +34,8 @@ const SPACE_CHECK_EVERY: Duration = Duration::from_secs(5);
 const READ_SIZE_MAX: usize = 1 << 20;
 /// How long a committed index may wait for a write that carries it.
 const COMMITTED_DELAY: Duration = Duration::from_millis(50);
-/// openraft waits for each append and vote; only notices and truncations queue behind them.
-const QUEUE_MAX: usize = 256;
+/// Jobs that wait for the writer at most. openraft stands still while the queue is full.
+pub(super) const QUEUE_MAX: usize = 256;
 /// How long a large entry is refused without another attempt. A leader repeats its call at once, and each attempt fills the disk.
 const REFUSAL_STANDS: Duration = Duration::from_secs(1);
 
@@ -61,8 +60,8 @@ pub(super) struct Shared {
     pub(super) room: Room,
     pub(super) writes: Writes,
     failure: watch::Sender<Option<Fatal>>,
-    /// Changes with each append and each commit.
-    growth: watch::Sender<()>,
+    /// The index of the first entry that is not yet durable here. It changes only while the state is locked.
+    durable_end: watch::Sender<u64>,
     /// A full disk is an error from now on.
     is_closing: AtomicBool,
 }
@@ -92,41 +91,16 @@ impl State {
         };
     }
 
-    fn append(&mut self, id: LogIdRecord, archive: Bytes, ops: &mut Vec<Op>) -> Result<(), Gap> {
-        match self.entries.standing(id.index) {
-            // A snapshot covers it: it is committed, and nobody will read it here.
-            Standing::Purged => return Ok(()),
-            // openraft truncates first; that a new entry replaces the old ones holds regardless.
-            Standing::Held => ops.push(self.truncate(id.index)),
-            Standing::Free => {}
-        }
-        self.entries.append(id, archive.clone())?;
-        ops.push(Op::Entry { id, archive });
-        Ok(())
-    }
-
-    fn truncate(&mut self, since: u64) -> Op {
-        self.entries.truncate(since);
-        Op::Truncate {
-            since,
-            last: self.entries.last(),
-        }
-    }
-
     /// The last entry that is known to be committed. A received snapshot can be ahead of the committed index.
     fn last_committed(&self) -> Option<LogIdRecord> {
         let known = self.committed.into_iter().chain(self.entries.purged());
         known.max_by_key(|id| id.index)
     }
 
-    /// The committed index, if it is to be written.
-    pub(super) fn pending_committed(&self) -> Option<LogIdRecord> {
-        self.committed.filter(|_| self.is_committed_pending)
-    }
-
-    /// It is on its way to the disk.
-    pub(super) fn note_committed(&mut self, written: LogIdRecord) {
-        self.is_committed_pending = self.committed != Some(written);
+    /// The committed index, if it is yet to be written. The caller writes it.
+    pub(super) fn take_pending_committed(&mut self) -> Option<LogIdRecord> {
+        let is_pending = std::mem::take(&mut self.is_committed_pending);
+        self.committed.filter(|_| is_pending)
     }
 }
 
@@ -144,6 +118,40 @@ impl Shared {
             Some(fatal) => Err(io::Error::other(fatal.clone())),
             None => Ok(()),
         }
+    }
+
+    /// These entries were synced. Those that were truncated meanwhile do not count.
+    pub(super) fn note_durable(&self, ids: &[LogIdRecord]) {
+        self.with_state(|state| {
+            if let Some(last) = ids.iter().rfind(|id| state.entries.has_passed(**id)) {
+                self.durable_end.send_replace(last.index + 1);
+            }
+        });
+    }
+
+    /// Drops the entries from `since` on, and returns what is to be written for that.
+    fn truncate(&self, state: &mut State, since: u64) -> Op {
+        self.durable_end.send_modify(|end| *end = since.min(*end));
+        state.entries.truncate(since);
+        Op::Truncate {
+            since,
+            last: state.entries.last(),
+        }
+    }
+
+    fn append(&self, id: LogIdRecord, archive: Bytes, ops: &mut Vec<Op>) -> Result<(), Gap> {
+        self.with_state(|state| {
+            match state.entries.standing(id.index) {
+                // A snapshot covers it: it is committed, and nobody will read it here.
+                Standing::Purged => return Ok(()),
+                // openraft truncates first; that a new entry replaces the old ones holds regardless.
+                Standing::Held => ops.push(self.truncate(state, id.index)),
+                Standing::Free => {}
+            }
+            state.entries.append(id, archive.clone())?;
+            ops.push(Op::Entry { id, archive });
+            Ok(())
+        })
     }
 
     /// Notes whether the next segment could be made.
@@ -215,10 +223,7 @@ impl LogStore {
         config: &RaftConfig,
         coverage: Option<watch::Receiver<Coverage>>,
     ) -> Result<Self, StartError> {
-        let mut recovered = recovery::open(&**fs, &dir, config.segment_size)?;
-        recovered.vote = recovered
-            .vote
-            .map(|vote| without_leadership(vote, config.node));
+        let recovered = recovery::open(&**fs, &dir, config.segment_size)?;
         let active = &recovered.active;
         let left = active.size.saturating_sub(active.position);
         let next = if recovered.has_spare {
@@ -231,7 +236,7 @@ impl LogStore {
             room: Room::new(left, next),
             writes: Writes::default(),
             failure: watch::Sender::new(None),
-            growth: watch::Sender::new(()),
+            durable_end: watch::Sender::new(recovered.entries.last().map_or(0, |id| id.index + 1)),
             is_closing: AtomicBool::new(false),
         });
         let (queue, jobs) = mpsc::channel(QUEUE_MAX);
@@ -261,7 +266,7 @@ impl LogStore {
         self.shared.room.is_full()
     }
 
-    /// `true` while a write waits for space: openraft waits for it, and answers nothing.
+    /// `true` while a write waits for space.
     pub(crate) fn blocked(&self) -> watch::Receiver<bool> {
         self.shared.room.blocked()
     }
@@ -300,7 +305,7 @@ impl LogStore {
         if self.shared.room.has_in_active(size) {
             return true;
         }
-        let size = size.saturating_add(self.claimed());
+        let size = size.saturating_add(self.shared.room.claimed());
         let mut refused = self.refused.lock().await;
         if refused.is_some_and(|(at, least)| size >= least && at.elapsed() < REFUSAL_STANDS) {
             return false;
@@ -320,11 +325,6 @@ impl LogStore {
         }
         *refused = (!is_made).then(|| (Instant::now(), size));
         is_made
-    }
-
-    /// Bytes of the commands that this node has proposed and not yet applied.
-    pub(crate) fn claimed(&self) -> usize {
-        self.shared.room.claimed()
     }
 
     /// Claims room for a command, for as long as it is under way. `None` if the disk is full.
@@ -359,9 +359,9 @@ impl LogStore {
         }
     }
 
-    /// Changes whenever entries are appended or committed.
-    pub(crate) fn growth(&self) -> watch::Receiver<()> {
-        self.shared.growth.subscribe()
+    /// Whether a write waits for space, or for a disk that hangs.
+    pub(crate) fn is_stalled(&self) -> bool {
+        *self.blocked().borrow() || self.shared.writes.is_overdue()
     }
 
     /// Whether this node has stored a vote of a later term than that of `vote`.
@@ -403,19 +403,19 @@ impl LogStore {
         self.has_ordinary_room(usize::MAX).await
     }
 
-    /// Has a snapshot up to `snapshot` take the place of a log whose last entry sorts before it.
+    /// Has a snapshot up to `snapshot` take the place of a log that lacks that entry.
     ///
-    /// The power went between a received snapshot and the removal of what it replaces. openraft
+    /// The power went between a snapshot and the write that brings the log up to it. openraft
     /// would clean up too, but it has taken the membership from the log by then: from entries behind
     /// the snapshot's index that conflict with it, and that no majority ever had.
     pub(crate) async fn replace_if_older(&self, snapshot: LogId) -> io::Result<()> {
         let truncated = self.shared.with_state(|state| {
             let last = state.entries.last().map(LogId::from);
-            if last >= Some(snapshot) {
+            if state.entries.has_passed(snapshot.into()) {
                 return None;
             }
             let front = state.entries.purged().map_or(0, |purged| purged.index + 1);
-            let truncated = state.truncate(front);
+            let truncated = self.shared.truncate(state, front);
             state.entries.purge(snapshot.into());
             Some((truncated, last))
         });
@@ -494,6 +494,23 @@ impl LogStore {
         Ok(())
     }
 
+    /// Waits until the entries that the log holds in `range` are durable.
+    async fn wait_until_durable(&self, range: Range<u64>) -> io::Result<()> {
+        let held = self
+            .shared
+            .with_state(|state| state.entries.last_held_in(range));
+        let Some(last) = held else {
+            return Ok(());
+        };
+        let (mut durable_end, mut failure) = (self.shared.durable_end.subscribe(), self.failure());
+        tokio::select! {
+            biased;
+            _ = durable_end.wait_for(|end| *end > last) => return Ok(()),
+            _ = failure.wait_for(Option::is_some) => {}
+        }
+        self.shared.failure()
+    }
+
     fn flush_soon(&self) {
         if self.is_flush_due.swap(true, Ordering::Relaxed) {
             return;
@@ -537,19 +554,10 @@ impl LogStore {
     }
 }
 
-/// A leader that restarts is a follower: it has forgotten how far it had committed, so a barrier in
-/// its old term would miss commands that it acknowledged itself (Q3). openraft would have it lead on
-/// in the same term. That a majority had granted the vote is safe to forget: who was voted for stays.
-fn without_leadership(vote: VoteRecord, node: NodeId) -> VoteRecord {
-    let is_own = vote.voted_for == Some(node.0);
-    VoteRecord {
-        is_committed: vote.is_committed && !is_own,
-        ..vote
-    }
-}
-
 impl RaftLogReader<Types> for LogStore {
-    async fn try_get_log_entries<R>(&mut self, range: R) -> Result<Vec<Entry>, StorageError>
+    /// openraft reads this way what it applies, as soon as any majority has it. A node applies only what is on its own disk, so
+    /// that a recovery of the quorum from this node alone keeps all that it has shown or acknowledged.
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
@@ -563,24 +571,24 @@ impl RaftLogReader<Types> for LogStore {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
+        self.wait_until_durable(start..end).await?;
         self.read(start, end, usize::MAX)
-            .map_err(|error| engine::read_error(&error))
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, StorageError> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.shared.with_state(|state| state.vote).map(Into::into))
+    }
+
+    /// openraft reads this way what it sends to followers, while it is still being written here.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read(start, end, READ_SIZE_MAX)
-            .map_err(|error| engine::read_error(&error))
     }
 }
 
 impl RaftLogStorage<Types> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         Ok(self.shared.with_state(|state| LogState {
             last_purged_log_id: state.entries.purged().map(Into::into),
             last_log_id: state.entries.last().map(Into::into),
@@ -591,77 +599,61 @@ impl RaftLogStorage<Types> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let record = VoteRecord::from(vote);
-        let saved = self.submit_and_wait(vec![Op::Vote(record)]).await;
-        saved.map_err(|error| engine::write_error(&error))?;
+        self.submit_and_wait(vec![Op::Vote(record)]).await?;
         self.shared.with_state(|state| state.vote = Some(record));
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.shared.with_state(|state| state.vote).map(Into::into))
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.shared.with_state(|state| {
             state.committed = committed.map(Into::into);
             state.is_committed_pending = true;
         });
-        self.shared.growth.send_replace(());
         self.flush_soon();
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self
             .shared
             .with_state(|state| state.committed)
             .map(Into::into))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: Flushed) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut ops = Vec::new();
         for entry in entries {
-            if let EntryPayload::Normal(command) = &entry.payload {
-                command.mark_taken();
-            }
             let record = EntryRecord::from(&entry);
             let archive = Bytes::from(archive::to_bytes(&record));
-            let id = record.id;
-            let appended = self
-                .shared
-                .with_state(|state| state.append(id, archive, &mut ops));
-            appended.map_err(|gap| engine::write_error(&gap))?;
+            let appended = self.shared.append(record.id, archive, &mut ops);
+            appended.map_err(io::Error::other)?;
         }
-        self.shared.growth.send_replace(());
-        let submitted = self.submit(ops, Done::Append(callback)).await;
-        submitted.map_err(|error| engine::write_error(&error))
+        self.submit(ops, Done::Append(callback)).await
     }
 
-    async fn truncate(&mut self, since: LogId) -> Result<(), StorageError> {
-        let op = self.shared.with_state(|state| state.truncate(since.index));
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let since = last.map_or(0, |id| id.index + 1);
+        let op = self
+            .shared
+            .with_state(|state| self.shared.truncate(state, since));
         // Nobody waits, and nothing is written yet: openraft truncates before it installs a snapshot
         // that replaces the entries, and a power cut in between must leave them, because this node
         // has acknowledged them. Whatever is written next takes the truncation along.
         self.shared.with_state(|state| state.truncations.push(op));
-        self.shared
-            .failure()
-            .map_err(|error| engine::write_error(&error))
+        self.shared.failure()
     }
 
-    async fn purge(&mut self, upto: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let upto = LogIdRecord::from(upto);
         // openraft purges while a snapshot that it received is still on its way to disk.
-        self.wait_for_coverage(upto.index)
-            .await
-            .map_err(|error| engine::write_error(&error))?;
+        self.wait_for_coverage(upto.index).await?;
         self.shared.with_state(|state| state.entries.purge(upto));
-        let submitted = self.submit(vec![Op::Purge(upto)], Done::Nobody).await;
-        submitted.map_err(|error| engine::write_error(&error))
+        self.submit(vec![Op::Purge(upto)], Done::Nobody).await
     }
 }

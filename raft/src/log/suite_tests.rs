@@ -4,11 +4,12 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use openraft::testing::{StoreBuilder, Suite};
+use openraft::StorageError;
+use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::LogStore;
 use crate::config::{IoMode, RaftConfig};
-use crate::engine::{StorageError, Types};
+use crate::engine::Types;
 use crate::fs::Fs;
 use crate::fs::memory::Memory;
 use crate::machine::Machine;
@@ -40,7 +41,7 @@ impl StateMachine for Nothing {
 struct InMemory;
 
 impl StoreBuilder<Types, LogStore, Machine> for InMemory {
-    async fn build(&self) -> Result<((), LogStore, Machine), StorageError> {
+    async fn build(&self) -> Result<((), LogStore, Machine), StorageError<Types>> {
         let mut config = RaftConfig::new(ClusterId::default(), NodeId(0), DirectoryId::default());
         // Small enough for the suite's logs to cross segments.
         config.segment_size = 4 << 10;
@@ -53,7 +54,7 @@ impl StoreBuilder<Types, LogStore, Machine> for InMemory {
     }
 }
 
-#[test]
-fn the_storage_suite_of_openraft_passes() {
-    Suite::test_all(InMemory).unwrap();
+#[tokio::test]
+async fn the_storage_suite_of_openraft_passes() {
+    Suite::test_all(InMemory).await.unwrap();
 }

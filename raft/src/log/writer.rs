@@ -20,11 +20,12 @@ use super::frame::{self, Kind, Link, SegmentRecord};
 use super::recovery::Recovered;
 use super::room::Next;
 use super::segment;
-use super::store::Shared;
+use super::store::{QUEUE_MAX, Shared, State};
 use crate::archive::{self, LogIdRecord, VoteRecord};
 use crate::config::IoMode;
-use crate::engine::{self, LogFlushed};
+use crate::engine::Flushed;
 use crate::fs::{File, Fs, is_full};
+use crate::jitter;
 
 /// What is written together and completed together.
 pub(super) struct Job {
@@ -39,6 +40,7 @@ pub(super) enum Op {
         archive: Bytes,
     },
     Vote(VoteRecord),
+    Committed(LogIdRecord),
     Truncate {
         since: u64,
         last: Option<LogIdRecord>,
@@ -51,7 +53,7 @@ pub(super) enum Op {
 /// Who waits for the sync.
 pub(super) enum Done {
     Nobody,
-    Append(LogFlushed),
+    Append(Flushed),
     Reply(oneshot::Sender<io::Result<()>>),
     /// Asks for a spare that takes so many bytes of entries, and is told whether the disk had space for it.
     Room(usize, oneshot::Sender<bool>),
@@ -68,20 +70,28 @@ pub(super) struct Sealed {
 }
 
 /// Jobs under way: what is still to be written, and who waits for all of it.
+#[derive(Default)]
 struct Group {
     ops: VecDeque<Op>,
+    /// The ids of all its entries, in the order of writing.
+    entries: Vec<LogIdRecord>,
+    /// Bytes of those entries.
+    size: usize,
     waiting: Vec<Done>,
 }
 
 impl Group {
-    fn of(jobs: &mut Vec<Job>) -> Self {
-        let mut group = Self {
-            ops: VecDeque::new(),
-            waiting: Vec::with_capacity(jobs.len()),
-        };
-        for job in jobs.drain(..) {
+    fn of(jobs: Vec<Job>) -> Self {
+        let mut group = Self::default();
+        for job in jobs {
             group.ops.extend(job.ops);
             group.waiting.push(job.done);
+        }
+        for op in &group.ops {
+            if let Op::Entry { id, archive } = op {
+                group.entries.push(*id);
+                group.size += archive.len();
+            }
         }
         group
     }
@@ -107,8 +117,6 @@ enum Spare {
     Ready,
 }
 
-/// Jobs that one group takes at most.
-const GROUP_MAX: usize = 256;
 /// Between two tries to write on a full disk.
 const SPACE_DELAY: Duration = Duration::from_secs(1);
 
@@ -199,10 +207,8 @@ impl Writer {
 
     fn run_on_thread(mut self, mut queue: mpsc::Receiver<Job>) {
         self.keep_house();
-        let mut jobs = Vec::new();
-        while queue.blocking_recv_many(&mut jobs, GROUP_MAX) > 0 {
-            self.shared.writes.begin();
-            let mut group = Group::of(&mut jobs);
+        while let Some(first) = queue.blocking_recv() {
+            let mut group = self.begin_group(first, &mut queue);
             while !self.run_group(&mut group) {
                 #[expect(
                     clippy::disallowed_methods,
@@ -216,17 +222,30 @@ impl Writer {
 
     async fn run_on_runtime(mut self, mut queue: mpsc::Receiver<Job>, delay_us_max: u64) {
         self.keep_house();
-        let mut jobs = Vec::new();
-        while queue.recv_many(&mut jobs, GROUP_MAX).await > 0 {
-            self.shared.writes.begin();
-            let delay = Duration::from_micros(engine::random_up_to(delay_us_max));
+        while let Some(first) = queue.recv().await {
+            let mut group = self.begin_group(first, &mut queue);
+            let delay = Duration::from_micros(jitter::up_to(delay_us_max));
             tokio::time::sleep(delay).await;
-            let mut group = Group::of(&mut jobs);
             while !self.run_group(&mut group) {
                 tokio::time::sleep(SPACE_DELAY).await;
             }
             self.keep_house();
         }
+    }
+
+    /// Takes all jobs that wait. The committed index rides along: losing it costs a slower start, never an entry.
+    ///
+    /// A majority can commit an entry that is not yet written here. So the index is read before the queue is emptied, and is
+    /// written last. Otherwise a start after a power cut could apply the older entry that the committed one replaces (Q1).
+    fn begin_group(&self, first: Job, queue: &mut mpsc::Receiver<Job>) -> Group {
+        let committed = self.shared.with_state(State::take_pending_committed);
+        let mut jobs = vec![first];
+        let waiting = std::iter::from_fn(|| queue.try_recv().ok());
+        jobs.extend(waiting.take(QUEUE_MAX));
+        let mut group = Group::of(jobs);
+        group.ops.extend(committed.map(Op::Committed));
+        self.shared.writes.begin(group.size);
+        group
     }
 
     /// Writes the group and tells who waits; `false` if it has to be run again because the disk is full.
@@ -237,14 +256,15 @@ impl Writer {
             return false;
         }
         self.shared.room.set_blocked(false);
-        if let Err(error) = &result {
-            self.shared.fail(error);
+        match &result {
+            Ok(()) => self.shared.note_durable(&group.entries),
+            Err(error) => self.shared.fail(error),
         }
         for done in group.waiting.drain(..) {
             let result = result.as_ref().copied().map_err(copy_of);
             match done {
                 Done::Nobody => {}
-                Done::Append(callback) => callback.log_io_completed(result),
+                Done::Append(callback) => callback.io_completed(result),
                 // Fails if the caller no longer waits.
                 Done::Reply(sender) => drop(sender.send(result)),
                 Done::Sealed(sender) => {
@@ -267,7 +287,6 @@ impl Writer {
     /// Each step is done or not, so that the rest can be tried again.
     fn write(&mut self, ops: &mut VecDeque<Op>) -> io::Result<()> {
         self.shared.failure()?;
-        self.push_committed()?;
         while let Some(op) = ops.front() {
             self.push_op(op)?;
             ops.pop_front();
@@ -294,19 +313,6 @@ impl Writer {
         Ok(())
     }
 
-    /// The committed index rides along: losing it costs a slower start, never an entry.
-    fn push_committed(&mut self) -> io::Result<()> {
-        let pending = self.shared.with_state(|state| state.pending_committed());
-        let Some(committed) = pending else {
-            return Ok(());
-        };
-        self.push(Kind::Committed, &archive::to_bytes(&committed), None)?;
-        self.state.committed = Some(committed);
-        self.shared
-            .with_state(|state| state.note_committed(committed));
-        Ok(())
-    }
-
     fn push_op(&mut self, op: &Op) -> io::Result<()> {
         match *op {
             Op::Entry { id, ref archive } => {
@@ -316,6 +322,10 @@ impl Writer {
             Op::Vote(vote) => {
                 self.push(Kind::Vote, &archive::to_bytes(&vote), None)?;
                 self.state.vote = Some(vote);
+            }
+            Op::Committed(id) => {
+                self.push(Kind::Committed, &archive::to_bytes(&id), None)?;
+                self.state.committed = Some(id);
             }
             Op::Truncate { since, last } => {
                 self.push(Kind::Truncate, &archive::to_bytes(&since), None)?;

@@ -7,6 +7,10 @@ use tokio::time::Instant;
 
 /// An idle log makes no new measurement, so an older one says too little about the disk.
 const COUNTS_FOR: Duration = Duration::from_secs(30);
+/// How long a write may take before a leader falls silent: a slow sync should not cost an election, a disk that hangs should.
+pub(crate) const SYNC_MAX: Duration = Duration::from_secs(1);
+/// How much longer it may take for each KiB: the disk may be as slow as 4 MiB a second.
+const KIB_SYNC_MAX: Duration = Duration::from_micros(250);
 
 #[derive(Debug, Default)]
 pub(crate) struct Writes(Mutex<Times>);
@@ -14,14 +18,18 @@ pub(crate) struct Writes(Mutex<Times>);
 #[derive(Debug, Default)]
 struct Times {
     begun: Option<Instant>,
+    /// Bytes of entries in the write that has begun.
+    size: usize,
     ended: Option<Instant>,
     /// The newest comes first.
     durations: [Duration; 3],
 }
 
 impl Writes {
-    pub(super) fn begin(&self) {
-        self.times().begun = Some(Instant::now());
+    pub(super) fn begin(&self, size: usize) {
+        let mut times = self.times();
+        times.begun = Some(Instant::now());
+        times.size = size;
     }
 
     /// The write has succeeded or failed. The time that it then waits for space does not count.
@@ -36,6 +44,12 @@ impl Writes {
     /// How long the write that is under way has taken so far.
     pub(crate) fn age(&self) -> Duration {
         self.times().begun.map_or(Duration::ZERO, |at| at.elapsed())
+    }
+
+    /// Whether the write that is under way takes longer than its size explains.
+    pub(super) fn is_overdue(&self) -> bool {
+        let kib = u32::try_from(self.times().size >> 10).unwrap_or(u32::MAX);
+        self.age() > SYNC_MAX + KIB_SYNC_MAX * kib
     }
 
     /// How long the last write took, or the current one if that is longer.

@@ -1,29 +1,25 @@
-//! How long a leader sends heartbeats while its engine waits for the disk, and which answers it refuses.
+//! How long a leader calls while it waits for its disk, and which answers it refuses.
 
 use std::path::PathBuf;
 
+use openraft::storage::RaftLogStorage as _;
+
 use super::*;
+use crate::archive::{LogIdRecord, VoteRecord};
 use crate::config::{IoMode, RaftConfig};
+use crate::engine::{Command, Entry, Flushed};
 use crate::fs::Fs;
 use crate::fs::memory::Memory;
 use crate::ports::CallFuture;
+use crate::types::DirectoryId;
 
-/// A peer that notes when it was last called.
-struct LastCall(Mutex<Instant>);
-
-impl Transport for LastCall {
-    fn call<'a>(&'a self, _: &'a Peer, _: CallClass, _: Vec<u8>, _: Duration) -> CallFuture<'a> {
-        *lock(&self.0) = Instant::now();
-        Box::pin(async { Ok(Vec::new()) })
-    }
-}
-
-/// Connects node 1 to node 2, which `transport` plays.
-async fn connect(transport: Arc<dyn Transport>) -> (Connection, LogStore, RaftConfig) {
+/// Connects node 1 to node 2, which `transport` plays. A write to the log of node 1 takes up to a day.
+async fn connect(transport: Arc<dyn Transport>) -> (Connection, LogStore) {
     let mut config = RaftConfig::new(ClusterId::default(), NodeId(1), DirectoryId::default());
     config.io = IoMode::Task {
-        delay_max: Duration::ZERO,
+        delay_max: Duration::from_hours(24),
     };
+    crate::jitter::seed_this_thread(Some(1));
     let fs: Arc<dyn Fs> = Arc::new(Memory::default());
     let log = LogStore::open(&fs, PathBuf::from("/log"), &config, None).unwrap();
     let mut network = Network {
@@ -37,28 +33,44 @@ async fn connect(transport: Arc<dyn Transport>) -> (Connection, LogStore, RaftCo
         heartbeat: config.timing.heartbeat,
         silence: Silence::new(),
         is_aside: Arc::default(),
-        core: Arc::default(),
+        server: Arc::default(),
         log: log.clone(),
-        snapshots: Snapshots::open(fs, PathBuf::from("/snapshots"), config.io).unwrap(),
     };
     let member = Member {
         directory: config.directory,
         address: String::new(),
     };
-    (network.new_client(NodeId(2), &member).await, log, config)
+    (network.new_client(NodeId(2), &member).await, log)
+}
+
+fn heartbeat() -> AppendEntriesRequest<Types> {
+    AppendEntriesRequest {
+        vote: Vote::new_committed(5, NodeId(1)),
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: None,
+    }
+}
+
+async fn is_answered(connection: &mut Connection) -> bool {
+    let option = RPCOption::new(Duration::ZERO);
+    connection.append_entries(heartbeat(), option).await.is_ok()
 }
 
 #[tokio::test(start_paused = true)]
-async fn heartbeats_wait_longer_for_a_large_write_but_not_for_ever() {
-    let peer = Arc::new(LastCall(Mutex::new(Instant::now())));
-    let (mut connection, log, config) = connect(peer.clone()).await;
+async fn a_leader_calls_for_longer_during_a_large_write_but_not_for_ever() {
     for (size, seconds) in [(100, 1), (8 << 20, 3)] {
-        let _claim = log.claim(size).await.unwrap();
-        let began = Instant::now();
-        connection.go_on_with_heartbeats(Vote::new_committed(1, config.node));
-        sleep(Duration::from_secs(20)).await;
-        let lasted = lock(&peer.0).duration_since(began);
-        assert_eq!((lasted + config.timing.heartbeat).as_secs(), seconds);
+        let peer = Arc::new(Always(Answer::Append(AppendAnswer::Success)));
+        let (mut connection, mut log) = connect(peer).await;
+        let entry = Entry {
+            log_id: LogIdRecord { term: 5, index: 0 }.into(),
+            payload: EntryPayload::Normal(Command(vec![0; size].into())),
+        };
+        log.append([entry], Flushed::noop()).await.unwrap();
+        sleep(Duration::from_secs(seconds).mul_f64(0.9)).await;
+        assert!(is_answered(&mut connection).await, "{size}");
+        sleep(Duration::from_millis(500)).await;
+        assert!(!is_answered(&mut connection).await, "{size}");
     }
 }
 
@@ -85,7 +97,7 @@ async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
             is_committed: true,
         })
     };
-    let unsent = crate::archive::LogIdRecord { term: 5, index: 99 };
+    let unsent = LogIdRecord { term: 5, index: 99 };
     for (answer, is_accepted) in [
         (AppendAnswer::Success, true),
         (leader(6, Some(3)), true),
@@ -95,14 +107,11 @@ async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
         (AppendAnswer::PartialSuccess(Some(unsent)), false),
     ] {
         let peer = Arc::new(Always(Answer::Append(answer.clone())));
-        let (mut connection, _, config) = connect(peer).await;
-        let request = AppendEntriesRequest {
-            vote: Vote::new_committed(5, config.node),
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        let result = connection.append_entries(request, RPCOption::new(ANSWER_TIMEOUT));
-        assert_eq!(result.await.is_ok(), is_accepted, "{answer:?}");
+        let (mut connection, _) = connect(peer).await;
+        assert_eq!(
+            is_answered(&mut connection).await,
+            is_accepted,
+            "{answer:?}"
+        );
     }
 }

@@ -53,7 +53,7 @@ fn membership<const N: usize>(voters: [u64; N]) -> Membership {
     };
     let members: BTreeMap<NodeId, Member> =
         voters.iter().map(|node| (*node, member.clone())).collect();
-    Membership::new(vec![voters], members)
+    Membership::new(vec![voters], members).unwrap()
 }
 
 fn open_log(fs: &Arc<dyn Fs>) -> LogStore {
@@ -64,17 +64,28 @@ fn open_log(fs: &Arc<dyn Fs>) -> LogStore {
 /// began with the voters that a conflicting entry behind the snapshot's index named.
 #[tokio::test]
 async fn a_log_older_than_the_snapshot_is_dropped_before_it_is_believed() {
+    start_with_a_replaced_log(1).await;
+}
+
+/// A later leader can commit entries of an earlier term over those of a leader in between.
+#[tokio::test]
+async fn a_log_that_conflicts_with_the_snapshot_is_dropped_even_if_its_term_is_later() {
+    start_with_a_replaced_log(4).await;
+}
+
+/// The log has entries of `term`, and the snapshot ends with an entry of term 3.
+async fn start_with_a_replaced_log(term: u64) {
     let fs: Arc<dyn Fs> = Arc::new(Memory::default());
     let mut log = open_log(&fs);
     let mut entries: Vec<Entry> = (0..8)
         .map(|index| Entry {
-            log_id: id(1, index),
+            log_id: id(term, index),
             payload: EntryPayload::Blank,
         })
         .collect();
     entries[0].payload = EntryPayload::Membership(membership([1, 2, 3]));
     entries[7].payload = EntryPayload::Membership(membership([1, 8, 9]));
-    log.save_vote(&Vote::new(3, NodeId(2))).await.unwrap();
+    log.save_vote(&Vote::new(5, NodeId(2))).await.unwrap();
     log.blocking_append(entries).await.unwrap();
     log.flush().await.unwrap();
     drop(log);
@@ -82,9 +93,8 @@ async fn a_log_older_than_the_snapshot_is_dropped_before_it_is_believed() {
     let meta = SnapshotMeta {
         last_log_id: Some(id(3, 5)),
         last_membership: StoredMembership::new(Some(id(1, 0)), membership([1, 2, 3])),
-        snapshot_id: "3-5".to_owned(),
     };
-    snapshots.unwrap().save(meta, Vec::new()).await.unwrap();
+    snapshots.unwrap().save(meta, Arc::default()).await.unwrap();
 
     let (files, dir) = (Arc::clone(&fs), PathBuf::from("/q"));
     let started = Raft::start(config(), files, dir, Arc::new(Nobody), Nothing).await;

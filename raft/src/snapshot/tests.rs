@@ -10,8 +10,7 @@ use crate::fs::memory::Memory;
 fn meta(index: u64) -> SnapshotMeta {
     SnapshotMeta {
         last_log_id: Some(LogIdRecord { term: 1, index }.into()),
-        last_membership: engine::StoredMembership::default(),
-        snapshot_id: format!("1-{index}"),
+        last_membership: crate::engine::StoredMembership::default(),
     }
 }
 
@@ -22,11 +21,14 @@ async fn the_newest_snapshot_is_there_while_the_next_is_synced() {
     let memory = Memory::default();
     let fs = Arc::new(memory.clone());
     let snapshots = Snapshots::open(fs, PathBuf::from("/s"), IoMode::Thread).unwrap();
-    snapshots.save(meta(1), b"one".to_vec()).await.unwrap();
+    snapshots
+        .save(meta(1), b"one".to_vec().into())
+        .await
+        .unwrap();
     let saving = {
         let _slow = memory.syncing.lock().unwrap();
         let saved = snapshots.clone();
-        let saving = tokio::spawn(async move { saved.save(meta(2), b"two".to_vec()).await });
+        let saving = tokio::spawn(async move { saved.save(meta(2), b"two".to_vec().into()).await });
         while memory.open(Path::new("/s/snapshot.unfinished")).is_err() {
             std::thread::yield_now();
         }

@@ -25,7 +25,6 @@ const SLOW_WRITE: Duration = Duration::from_millis(1400);
 /// Plays the fault with this index.
 pub(crate) async fn live(world: Rc<World>, fault: usize) {
     world.begin_as(false).await;
-    // This network loses the heartbeats that their sender no longer awaits, which over longer distances looks like a lost leader.
     world.network.set_distance(Duration::from_millis(
         world.rng(|rng| [0, 5, 27][rng.index(3)]),
     ));
@@ -85,7 +84,7 @@ pub(crate) async fn live(world: Rc<World>, fault: usize) {
 }
 
 /// Returns the leader that has committed a command, and its term.
-async fn commit(world: &World, name: &str, within: Duration) -> (NodeId, Term) {
+pub(crate) async fn commit(world: &World, name: &str, within: Duration) -> (NodeId, Term) {
     let (began, mut attempt) = (Instant::now(), 0);
     loop {
         for running in NODES.into_iter().filter_map(|node| world.node(node)) {

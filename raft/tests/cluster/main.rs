@@ -18,6 +18,7 @@ mod faulty;
 mod history;
 mod network;
 mod operated;
+mod timing;
 mod world;
 
 use std::cell::Cell;

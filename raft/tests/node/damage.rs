@@ -92,11 +92,18 @@ fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
     runtime().block_on(async {
         let disk = written(true).await;
         let whole = segment(&disk);
-        for frame in inspect::segment(&whole).map(Result::unwrap) {
+        let frames: Vec<_> = inspect::segment(&whole).map(Result::unwrap).collect();
+        let is_entry = |item: &Item| matches!(item, Item::Entry { .. });
+        let last_entry = frames.iter().rposition(|it| is_entry(&it.item)).unwrap();
+        for (at, frame) in frames.iter().enumerate() {
+            // Only the committed index follows the last entry, and the log is whole without it.
+            let is_whole = at > last_entry;
             let mut content = whole[..usize::try_from(frame.position).unwrap()].to_vec();
-            assert!(!is_salvaged(&with_segment(&disk, content.clone())).await);
+            let cut = with_segment(&disk, content.clone());
+            assert_eq!(is_salvaged(&cut).await, is_whole, "{frame:?}");
             content.resize(whole.len(), 0);
-            assert!(!is_salvaged(&with_segment(&disk, content)).await);
+            let zeroed = with_segment(&disk, content);
+            assert_eq!(is_salvaged(&zeroed).await, is_whole, "{frame:?}");
         }
         disk.mount().remove(Path::new(FIRST_SEGMENT)).unwrap();
         assert!(!is_salvaged(&disk).await);

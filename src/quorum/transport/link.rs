@@ -1,7 +1,7 @@
 //! One way to one node: a connection that may be open, or not yet, or not any more.
 //!
-//! - A task of its own opens it. openraft drops an append after a heartbeat and a vote after an election timeout; a
-//!   look-up of a name or a connect that takes longer would never come to its end within such a call. A call
+//! - A task of its own opens it. A look-up of a name or a connect may take longer than the call that needs
+//!   it, and would then never come to its end. A call
 //!   that gives up does not stop the task, and the next call finds the connection open.
 //! - One opening at a time; all who call meanwhile wait for that one.
 //! - Where a node may be is tried turn by turn: the address where it was found stays, after another one it is the next

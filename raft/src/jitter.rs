@@ -1,0 +1,38 @@
+//! The randomness of election timeouts and simulated delays. A seed makes it repeatable.
+
+use std::cell::Cell;
+use std::hash::{BuildHasher as _, RandomState};
+
+thread_local! {
+    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Makes the jitter of nodes on this thread repeatable; `None` leaves it to the system.
+pub(crate) fn seed_this_thread(seed: Option<u64>) {
+    SEED.set(seed);
+}
+
+/// A number in `0..=max`.
+pub(crate) fn up_to(max: u64) -> u64 {
+    next() % max.saturating_add(1)
+}
+
+/// A number between 0 and 1.
+pub(crate) fn share() -> f64 {
+    const STEPS: u32 = 1 << 16;
+    let step = u32::try_from(up_to(STEPS.into())).unwrap_or_default();
+    f64::from(step) / f64::from(STEPS)
+}
+
+/// Draws from this thread's seeded generator (`SplitMix64`), or from the random keys of the standard library's hash.
+fn next() -> u64 {
+    let Some(seed) = SEED.get() else {
+        return RandomState::new().hash_one(());
+    };
+    let state = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    SEED.set(Some(state));
+    let mut z = state;
+    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
+}

@@ -1,0 +1,63 @@
+//! The times that decision 0019 promises, on the virtual clock.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::faulty::commit;
+use crate::world::{NODES, World};
+use crate::{each_seed, on_virtual_clock, play};
+
+const WITHIN: Duration = Duration::from_secs(15);
+
+/// openraft takes commands only while a majority has answered a call that was sent within its lease. With a lease of 240 ms,
+/// these nodes would never take one.
+#[test]
+fn nodes_300_ms_apart_keep_their_leader_and_commit() {
+    for seed in 0..3 {
+        play(seed, async |world| {
+            world.begin_as(false).await;
+            world.network.set_distance(Duration::from_millis(300));
+            sleep(Duration::from_secs(5)).await;
+            let first = commit(&world, "first", WITHIN).await;
+            let leader = world.node(first.0).unwrap().raft;
+            for number in 0..5 {
+                assert_eq!(commit(&world, &number.to_string(), WITHIN).await, first);
+                leader.barrier().await.unwrap();
+            }
+        });
+    }
+}
+
+#[test]
+fn a_dead_leader_is_usually_replaced_within_half_a_second() {
+    let mut times = each_seed(15, |seed| on_virtual_clock(time_without_a_leader(seed)));
+    times.sort();
+    let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
+    println!("without a leader: {median:?} in the median, {longest:?} at most");
+    assert!(median < Duration::from_millis(500) || times.len() == 1);
+}
+
+async fn time_without_a_leader(seed: u64) -> Duration {
+    let world = World::new(seed);
+    world.begin_as(false).await;
+    world.network.set_distance(Duration::ZERO);
+    sleep(Duration::from_secs(1)).await;
+    let (leader, _) = commit(&world, "before", WITHIN).await;
+    world.stop(leader, false);
+    let died = Instant::now();
+    while !has_confirmed_leader(&world).await {
+        assert!(died.elapsed() < WITHIN, "liveness: no leader");
+        sleep(Duration::from_millis(2)).await;
+    }
+    died.elapsed()
+}
+
+async fn has_confirmed_leader(world: &World) -> bool {
+    for running in NODES.into_iter().filter_map(|node| world.node(node)) {
+        if running.raft.barrier().await.is_ok() {
+            return true;
+        }
+    }
+    false
+}
