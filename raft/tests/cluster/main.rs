@@ -2,7 +2,8 @@
 //!
 //! A seed is one history on a virtual clock: a cluster of three, or of one that grows, up to 200 ms apart; about twelve
 //! seconds of elections, power cuts, kills, partitions, snapshots, full and replaced disks under load; then peace, then
-//! the checks. A failure prints its seed; `OTTLA_SEED=n` runs that one, `OTTLA_SEEDS=n` the first n.
+//! the checks. A failure prints its seed; `OTTLA_SEED=n` runs that one, `OTTLA_SEEDS=n` the first n. A seed does
+//! not fix the order in which tokio wakes the tasks that wait for one `watch` channel, so a failure may need several runs to recur.
 //!
 //! The histories in [`operated`] have less load, more nodes, and an operator who changes the voters and recovers the quorum.
 
