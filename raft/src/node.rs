@@ -199,13 +199,14 @@ impl Raft {
         tokio::spawn(snapshot_when_due(engine.clone(), snapshot_due));
         let (leadership, fatal) = watch_engine(&engine, &log, elections.silence.leader_lost());
         let progress = Progress::start(&engine);
+        let fork = Fork::open(fs, &dir, &config, leadership.clone())?;
         let inner = Inner {
             config,
             engine,
             log,
             elections,
             pieces: Mutex::default(),
-            fork: Fork::default(),
+            fork,
             snapshots,
             network,
             proposing: tokio::sync::RwLock::default(),

@@ -3,34 +3,65 @@
 //! This happens when a majority of the voters has lost committed entries and has elected a leader. This node refuses that
 //! leader's entries and snapshots and keeps its own, and only an operator can decide which history counts.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+mod marker;
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::archive::LogIdRecord;
+use crate::config::RaftConfig;
+use crate::error::StartError;
+use crate::fs::Fs;
 use crate::node::Inner;
 use crate::rpc::{Call, Refusal};
+use crate::types::{Leadership, NodeId};
+use marker::Marker;
 
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-/// When the fork was last reported, if this node has found one.
-#[derive(Debug, Default)]
-pub(crate) struct Fork(Mutex<Option<Instant>>);
+/// Whether this node has found a fork, in this run or an earlier one.
+#[derive(Debug)]
+pub(crate) struct Fork {
+    is_found: watch::Sender<bool>,
+    reported: Mutex<Option<Instant>>,
+}
 
 impl Fork {
+    pub(crate) fn open(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        config: &RaftConfig,
+        leadership: watch::Receiver<Leadership>,
+    ) -> Result<Self, StartError> {
+        let marker = Marker::open(fs, dir, config)?;
+        let is_found = watch::Sender::new(marker.exists());
+        tokio::spawn(marker.follow(is_found.subscribe()));
+        tokio::spawn(end_when_leading(is_found.clone(), config.node, leadership));
+        Ok(Self {
+            is_found,
+            reported: Mutex::default(),
+        })
+    }
+
     pub(crate) fn is_found(&self) -> bool {
-        self.reported().is_some()
+        *self.is_found.borrow()
     }
 
     /// A leader has shown that its log holds everything that is committed here.
     pub(super) fn agreed(&self) {
-        *self.reported() = None;
+        self.is_found.send_if_modified(std::mem::take);
     }
 
     fn refuse(&self, leader: u64) {
-        let mut reported = self.reported();
-        if reported.is_some_and(|at| at.elapsed() < REPORT_EVERY) {
+        let is_new = self
+            .is_found
+            .send_if_modified(|it| !std::mem::replace(it, true));
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if !is_new && reported.is_some_and(|at| at.elapsed() < REPORT_EVERY) {
             return;
         }
         *reported = Some(Instant::now());
@@ -41,9 +72,21 @@ impl Fork {
              directory `raft`"
         );
     }
+}
 
-    fn reported(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+/// The history of a node that leads is the quorum's.
+async fn end_when_leading(
+    is_found: watch::Sender<bool>,
+    node: NodeId,
+    mut leadership: watch::Receiver<Leadership>,
+) {
+    loop {
+        if leadership.borrow_and_update().leader == Some(node) {
+            is_found.send_if_modified(std::mem::take);
+        }
+        if leadership.changed().await.is_err() {
+            return;
+        }
     }
 }
 

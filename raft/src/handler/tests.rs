@@ -5,12 +5,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::timeout;
+
 use super::*;
 use crate::archive::{
     EntryRecord, LogIdRecord, MemberRecord, MembershipRecord, PayloadRecord, SnapshotRecord,
     VoteRecord,
 };
 use crate::config::RaftConfig;
+use crate::fs::Fs as _;
 use crate::fs::memory::Memory;
 use crate::ports::{CallClass, CallFuture, StateMachine, Transport, TransportError};
 use crate::types::{ClusterId, DirectoryId, LogIndex, NodeId, Peer};
@@ -46,8 +49,12 @@ const LEADER: VoteRecord = VoteRecord {
 };
 
 async fn start() -> Raft {
+    start_on(&Memory::default()).await
+}
+
+async fn start_on(fs: &Memory) -> Raft {
     let config = RaftConfig::new(ClusterId([7; 16]), NodeId(1), DirectoryId([1; 16]));
-    let (fs, dir) = (Arc::new(Memory::default()), PathBuf::from("/q"));
+    let (fs, dir) = (Arc::new(fs.clone()), PathBuf::from("/q"));
     let started = Raft::start(config, fs, dir, Arc::new(Nobody), Nothing).await;
     started.unwrap()
 }
@@ -246,6 +253,31 @@ async fn a_node_that_has_found_a_fork_takes_no_snapshot_until_a_leader_has_its_h
     let vote = leader_of(8);
     let answer = call(&raft, snapshot(vote, (8, 9), 0, true)).await;
     assert_eq!(answer, Answer::Snapshot { vote });
+}
+
+/// After a restart, the node took the snapshot of a leader that had purged the conflicting entries.
+#[tokio::test]
+async fn a_fork_is_remembered_across_restarts_until_a_leader_has_the_history() {
+    let fs = Memory::default();
+    let until_marked = async |is_marked| {
+        while fs.open("/q/forked-1".as_ref()).is_ok() != is_marked {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let patience = Duration::from_secs(30);
+    let raft = start_on(&fs).await;
+    assert_eq!(call(&raft, whole_log(5, &[1, 5, 5], 3)).await, TAKEN);
+    let mut applied = raft.applied();
+    applied.wait_for(Option::is_some).await.unwrap();
+    assert_eq!(call(&raft, whole_log(6, &[1, 6], 2)).await, FORKED);
+    timeout(patience, until_marked(true)).await.unwrap();
+    raft.shutdown().await;
+
+    let raft = start_on(&fs).await;
+    let other = snapshot(leader_of(7), (6, 9), 0, true);
+    assert_eq!(call(&raft, other).await, FORKED);
+    assert_eq!(call(&raft, whole_log(8, &[1, 5, 5, 8], 3)).await, TAKEN);
+    timeout(patience, until_marked(false)).await.unwrap();
 }
 
 /// Only appends were compared with the log, so a snapshot that itself showed the fork was taken.
