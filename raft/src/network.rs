@@ -40,6 +40,10 @@ const KIB_BACKOFF: Duration = Duration::from_micros(30);
 const OBSERVER_HEARTBEAT: Duration = Duration::from_millis(500);
 /// After a call that did not reach an observer.
 const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
+/// After a snapshot that was not taken. Its first piece is large, and a forked node refuses it until an operator acts.
+const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
+/// A failed call with entries is repeated within this time.
+const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(3);
 /// How long a voter must be without a leader before its pre-vote counts for a process that no member has called.
 const UNREACHED_WAIT: Duration = Duration::from_secs(2);
 const SNAPSHOT_PIECE_SIZE: usize = 1 << 20;
@@ -61,20 +65,38 @@ pub(crate) struct Network {
     pub(crate) log: LogStore,
 }
 
-/// When each peer last answered.
+/// When each peer last answered. A peer whose disk is full or hangs, or that has forked, still answers heartbeats. Those answers do
+/// not count while it takes no entries, because it is of no use to the quorum.
 #[derive(Debug, Default)]
-pub(crate) struct Contacts(Mutex<BTreeMap<NodeId, Instant>>);
+pub(crate) struct Contacts(Mutex<BTreeMap<NodeId, Contact>>);
+
+#[derive(Debug, Default)]
+struct Contact {
+    answered: Option<Instant>,
+    /// When the last call with entries or a snapshot ended, if it failed.
+    failed: Option<Instant>,
+}
 
 impl Contacts {
     pub(crate) fn last(&self, node: NodeId) -> Option<Instant> {
-        self.answered().get(&node).copied()
+        self.all().get(&node)?.answered
     }
 
-    fn note(&self, node: NodeId) {
-        self.answered().insert(node, Instant::now());
+    fn note(&self, node: NodeId, class: CallClass, has_answered: bool) {
+        let mut all = self.all();
+        let contact = all.entry(node).or_default();
+        if class == CallClass::Snapshot {
+            contact.failed = (!has_answered).then(Instant::now);
+        }
+        let is_failing = contact
+            .failed
+            .is_some_and(|at| at.elapsed() < FAILURE_COUNTS_FOR);
+        if has_answered && !is_failing {
+            contact.answered = Some(Instant::now());
+        }
     }
 
-    fn answered(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<NodeId, Contact>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -89,6 +111,13 @@ impl RaftNetworkFactory<Types> for Network {
     async fn new_heartbeat_client(&mut self, target: NodeId, node: &Member) -> Connection {
         Connection {
             is_for_heartbeats: true,
+            ..self.connect(target, node)
+        }
+    }
+
+    async fn new_snapshot_client(&mut self, target: NodeId, node: &Member) -> Connection {
+        Connection {
+            pause: SNAPSHOT_BACKOFF,
             ..self.connect(target, node)
         }
     }
@@ -113,7 +142,7 @@ impl Network {
             line: Arc::new(line),
             is_for_heartbeats: false,
             heartbeats: JoinSet::new(),
-            append_kib: 0,
+            pause: Duration::ZERO,
         }
     }
 }
@@ -124,8 +153,8 @@ pub(crate) struct Connection {
     is_for_heartbeats: bool,
     /// The additional heartbeats that are under way.
     heartbeats: JoinSet<()>,
-    /// The size of the last append.
-    append_kib: u32,
+    /// The least pause after a failure, which depends on what the call costs.
+    pause: Duration,
 }
 
 fn is_observer(server: &ServerMetrics, node: NodeId) -> bool {
@@ -216,7 +245,8 @@ impl RaftNetworkV2<Types> for Connection {
             EntryPayload::Normal(command) => command.0.len(),
             _ => 0,
         });
-        self.append_kib = u32::try_from(sizes.sum::<usize>() >> 10).unwrap_or(u32::MAX);
+        let kib = u32::try_from(sizes.sum::<usize>() >> 10).unwrap_or(u32::MAX);
+        self.pause = KIB_BACKOFF * kib;
         let call = Call::Append {
             vote: (&rpc.vote).into(),
             previous: rpc.prev_log_id.map(Into::into),
@@ -323,7 +353,7 @@ impl RaftNetworkV2<Types> for Connection {
         } else {
             UNREACHABLE_BACKOFF
         };
-        let pause = least.max(KIB_BACKOFF * self.append_kib);
+        let pause = least.max(self.pause);
         Some(Backoff::new(std::iter::repeat(pause)))
     }
 }

@@ -740,6 +740,7 @@ fn watch_engine(
     let node = server.borrow_watched().id;
     let mut log_failure = log.failure();
     let mut blocked = log.blocked();
+    let log = log.clone();
     tokio::spawn(async move {
         loop {
             // This node refuses all calls, and the others elect a leader of which it does not hear.
@@ -750,7 +751,9 @@ fn watch_engine(
             now.leader = known_leader(node, now.leader, is_lost).filter(|_| !is_blocked);
             leadership.send_if_modified(|current| std::mem::replace(current, now) != now);
             let log_failed = log_failure.borrow_and_update().clone();
-            let stopped = stopped.filter(|error| *error != EngineFatal::Stopped);
+            // openraft also calls it a stop when its state machine's task has failed.
+            let stopped =
+                stopped.filter(|error| *error != EngineFatal::Stopped || !log.is_closing());
             if let Some(reason) = log_failed.or_else(|| stopped.map(fatal)) {
                 fatal_sender.send_replace(Some(reason));
                 return;

@@ -75,3 +75,28 @@ async fn a_large_entry_is_written_into_a_file_that_was_made_before_it_was_taken(
     spare.read_at(400 << 10, &mut byte).unwrap();
     assert_eq!(byte, [7]);
 }
+
+/// Only writes were timed, so a leader whose disk hung between two of them went on leading, and applied nothing.
+#[tokio::test]
+#[expect(
+    clippy::await_holding_lock,
+    reason = "the disk hangs until the test lets go"
+)]
+async fn a_disk_that_hangs_between_two_writes_stalls_the_log() {
+    let memory = Memory::default();
+    let log = open(&memory);
+    while memory.open(Path::new("/log/spare.log")).is_err() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    let creating = memory.creating.lock().unwrap();
+    let stalled = async {
+        while !log.is_stalled() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        _ = log.has_room(200 << 10) => panic!("the disk does not hang"),
+        stalled = timeout(Duration::from_secs(30), stalled) => stalled.unwrap(),
+    }
+    drop(creating);
+}

@@ -364,6 +364,11 @@ impl LogStore {
         *self.blocked().borrow() || self.shared.writes.is_overdue()
     }
 
+    /// Whether the node has been told to stop.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.shared.is_closing()
+    }
+
     /// Whether this node has stored a vote of a later term than that of `vote`.
     pub(crate) fn has_voted_after(&self, vote: &Vote) -> bool {
         self.vote()

@@ -272,7 +272,9 @@ impl Writer {
                     drop(sender.send(result.map(|()| last)));
                 }
                 Done::Room(size, sender) => {
-                    let made = result.and_then(|()| self.enlarge_spare(size));
+                    let shared = Arc::clone(&self.shared);
+                    let enlarge = || result.and_then(|()| self.enlarge_spare(size));
+                    let made = shared.writes.beside(size, enlarge);
                     let is_refused = made.as_ref().is_err_and(is_full);
                     if !is_refused {
                         self.shared.note_next(&made);
@@ -478,9 +480,12 @@ impl Writer {
             && let Some(front) = self.sealed.front()
             && front.last_index <= Some(purged.index)
         {
-            segment::remove_if_there(&*self.fs, &self.dir.join(segment::name(front.number)))?;
-            // One by one: a hole in the numbers says that what is before it is left over.
-            self.fs.sync_dir(&self.dir)?;
+            let path = self.dir.join(segment::name(front.number));
+            self.shared.writes.beside(0, || {
+                segment::remove_if_there(&*self.fs, &path)?;
+                // One by one: a hole in the numbers says that what is before it is left over.
+                self.fs.sync_dir(&self.dir)
+            })?;
             self.sealed.pop_front();
         }
         Ok(())

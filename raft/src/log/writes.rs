@@ -41,6 +41,14 @@ impl Writes {
         }
     }
 
+    /// Runs other work of the writer, behind which the next write waits. It counts for the age, but is no measurement of a write.
+    pub(super) fn beside<T>(&self, size: usize, work: impl FnOnce() -> T) -> T {
+        self.begin(size);
+        let result = work();
+        self.times().begun = None;
+        result
+    }
+
     /// How long the write that is under way has taken so far.
     pub(crate) fn age(&self) -> Duration {
         self.times().begun.map_or(Duration::ZERO, |at| at.elapsed())

@@ -79,8 +79,15 @@ impl Line {
         let limit = answer_within + KIB_TIMEOUT * kib;
         let transport = &self.network.transport;
         let called = timeout(limit, transport.call(&self.peer, class, request, limit)).await;
-        let called = called.map_err(|_| TransportError::Broken("the request timed out".into()))?;
-        self.check(&called?, sent)
+        let called = called.map_err(|_| TransportError::Broken("the request timed out".into()));
+        let answer = match called.flatten() {
+            Ok(bytes) => self.check(&bytes, sent),
+            Err(error) => Err(error.into()),
+        };
+        self.network
+            .contacts
+            .note(self.peer.id, class, answer.is_ok());
+        answer
     }
 
     /// Sends a heartbeat in each interval until it is dropped. None waits for the answers to the others in `heartbeats`.
@@ -142,7 +149,6 @@ impl Line {
                 return Err(CallError::ImpossibleVote);
             }
         }
-        self.network.contacts.note(self.peer.id);
         Ok(response.answer)
     }
 }

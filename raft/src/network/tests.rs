@@ -115,3 +115,21 @@ async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
         );
     }
 }
+
+/// A voter that could not write counted as healthy, so a quorum that committed nothing was said to have its majority.
+#[tokio::test(start_paused = true)]
+async fn heartbeats_count_as_contact_only_while_the_peer_takes_entries() {
+    let (contacts, peer) = (Contacts::default(), NodeId(2));
+    let is_heard = async || {
+        sleep(Duration::from_secs(2)).await;
+        contacts.note(peer, CallClass::Consensus, true);
+        contacts.last(peer) == Some(Instant::now())
+    };
+    assert!(is_heard().await);
+    contacts.note(peer, CallClass::Snapshot, false);
+    assert!(!is_heard().await);
+    assert!(is_heard().await, "the call was not repeated");
+    contacts.note(peer, CallClass::Snapshot, false);
+    contacts.note(peer, CallClass::Snapshot, true);
+    assert!(is_heard().await);
+}

@@ -4,6 +4,7 @@ use std::error::Error;
 
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use tokio::time::timeout;
 
 use super::*;
 use crate::archive::LogIdRecord;
@@ -109,4 +110,43 @@ async fn start_with_a_replaced_log(term: u64) {
     let state = open_log(&fs).get_log_state().await.unwrap();
     assert_eq!(state.last_purged_log_id, Some(id(3, 5)));
     assert_eq!(state.last_log_id, Some(id(3, 5)));
+}
+
+struct Failing;
+
+impl StateMachine for Failing {
+    fn apply(&mut self, _: LogIndex, _: &[u8]) -> Vec<u8> {
+        panic!("the state machine fails");
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn restore(&mut self, _: LogIndex, _: &[u8]) -> Result<(), Box<dyn Error + Send + Sync>> {
+        Ok(())
+    }
+}
+
+/// The engine called that a stop, so the node neither served nor exited.
+#[tokio::test]
+async fn the_end_of_the_state_machine_is_fatal() {
+    let (fs, dir) = (Arc::new(Memory::default()), PathBuf::from("/q"));
+    let started = Raft::start(config(), fs, dir, Arc::new(Nobody), Failing).await;
+    let raft = started.unwrap();
+    let member = Member {
+        directory: DirectoryId::default(),
+        address: String::new(),
+    };
+    raft.initialize([(NodeId(1), member)].into()).await.unwrap();
+    let proposing = async {
+        loop {
+            drop(timeout(Duration::from_millis(100), raft.propose(vec![1])).await);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        () = proposing => {}
+        failed = timeout(Duration::from_secs(30), raft.fatal()) => drop(failed.unwrap()),
+    }
 }
