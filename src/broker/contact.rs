@@ -1,6 +1,7 @@
 //! The one owner of a broker's doubt about its leaderships (decision 0016).
 //!
-//! - A broker that knows from another node that its metadata are *stale* refuses writes and tells no committed offsets (N1).
+//! - A broker that knows from another node that its metadata are *outdated* refuses writes and tells no committed offsets (N1). They
+//!   either no longer advance, or lack the broker's own fence.
 //! - A broker that merely hears no controller refuses nothing.
 //! - After a pause of the whole process, the requests in its sockets would overtake the news that it was replaced. They therefore
 //!   wait for the controller's answer, but only briefly. A machine that sleeps together with its monotonic clock is not noticed.
@@ -8,7 +9,7 @@
 mod staleness;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use ottla_metadata::ImageVersion;
@@ -59,8 +60,9 @@ pub struct Contact {
     /// The end of the last pause, until the controller answers a later heartbeat.
     woke: Moment,
     staleness: Mutex<Staleness>,
-    /// The verdict of `staleness`.
+    /// The verdicts of `staleness`.
     is_stale: AtomicBool,
+    is_replaced: AtomicBool,
 }
 
 impl Contact {
@@ -73,6 +75,7 @@ impl Contact {
             woke: Moment::none(),
             staleness: Mutex::default(),
             is_stale: AtomicBool::new(false),
+            is_replaced: AtomicBool::new(false),
         }
     }
 
@@ -87,14 +90,19 @@ impl Contact {
         heard.is_none_or(|sent| now.since(sent) < self.session)
     }
 
-    /// Whether another node has shown that this broker's metadata are out of date.
+    /// Whether a controller has shown that this broker's metadata no longer advance. That is a problem for the operator.
     pub fn is_stale(&self) -> bool {
         self.is_stale.load(Ordering::Relaxed)
     }
 
-    /// Whether the metadata are stale because another node has said that this broker is fenced.
+    /// Whether another node has said that this broker is fenced, and its own metadata do not show that yet.
     pub(super) fn is_replaced(&self) -> bool {
-        self.is_stale() && self.staleness().is_replaced()
+        self.is_replaced.load(Ordering::Relaxed)
+    }
+
+    /// Whether this broker must not act on its metadata.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.is_stale() || self.is_replaced()
     }
 
     /// Sets whether this node's calls are answered while no other node's calls arrive.
@@ -117,16 +125,15 @@ impl Contact {
         self.learn(|staleness| staleness.fenced_in(version));
     }
 
-    fn staleness(&self) -> MutexGuard<'_, Staleness> {
-        self.staleness
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn learn(&self, fact: impl FnOnce(&mut Staleness)) {
-        let mut staleness = self.staleness();
+        let mut staleness = self
+            .staleness
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         fact(&mut staleness);
         self.is_stale.store(staleness.is_stale(), Ordering::Relaxed);
+        self.is_replaced
+            .store(staleness.is_replaced(), Ordering::Relaxed);
     }
 
     fn shortest_pause(&self) -> Duration {

@@ -217,7 +217,7 @@ impl Dispatcher {
 
 /// To the controller, to another thread, or to the handler here.
 fn route(cx: Context, body: Body) -> Reply {
-    if cx.api == ApiKey::Metadata && cx.broker.contact.is_stale() && !cx.is_own_client() {
+    if cx.api == ApiKey::Metadata && cx.broker.contact.is_outdated() && !cx.is_own_client() {
         // The answer would keep the client here. An operator still has to see this broker's problems.
         Reply::Close(CloseReason::StaleMetadata)
     } else if is_for_controller(cx.api)

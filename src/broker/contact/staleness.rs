@@ -26,7 +26,7 @@ pub(super) struct Staleness {
 
 impl Staleness {
     pub(super) fn is_stale(&self) -> bool {
-        self.awaited.is_some() || self.is_replaced()
+        self.awaited.is_some()
     }
 
     pub(super) fn is_replaced(&self) -> bool {
@@ -108,17 +108,18 @@ mod tests {
 
     /// N1.
     #[test]
-    fn metadata_are_stale_until_they_have_the_fence_that_another_node_has_seen() {
+    fn a_broker_counts_as_replaced_until_it_has_the_fence_that_another_node_has_seen() {
         let mut staleness = Staleness::default();
         staleness.applied(ImageVersion(5));
         staleness.fenced_in(ImageVersion(3));
-        assert!(!staleness.is_stale(), "that node is behind");
+        assert!(!staleness.is_replaced(), "that node is behind");
         staleness.fenced_in(ImageVersion(7));
         staleness.fenced_in(ImageVersion(3));
         staleness.applied(ImageVersion(6));
-        assert!(staleness.is_stale());
+        assert!(staleness.is_replaced());
+        assert!(!staleness.is_stale(), "it would ask for a second fence");
         staleness.applied(ImageVersion(7));
-        assert!(!staleness.is_stale());
+        assert!(!staleness.is_replaced());
     }
 
     #[test]
@@ -127,6 +128,6 @@ mod tests {
         staleness.applied(own);
         staleness.fenced_in(ImageVersion(100));
         staleness.compare(MonoMillis::ZERO, own, own);
-        assert!(!staleness.is_stale());
+        assert!(!staleness.is_replaced());
     }
 }

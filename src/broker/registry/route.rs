@@ -129,7 +129,7 @@ pub(super) async fn here(
         .ok_or_else(|| unavailable(MOVED))?;
     broker.contact.awake().await;
     if !call.is_timeless() {
-        check_not_stale(broker)?;
+        check_metadata(broker)?;
     }
     // A broker that may have been replaced must not say that a schema does not exist.
     let currency = check_current(broker);
@@ -154,9 +154,9 @@ pub(super) async fn here(
     Ok(reply)
 }
 
-fn check_not_stale(broker: &Broker) -> Result<(), Refusal> {
-    if broker.contact.is_stale() {
-        let reason = format!("broker {} receives no metadata", broker.id);
+fn check_metadata(broker: &Broker) -> Result<(), Refusal> {
+    if broker.contact.is_outdated() {
+        let reason = format!("the metadata of broker {} are out of date", broker.id);
         return Err(unavailable(&reason));
     }
     Ok(())
@@ -167,7 +167,7 @@ fn check_current(broker: &Broker) -> Result<(), Refusal> {
         let reason = format!("broker {} has lost contact with the controller", broker.id);
         return Err(unavailable(&reason));
     }
-    check_not_stale(broker)
+    check_metadata(broker)
 }
 
 fn sighted(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Request {
