@@ -23,6 +23,8 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// A broker that wants to stop and hears nothing of the controller for this long goes without its leave.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// A broker that has only this part of its patience left asks to be fenced, so that its partitions get leaders before it exits.
+const LAST_PART: u32 = 10;
 
 /// Where a broker stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,6 +120,8 @@ pub struct Life {
     next: MonoMillis,
     /// When the broker stops asking to be let go.
     give_up: Option<MonoMillis>,
+    /// When it stops waiting for its handovers.
+    abandon: Option<MonoMillis>,
     /// The last answer of the controller, or the wish to stop.
     heard: MonoMillis,
 }
@@ -135,6 +139,7 @@ impl Life {
             failures: 0,
             next: now,
             give_up: None,
+            abandon: None,
             heard: now,
         }
     }
@@ -249,7 +254,9 @@ impl Life {
             State::Running if patience.is_zero() => self.enter(State::ShuttingDown, effects),
             State::Running => {
                 self.enter(State::PendingControlledShutdown, effects);
+                let for_handovers = patience.saturating_sub(patience / LAST_PART);
                 self.give_up = Some(now.saturating_add(patience));
+                self.abandon = Some(now.saturating_add(for_handovers));
                 self.heard = now;
                 self.hurry(now);
             }
@@ -276,9 +283,10 @@ impl Life {
             return;
         }
         self.call = Call::Out;
+        let is_abandoning = self.abandon.is_some_and(|at| now >= at);
         effects.push(if self.is_registered {
             Effect::Beat {
-                wants_fence: !self.can_serve(),
+                wants_fence: !self.can_serve() || is_abandoning,
                 wants_shut_down: self.state == State::PendingControlledShutdown,
             }
         } else {

@@ -5,7 +5,7 @@
 //! - It is checked before it goes to its partition, so that nobody else waits for that.
 //! - Each partition is decided for itself; the answer leaves when all are, or at the deadline. A batch that is still in
 //!   front of a log that is not open is dropped then, so that a client that tries again does not have it twice.
-//! - A broker whose metadata are stale appends nothing, and one that was paused waits first: see [`contact`](crate::contact).
+//! - A broker whose metadata are outdated appends nothing, and one that was paused waits first: see [`contact`](crate::contact).
 //! - A request for a log whose disk is behind waits before it is appended, and its connection with it.
 //! - `acks=0` gets no answer, and a failure of any partition closes the connection: nothing else
 //!   would make the client look for the leader again.
@@ -330,7 +330,7 @@ fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
 
 /// Submits the batches that keep the rules, each to its partition.
 fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
-    if cx.broker.contact.is_stale() {
+    if cx.broker.contact.is_outdated() {
         plan = plan.refused(ErrorCode::NotLeaderOrFollower);
     }
     let wait = Wait::new(plan.parts.len());
@@ -368,7 +368,7 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
             },
             acks: match plan.acks {
                 0 => Acks::None,
-                1 => Acks::Leader,
+                1 if !is_stopping(&cx, &image) => Acks::Leader,
                 _ => Acks::All,
             },
             deadline: plan.deadline,
@@ -392,6 +392,12 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
         submit(left, plan.deadline).await;
         finish(cx, plan, wait)
     })
+}
+
+/// A broker that is shutting down acknowledges nothing alone, because it will soon exit whether or not its followers have caught up.
+fn is_stopping(cx: &Context, image: &MetadataImage) -> bool {
+    let registration = image.brokers().find(cx.broker.id);
+    registration.is_some_and(|it| it.in_controlled_shutdown)
 }
 
 /// Submits the rest as room comes, until `deadline`; what is left then has timed out.

@@ -82,6 +82,7 @@ struct Driver {
     full_disks: FullDisks,
     /// Whether the log last said that the metadata are stale.
     was_stale: bool,
+    has_warned_of_handovers: bool,
     looks: Interval,
     call: Option<Call>,
     events: mpsc::Receiver<Event>,
@@ -114,6 +115,7 @@ impl Lifecycle {
             watchman,
             full_disks: FullDisks::default(),
             was_stale: false,
+            has_warned_of_handovers: false,
             looks,
             broker,
             channel,
@@ -296,10 +298,30 @@ impl Driver {
                 wants_fence,
                 wants_shut_down,
             } => {
+                if wants_fence && wants_shut_down {
+                    self.warn_of_handovers();
+                }
                 let request = self.heartbeat(wants_fence, wants_shut_down);
                 let (channel, broker) = (self.channel.clone(), self.broker.clone());
                 self.call = Some(Box::pin(beat(channel, request, broker)));
             }
+        }
+    }
+
+    /// The broker is about to give up its partitions, whether or not it has handed them over.
+    fn warn_of_handovers(&mut self) {
+        if std::mem::replace(&mut self.has_warned_of_handovers, true) {
+            return;
+        }
+        let image = self.broker.metadata.image();
+        let all = image.topics().iter().flat_map(|topic| topic.partitions());
+        let led = all.filter(|(_, it)| it.leader == Some(self.broker.id));
+        let partitions = led.filter(|(_, it)| it.is_handing_over).count();
+        if partitions > 0 {
+            tracing::warn!(
+                partitions,
+                "this broker stops without having handed all partitions over, so records that it acknowledged with acks=1 and that its followers lack will be lost"
+            );
         }
     }
 

@@ -199,6 +199,20 @@ fn a_broker_that_was_never_let_in_or_is_alone_stops_at_once() {
     assert_eq!(story.on(Event::Stop { patience }), over);
 }
 
+/// Such a broker exited while it still led, and its partitions had no leader until its session ended.
+#[test]
+fn a_broker_whose_handovers_do_not_end_asks_to_be_fenced_before_it_stops() {
+    let mut story = Story::running();
+    let stopped = story.now;
+    let mut effects = story.on(STOP);
+    while effects.contains(&beat(false, true)) {
+        story.on(standing(true, false));
+        effects = story.next().1;
+    }
+    assert_eq!(effects, [beat(true, true)]);
+    assert_eq!(story.now.since(stopped), Duration::from_secs(27));
+}
+
 #[test]
 fn no_controller_holds_up_a_stop_for_ever() {
     let over = vec![Effect::Entered(State::ShuttingDown)];

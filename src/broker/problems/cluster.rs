@@ -2,7 +2,7 @@
 
 use ottla_config::agreement::{self, Difference};
 use ottla_metadata::image::Ailment;
-use ottla_metadata::{MetadataImage, PartitionImage};
+use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 use ottla_raft::majority;
 use ottla_telemetry::problems::{Code, Problem};
 
@@ -38,7 +38,12 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
             _ => "it has been far slower than the others",
         };
         let message = format!("broker {} is sidelined, because {reason}", it.id);
-        Some(Problem::new(Code::BrokerSidelined, message).affecting("broker", [it.id]))
+        let problem = Problem::new(Code::BrokerSidelined, message).affecting("broker", [it.id]);
+        Some(if still_leads(image, it.id) {
+            problem.with_cure("check the sidelined broker's network, processor, memory and disk, and do not restart it yet: it still leads partitions, and may have the only copy of records that it acknowledged with acks=1")
+        } else {
+            problem
+        })
     });
     let differences = agreement::differences(image).map(|it| of_difference(&it));
     fenced
@@ -47,6 +52,12 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         .chain(under_replicated)
         .chain(differences)
         .collect()
+}
+
+/// Whether a broker leads a partition that another replica would take over at its restart.
+fn still_leads(image: &MetadataImage, broker: BrokerId) -> bool {
+    let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
+    partitions.any(|(_, it)| it.leader == Some(broker) && it.replicas.len() > 1)
 }
 
 fn of_difference(difference: &Difference<'_>) -> Problem {

@@ -3,10 +3,13 @@
 use std::net::SocketAddr;
 
 use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::produce::ProduceRequest;
+use rustix::process::Signal;
 
 use crate::lab::machine::Gate;
 use crate::lab::problems::{Health as _, report};
-use crate::lab::run::run_against;
+use crate::lab::records::{PRODUCE_VERSION, batch, consume, produce_request};
+use crate::lab::run::{run_against, signal};
 use crate::lab::{Lab, free_address, until};
 use crate::repair::{create, until_in_sync};
 
@@ -76,6 +79,48 @@ fn a_leader_that_its_followers_cannot_reach_loses_its_partitions_and_returns() {
     until("the cluster is healthy", || {
         lab.try_run("cluster health", "").code() == 0
     });
+}
+
+/// R14. Sidelining cut off what such a leader had acknowledged, and it went on acknowledging while it stopped.
+#[test]
+fn an_unreachable_leader_keeps_its_partition_until_its_followers_have_its_records() {
+    let (mut lab, front) = (Lab::three(), free_address());
+    lab.add_flags(3, &["--advertise", &front.to_string()]);
+    lab.start_all();
+    let gate = Gate::open(front, lab.address(3));
+    lab.let_control(1);
+    create(&lab, &[3, 1, 2], &[]);
+    drop(gate);
+    let mut client = lab.connect(3);
+    let mut write = |value| {
+        let records = batch(&[value]);
+        let request = ProduceRequest {
+            timeout_ms: 100,
+            ..produce_request("t", 1, &records)
+        };
+        client.call(PRODUCE_VERSION, &request, |it| {
+            it.responses[0].partition_responses[0].error_code
+        })
+    };
+    assert_eq!(write("alone"), ErrorCode::None);
+    let problem = lab.until_problem("broker-sidelined", "broker:3");
+    let cure = problem["cure"].to_string();
+    assert!(cure.contains("do not restart it"), "{cure}");
+    assert_eq!(write("sidelined"), ErrorCode::None);
+
+    let behind = lab.address(3);
+    let stopping = lab.take(3);
+    signal(stopping.id(), Signal::TERM);
+    until("the broker acknowledges nothing alone", || {
+        write("stopping") == ErrorCode::RequestTimedOut
+    });
+    let _gate = Gate::open(front, behind);
+    let leader = until_in_sync(&lab, &[1, 2]);
+    lab.until_written(leader);
+    assert_eq!(
+        consume(&mut lab.connect(leader), "t")[..2],
+        ["alone", "sidelined"]
+    );
 }
 
 /// Writes with `acks=all` waited for `replica.lag.time.max.ms`, and health said "healthy" meanwhile.
