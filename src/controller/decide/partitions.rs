@@ -266,12 +266,15 @@ impl<'a> PartitionUpdate<'a> {
         self.removing.clear();
         let has_intact = |update: &Self| update.members().any(|id| !update.is_damaged(id));
         let had_intact = has_intact(self);
+        let drops_member = self.members().any(|id| adding.contains(&id));
         for list in [&mut self.replicas, &mut self.isr, &mut self.elr] {
             list.retain(|id| !adding.contains(id));
         }
         let has_heir = !self.isr.is_empty() || !self.elr.is_empty();
         let can_lead = self.first(Self::can_lead).is_some();
-        has_heir && (has_intact(self) || !had_intact) && (self.old.leader.is_none() || can_lead)
+        // A member that is down may come back without its latest records, so it cannot stand in for one that goes.
+        let may_wait = self.old.leader.is_none() && !drops_member;
+        has_heir && (has_intact(self) || !had_intact) && (can_lead || may_wait)
     }
 
     /// The partition as it was.

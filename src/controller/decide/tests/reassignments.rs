@@ -145,6 +145,23 @@ fn nobody_goes_back_to_replicas_that_lack_records() {
     assert_eq!(state(&world), before);
 }
 
+/// Broker 1 may have lost power, and then only broker 3 has the latest records.
+#[test]
+fn a_partition_without_a_leader_keeps_the_new_replicas_that_are_eligible() {
+    for (in_sync, is_allowed) in [([1, 3], false), ([1, 2], true)] {
+        let world = World::with_brokers(settings(), 4);
+        let mut world = world.with_settings(&[1, 2], &[("min.insync.replicas", "2")]);
+        move_to(&mut world, &[3, 4]);
+        sync(&mut world, &in_sync);
+        for id in in_sync.into_iter().rev() {
+            world.change(u8::try_from(id).unwrap(), BrokerState::Fenced);
+        }
+        assert_eq!(world.partition("t", 0).leader, None);
+        assert_eq!(world.partition("t", 0).elr.len(), 2);
+        assert_eq!(move_back(&mut world).is_ok(), is_allowed, "{in_sync:?}");
+    }
+}
+
 #[test]
 fn what_can_not_be_is_refused_with_the_reason() {
     let mut world = with_replicas(&[1, 2]);
