@@ -51,6 +51,7 @@ fn play<S: Future<Output = ()>>(seed: u64, story: impl FnOnce(Rc<World>) -> S) -
         story(Rc::clone(&world)).await;
         world.check_tasks().await;
     });
+    world.network.detach_all();
     world.history.counts()
 }
 

@@ -74,6 +74,11 @@ impl Network {
         self.lock().nodes.remove(&node);
     }
 
+    /// The network and its nodes hold each other, so neither is freed until this is called.
+    pub(crate) fn detach_all(&self) {
+        self.lock().nodes.clear();
+    }
+
     pub(crate) fn let_namesake_speak(&self, incarnation: u64) {
         self.lock().namesakes.insert(incarnation);
     }
