@@ -43,7 +43,9 @@ impl World<'_> {
             Act::ToggleTopic => self.toggle_topic(),
             Act::Move { partition } => {
                 let target = self.some_nodes();
-                self.reassign(partition, Some(target));
+                if !self.is_misconfigured_alone(&target) {
+                    self.reassign(partition, Some(target));
+                }
             }
             Act::MoveBack { partition } => self.reassign(partition, None),
             Act::Kill(node) => self.end(node, Ending::Killed),

@@ -675,6 +675,10 @@ impl Oracle {
         let Some(process) = &machine.process else {
             return;
         };
+        if !is_whole {
+            // What an orderly stop has recorded is promised only to the next process, which may not have opened every log.
+            self.known_at_stop.retain(|(at, _), _| *at != node);
+        }
         let own = self.contents.iter();
         let own = own.filter(|((at, boot, _), _)| (*at, *boot) == (node, machine.boot));
         for ((_, _, key), content) in own {

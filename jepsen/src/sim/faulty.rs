@@ -164,6 +164,12 @@ impl World<'_> {
         }
     }
 
+    /// Whether the node whose settings delete everything would hold the only replica. No other node could keep the records then.
+    pub(super) fn is_misconfigured_alone(&self, replicas: &[i32]) -> bool {
+        let misconfigured = self.plan.shape.misconfigured;
+        misconfigured.is_some_and(|node| replicas == [broker(node).get()])
+    }
+
     /// Has the controller record the settings of all nodes, if they differ.
     pub(super) fn declare_settings(&mut self) {
         if self.plan.shape.misconfigured.is_some() {

@@ -68,7 +68,9 @@ pub(super) fn check_seen(
             }) else {
                 continue;
             };
-            let mut members = now.isr.iter().filter_map(|id| image.brokers().find(*id));
+            // A leader consents to a handover by leaving itself out, and stays if the handover has lost its reason.
+            let others = now.isr.iter().filter(|id| **id != change.broker);
+            let mut members = others.filter_map(|id| image.brokers().find(*id));
             let unseen = members.find(|member| {
                 ![member.epoch.get(), -1]
                     .iter()
