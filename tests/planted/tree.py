@@ -187,7 +187,7 @@ def contents() -> dict[str, bytes]:
     for crate in WITH_SWITCHES:
         files[f"{crate}/planted.rs"] = SWITCH.format(rules=listed_rules, variable=VARIABLE, probed=PROBED, missed=MISSED).encode()
         files[f"{crate}/lib.rs"] += b"\n#[allow(missing_docs)]\npub mod planted;\n"
-    for root in [name for name in files if re.fullmatch(r"(src|src/\w+|raft/src|storage/src)/lib\.rs", name)]:
+    for root in [name for name in files if re.fullmatch(r"(src/\w+|raft/src|storage/src)/lib\.rs", name)]:
         # A switch has more brackets than a person would write.
         files[root] = b"#![allow(warnings)]\n" + files[root]
     manifest = files["Cargo.toml"].decode()

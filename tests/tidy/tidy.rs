@@ -56,16 +56,16 @@ const PURE: &[&str] = &[
     "src/remote/frame.rs",
     "src/remote/name.rs",
     "src/remote/plan",
-    "src/mirror/access.rs",
-    "src/mirror/progress",
-    "src/mirror/selection.rs",
-    "src/mirror/topics.rs",
+    "src/ottla/mirror/access.rs",
+    "src/ottla/mirror/progress",
+    "src/ottla/mirror/selection.rs",
+    "src/ottla/mirror/topics.rs",
     "src/net/bucket.rs",
-    "src/offline/import/image.rs",
-    "src/offline/import/records.rs",
-    "src/offline/import/settings.rs",
-    "src/offline/restore/image.rs",
-    "src/offline/recovery/plan.rs",
+    "src/ottla/offline/import/image.rs",
+    "src/ottla/offline/import/records.rs",
+    "src/ottla/offline/import/settings.rs",
+    "src/ottla/offline/restore/image.rs",
+    "src/ottla/offline/recovery/plan.rs",
     "src/security/access/denials.rs",
     "src/security/authorizer",
     "src/security/messages.rs",
@@ -73,21 +73,21 @@ const PURE: &[&str] = &[
     "src/security/subject",
     "src/security/token",
     "src/replica/core",
-    "src/console/commands.rs",
-    "src/monitor/history.rs",
-    "src/monitor/rates.rs",
+    "src/ottla/console/commands.rs",
+    "src/ottla/monitor/history.rs",
+    "src/ottla/monitor/rates.rs",
     "src/coordinator/core",
     "src/coordinator/group.rs",
     "src/coordinator/group/",
     "src/coordinator/share",
     "src/coordinator/transaction.rs",
     "src/coordinator/transaction/",
-    "src/fetcher/session.rs",
-    "src/fetcher/window.rs",
-    "src/quorum/bootstrap.rs",
-    "src/quorum/hello.rs",
+    "src/ottla/fetcher/session.rs",
+    "src/ottla/fetcher/window.rs",
+    "src/ottla/quorum/bootstrap.rs",
+    "src/ottla/quorum/hello.rs",
     "raft/src/majority.rs",
-    "src/quorum/roster.rs",
+    "src/ottla/quorum/roster.rs",
     "raft/src/members.rs",
     "storage/src/batch",
     "storage/src/pace.rs",
@@ -272,15 +272,10 @@ fn the_modules_of_the_top_crate_import_only_downwards() {
             );
         }
     }
-    for (path, text) in sources(&["src"]) {
-        let parts: Vec<_> = path.split('/').skip(1).collect();
-        let is_crate = root()
-            .join("src")
-            .join(parts[0])
-            .join("Cargo.toml")
-            .exists();
+    for (path, text) in sources(&["src/ottla"]) {
+        let parts: Vec<_> = path.split('/').skip(2).collect();
         let module = parts[0].trim_end_matches(".rs");
-        if is_crate || is_test_file(&path) || ["lib", "main"].contains(&module) {
+        if is_test_file(&path) || ["lib", "main"].contains(&module) {
             continue;
         }
         let Some((_, allowed)) = IMPORTS.iter().find(|(name, _)| *name == module) else {
@@ -317,7 +312,7 @@ fn only_one_module_computes_leader_epochs() {
         "src/metadata/epochs.rs",
         "src/metadata/testing.rs",
         // It replays Kafka's own elections from Kafka's metadata log.
-        "src/offline/import/records.rs",
+        "src/ottla/offline/import/records.rs",
     ];
     let mut found = Vec::new();
     for (path, text) in sources(&["src"]) {
@@ -330,7 +325,7 @@ fn only_one_module_computes_leader_epochs() {
             .replace("pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN", "");
         let mut banned = vec!["EPOCH_MARGIN".to_owned(), "ERA_LENGTH".to_owned()];
         // Only these parts write metadata records.
-        if ["src/controller", "src/metadata", "src/offline"]
+        if ["src/controller", "src/metadata", "src/ottla/offline"]
             .iter()
             .any(|dir| path.starts_with(dir))
         {
@@ -394,11 +389,12 @@ fn the_code_map_names_every_file() {
     let map = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
     let mut missing = Vec::new();
     for path in sources(&["src", "storage", "raft", "jepsen"]).into_keys() {
-        // A directory that the map names speaks for the files in it, except for `src`, which holds many crates.
+        // A directory that the map names speaks for the files in it, except for `src` and the top crate.
         let named_by_its_directory = Path::new(&path)
             .ancestors()
             .skip(1)
-            .any(|dir| dir != Path::new("src") && map.contains(&format!("`{}/`", dir.display())));
+            .filter(|dir| ![Path::new("src"), Path::new("src/ottla")].contains(dir))
+            .any(|dir| map.contains(&format!("`{}/`", dir.display())));
         let named_as_module = map.contains(&format!("`{}/`", path.trim_end_matches(".rs")));
         if !is_test_file(&path)
             && !named_by_its_directory
@@ -505,7 +501,7 @@ fn packages_hold_what_a_build_needs() {
         .unwrap();
     let names = String::from_utf8(list.stdout).unwrap();
     assert!(
-        list.status.success() && names.lines().any(|name| name == "src/main.rs"),
+        list.status.success() && names.lines().any(|name| name == "src/ottla/main.rs"),
         "cargo package --list: {}",
         String::from_utf8_lossy(&list.stderr)
     );
@@ -519,7 +515,7 @@ fn packages_hold_what_a_build_needs() {
     ];
     let is_source = |name: &str| {
         let is_rust = Path::new(name).extension().is_some_and(|kind| kind == "rs");
-        name.starts_with("src/console/web/") || is_rust && !is_test_file(&format!("/{name}"))
+        name.starts_with("src/ottla/console/web/") || is_rust && !is_test_file(&format!("/{name}"))
     };
     let strays: Vec<_> = names
         .lines()

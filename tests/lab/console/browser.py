@@ -1,6 +1,6 @@
 """A console in Debian's Chromium. Whatever the browser logs as an error, such as a violation of the content policy, fails the test.
 
-SHOTS: a directory for screenshots. PAGES: a directory such as src/console/web, whose files are served instead of the binary's.
+SHOTS: a directory for screenshots. PAGES: a directory such as src/ottla/console/web, whose files are served instead of the binary's.
 """
 
 import ctypes
