@@ -9,10 +9,11 @@ use std::io::{self, BufRead as _, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use ottla_platform::sync::{Condvar, Mutex};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// How long a node may take to become ready or to stop: far above what it takes, so that only a hang meets it.
@@ -167,7 +168,7 @@ struct Said {
 
 impl Output {
     fn said(&self) -> MutexGuard<'_, Said> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
+        self.said.lock()
     }
 
     fn push(&self, line: String) {
@@ -185,10 +186,10 @@ impl Output {
     /// The first of what `find` finds in a line, waited for a little.
     fn find<T>(&self, within: Duration, find: impl Fn(&str) -> Option<T>) -> Option<T> {
         let first = |said: &Said| said.lines.iter().find_map(|line| find(line));
-        let waited = self
+        let said = self
             .grown
             .wait_timeout_while(self.said(), within, |said| first(said).is_none());
-        let (said, _) = waited.unwrap_or_else(PoisonError::into_inner);
+
         first(&said)
     }
 }

@@ -21,7 +21,9 @@ use std::io::{self, IoSlice, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use ottla_platform::sync::Mutex;
 
 mod faults;
 mod raft_port;
@@ -185,20 +187,16 @@ impl LossyDisk {
             let names = self.names_to(&path)?;
             if entry.file_type()?.is_dir() {
                 fs::create_dir(&path)?;
-                self.state().tree.directory(&names)?;
+                self.state.lock().tree.directory(&names)?;
                 self.take_over(&entry.path(), &path)?;
             } else {
                 fs::hard_link(entry.path(), &path)?;
-                let id = self.state().tree.file(&names)?;
+                let id = self.state.lock().tree.file(&names)?;
                 copy(&path, &self.inodes.join(id.to_string()))?;
             }
         }
         let names = self.names_to(to)?;
-        self.state().sync_directory(&names)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().sync_directory(&names)
     }
 
     /// The names below the live directory that lead to `path`.
@@ -227,7 +225,7 @@ impl LossyDisk {
             .create_new(mode == Mode::New)
             .truncate(false);
         // The lock is held across the system call: the tree and the live directory change together.
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let live = options.open(path)?;
         let id = state.tree.file(&names)?;
         let dirty = Arc::clone(state.files.entry(id).or_default());
@@ -246,7 +244,7 @@ impl LossyDisk {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         self.faults.before_sync(dir)?;
         let names = self.names_to(dir)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         fs::create_dir_all(dir)?;
         state.tree.directory(&names)?;
         for depth in 0..names.len() {
@@ -259,7 +257,7 @@ impl LossyDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.faults.before_change(from);
         let (from_names, to_names) = (self.names_to(from)?, self.names_to(to)?);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         fs::rename(from, to)?;
         state.tree.rename(&from_names, &to_names)
     }
@@ -267,7 +265,7 @@ impl LossyDisk {
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.faults.before_change(path);
         let names = self.names_to(path)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if fs::symlink_metadata(path)?.is_dir() {
             fs::remove_dir_all(path)?;
         } else {
@@ -279,7 +277,7 @@ impl LossyDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.faults.before_sync(dir)?;
         let names = self.names_to(dir)?;
-        self.state().sync_directory(&names)
+        self.state.lock().sync_directory(&names)
     }
 }
 
@@ -339,10 +337,6 @@ impl Durable {
 }
 
 impl LossyFile {
-    fn dirty(&self) -> MutexGuard<'_, Ranges> {
-        self.dirty.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let mut filled = 0;
         while let Some(rest) = buf.get_mut(filled..).filter(|rest| !rest.is_empty()) {
@@ -360,7 +354,7 @@ impl LossyFile {
             let grows = || self.live.metadata().is_ok_and(|file| file.len() < end);
             durable.faults.before_write(&durable.path, grows)?;
         }
-        let mut dirty = self.dirty();
+        let mut dirty = self.dirty.lock();
         let early = match &self.durable {
             Some(durable) if durable.write_back.is_on() => {
                 Some((durable.open()?, &durable.write_back))
@@ -383,7 +377,7 @@ impl LossyFile {
         if let Some(durable) = &self.durable {
             durable.faults.before_change(&durable.path);
         }
-        let mut dirty = self.dirty();
+        let mut dirty = self.dirty.lock();
         self.live.set_len(len)?;
         if let Some(durable) = &self.durable
             && durable.write_back.takes_next()
@@ -400,7 +394,7 @@ impl LossyFile {
             return Ok(());
         };
         durable.faults.before_sync(&durable.path)?;
-        let mut dirty = self.dirty();
+        let mut dirty = self.dirty.lock();
         let target = durable.open()?;
         // A cut below a range that is then written again must not bring old bytes back, so cuts come first.
         if let Some(cut) = dirty.lowest_cut() {

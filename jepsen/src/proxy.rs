@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4, TcpListener as BlockingListener};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread::{self, JoinHandle};
 
 use anyhow::{Context as _, Result};
+use ottla_platform::sync::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -129,7 +130,7 @@ impl Starting<'_> {
 }
 
 fn known(processes: &Processes) -> MutexGuard<'_, BTreeMap<i32, u32>> {
-    processes.lock().unwrap_or_else(PoisonError::into_inner)
+    processes.lock()
 }
 
 impl Drop for Proxies {

@@ -8,13 +8,14 @@
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use ottla::wire::api::ControllerApi;
 use ottla::wire::envelope::BrokerCall;
 use ottla::wire::private::{PrivateApi, PrivateRequest};
+use ottla_platform::sync::Mutex;
 
 /// How the lines begin that tell of a call that came, of one whose request or answer was lost, and of one that came again.
 pub(crate) const CALL: &str = "relay: call";
@@ -109,16 +110,12 @@ impl Relay {
         relay
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn obey(&self, order: Order) {
         if order != Order::Repeat {
-            self.state().order = order;
+            self.state.lock().order = order;
             return;
         }
-        let calls = std::mem::take(&mut self.state().kept);
+        let calls = std::mem::take(&mut self.state.lock().kept);
         let relay = self.clone();
         thread::spawn(move || {
             calls
@@ -169,7 +166,7 @@ impl Relay {
 
     /// Remembers a call; returns the order that stands.
     fn keep(&self, call: &[u8]) -> Order {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.kept.len() == KEPT_MAX {
             state.kept.pop_front();
         }

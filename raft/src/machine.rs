@@ -5,11 +5,12 @@
 //! Snapshots and large commands are worked on in another thread, so that the quorum's heartbeats go on meanwhile.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures_util::{Stream, TryStreamExt as _};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use ottla_platform::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::config::{IoMode, RaftConfig};
@@ -94,7 +95,7 @@ impl Machine {
         work: impl FnOnce(&mut dyn StateMachine) -> R + Send + 'static,
     ) -> R {
         let user = Arc::clone(&self.user);
-        let work = move || work(&mut **user.lock().unwrap_or_else(PoisonError::into_inner));
+        let work = move || work(&mut **user.lock());
         if !is_long || self.io != IoMode::Thread {
             return work();
         }

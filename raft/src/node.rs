@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -14,6 +14,7 @@ use openraft::{
     ChangeMembers, Config, LinearizerOption, ReadPolicy, ServerState, SnapshotPolicy,
     StepDownPolicy,
 };
+use ottla_platform::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::config::RaftConfig;

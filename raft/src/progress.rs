@@ -1,9 +1,10 @@
 //! How far each member is, and when it last had everything: what `DescribeQuorum` shows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver as _;
+use ottla_platform::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::engine::{Engine, EngineMetrics, Vote};
@@ -38,7 +39,7 @@ impl Progress {
     }
 
     fn note(&self, metrics: &EngineMetrics) {
-        let mut caught_up = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caught_up = self.0.lock();
         let Some(replication) = &metrics.replication else {
             // Times noted in an earlier leadership say nothing in the next.
             caught_up.clear();
@@ -56,11 +57,7 @@ impl Progress {
         metrics: &EngineMetrics,
         contacts: &Contacts,
     ) -> BTreeMap<NodeId, Replica> {
-        let caught_up = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let caught_up = self.0.lock().clone();
         let replication = metrics.replication.iter().flatten();
         let replicas = replication.map(|(node, matching)| {
             let matching = matching.map(|id| id.index);

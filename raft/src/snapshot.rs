@@ -14,9 +14,10 @@ mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::archive::SnapshotRecord;
@@ -260,11 +261,11 @@ impl Snapshots {
 
 impl Inner {
     fn writing(&self) -> MutexGuard<'_, Writing> {
-        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.writing.lock()
     }
 
     fn current(&self) -> MutexGuard<'_, Option<Current>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 
     fn load(&self) -> Result<Option<Current>, StartError> {

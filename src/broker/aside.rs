@@ -6,10 +6,11 @@
 
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use ottla_controller::ControllerError;
+use ottla_platform::sync::Mutex;
 use ottla_wire::api::ApiKey;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::LocalSet;
@@ -124,7 +125,7 @@ impl Aside {
 
     /// The thread that has the fewest requests, or a new one while all are busy.
     fn idlest(&self) -> std::io::Result<Thread> {
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = self.threads.lock();
         let count = |thread: &&Thread| thread.count.load(Ordering::Acquire);
         let idlest = threads.iter().min_by_key(count).cloned();
         match idlest {

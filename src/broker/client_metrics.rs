@@ -11,12 +11,13 @@ mod terms;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use ottla_config::subscription::Subscription;
 use ottla_metadata::{ConfigResource, MetadataDelta, MetadataImage};
+use ottla_platform::sync::Mutex;
 use ottla_security::shortened;
 use ottla_telemetry::clients::ClientInstance;
 use ottla_telemetry::clock;
@@ -74,7 +75,7 @@ impl ClientMetrics {
 
     /// What a client is to push.
     pub(super) fn subscribe(&self, client: Client) -> Result<Arc<Terms>, Refusal> {
-        let mut instances = self.instances();
+        let mut instances = self.instances.lock();
         instances.subscribe(clock::mono(), &self.subscriptions.load(), client)
     }
 
@@ -82,12 +83,12 @@ impl ClientMetrics {
     pub(super) fn push(&self, client: Client, push: &Push<'_>) -> Result<(), Refusal> {
         let key = client.key();
         let terms = {
-            let mut instances = self.instances();
+            let mut instances = self.instances.lock();
             let subscriptions = self.subscriptions.load();
             instances.admit(clock::mono(), &subscriptions, client, push, self.size_max)?
         };
         let (points, unread_count) = otlp::points(push, self.size_max, &terms)?;
-        let dropped_count = unread_count + self.instances().store(clock::wall(), &key, points);
+        let dropped_count = unread_count + self.instances.lock().store(clock::wall(), &key, points);
         self.dropped_count
             .fetch_add(dropped_count, Ordering::Relaxed);
         Ok(())
@@ -96,7 +97,7 @@ impl ClientMetrics {
     /// The clients that have metrics here, by instance id. Not for a data core.
     pub fn snapshot(&self) -> Vec<ClientInstance> {
         let pushed = {
-            let mut instances = self.instances();
+            let mut instances = self.instances.lock();
             instances.pushed(clock::mono(), &self.subscriptions.load())
         };
         let shown = pushed
@@ -116,11 +117,5 @@ impl ClientMetrics {
     /// How many pushed data points were beyond a limit.
     pub fn dropped_count(&self) -> u64 {
         self.dropped_count.load(Ordering::Relaxed)
-    }
-
-    fn instances(&self) -> MutexGuard<'_, Instances> {
-        self.instances
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }

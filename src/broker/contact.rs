@@ -9,10 +9,10 @@
 mod staleness;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use ottla_metadata::ImageVersion;
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 
@@ -126,10 +126,7 @@ impl Contact {
     }
 
     fn learn(&self, fact: impl FnOnce(&mut Staleness)) {
-        let mut staleness = self
-            .staleness
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut staleness = self.staleness.lock();
         fact(&mut staleness);
         self.is_stale.store(staleness.is_stale(), Ordering::Relaxed);
         self.is_replaced

@@ -20,11 +20,12 @@ mod line;
 mod partitions;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use ottla_metadata::TopicId;
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
 pub(crate) use last_fetch::{LastFetch, Room};
@@ -200,7 +201,7 @@ impl Visit {
 
     /// For a full request, with the size that the partitions then have.
     fn replacing(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
-        let mut locked = lock(&session);
+        let mut locked = session.lock();
         locked.partitions.replace(&ask.partitions);
         let (number, size) = (locked.line.latest(), locked.partitions.size());
         drop(locked);
@@ -209,17 +210,17 @@ impl Visit {
 
     /// The session, unless a later fetch has taken this one's place.
     pub fn open(&self) -> Option<MutexGuard<'_, Session>> {
-        Some(lock(&self.session)).filter(|session| session.line.contains(self.number))
+        Some(self.session.lock()).filter(|session| session.line.contains(self.number))
     }
 
     /// Whether the earlier fetches are answered, and the follower's window has room.
     pub(crate) fn has_turn(&self) -> bool {
-        lock(&self.session).line.is_turn_of(self.number)
+        self.session.lock().line.is_turn_of(self.number)
     }
 
     /// Is ready with `true` when this fetch may read, and with `false` if it has to be refused.
     pub fn poll_turn(&self, waker: &Waker) -> Poll<bool> {
-        let session = &mut *lock(&self.session);
+        let session = &mut *self.session.lock();
         session
             .line
             .poll_turn(self.number, session.is_closed, waker)
@@ -323,7 +324,7 @@ impl SessionCache {
             return Err(SessionError::TopicIdMode);
         }
         let shared = slot.session.clone();
-        let mut session = lock(&shared);
+        let mut session = shared.lock();
         let partitions = &mut session.partitions;
         let growth = partitions.growth(ask.partitions.iter().map(|(key, _)| key));
         let has_room = growth == 0
@@ -368,7 +369,7 @@ impl SessionCache {
         visit: &Visit,
         mut candidate: impl FnMut() -> u32,
     ) -> i32 {
-        let session = lock(&visit.session);
+        let session = visit.session.lock();
         let slot = Slot {
             session: visit.session.clone(),
             next_epoch: 1,
@@ -413,7 +414,7 @@ impl SessionCache {
     fn close(&mut self, id: i32) {
         if let Some(slot) = self.slots.remove(&id) {
             self.size -= slot.size;
-            let mut session = lock(&slot.session);
+            let mut session = slot.session.lock();
             session.is_closed = true;
             session.line.wake_all();
             session.partitions.end_wait();
@@ -438,10 +439,6 @@ impl SessionCache {
 }
 
 /// Looks into a session. A holder that panicked has ended the process, so poison means nothing.
-fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
-    session.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn epoch_after(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }

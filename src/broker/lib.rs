@@ -55,11 +55,12 @@ mod wait;
 mod workers;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_config::{LiveConfig, NodeConfig};
 use ottla_coordinator::{Coordinators, GroupMachine, TransactionMachine};
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Publisher};
+use ottla_platform::sync::Mutex;
 use ottla_replica::Replicas;
 use ottla_replica::throttle::Throttle;
 use ottla_security::Security;
@@ -234,10 +235,7 @@ impl Broker {
 
     /// The incremental fetch sessions that are cached.
     pub fn fetch_session_count(&self) -> usize {
-        self.sessions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .len()
+        self.sessions.lock().len()
     }
 
     /// Notes that the controller has answered a call that was sent at `sent`, on a node that sends no heartbeats as a broker.

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_telemetry::clock;
 use ottla_telemetry::histogram::Histogram;
 use ottla_wire::api::ApiKey;
@@ -112,12 +113,13 @@ impl Metrics {
 
     /// Registers the caller's runtime as a data core.
     pub fn add_core(&self) {
-        lock(&self.cores).push(Handle::current().metrics());
+        self.cores.lock().push(Handle::current().metrics());
     }
 
     /// How long each data core has worked.
     pub fn busy_times(&self) -> Vec<Duration> {
-        lock(&self.cores)
+        self.cores
+            .lock()
             .iter()
             .map(|core| core.worker_total_busy_duration(0))
             .collect()
@@ -178,7 +180,7 @@ impl Metrics {
     pub fn requests(&self) -> Requests {
         let mut all = Requests::default();
         for shard in &self.shards {
-            let shard = lock(&shard.0);
+            let shard = shard.0.lock();
             for (kind, stats) in &shard.finished {
                 all.finished.entry(*kind).or_default().merge(stats);
             }
@@ -192,17 +194,13 @@ impl Metrics {
     fn shard(&self) -> MutexGuard<'_, Requests> {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static OWN: usize = NEXT.fetch_add(1, Ordering::Relaxed) % SHARD_COUNT);
-        lock(&self.shards[OWN.with(|own| *own)].0)
+        self.shards[OWN.with(|own| *own)].0.lock()
     }
 
     fn may_log(&self) -> bool {
-        let mut lines = lock(&self.slow_lines);
+        let mut lines = self.slow_lines.lock();
         let second = clock::uptime().as_secs();
         *lines = (second, if lines.0 == second { lines.1 + 1 } else { 1 });
         lines.1 <= SLOW_LINES_PER_SECOND
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

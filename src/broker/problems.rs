@@ -7,10 +7,11 @@ mod cluster;
 mod node;
 pub(crate) mod settings;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::{ImageVersion, schemas};
+use ottla_platform::sync::Mutex;
 use ottla_telemetry::problems::{Code, Listing, Problem, Problems, Reporter};
 
 use crate::members::node_id;
@@ -42,7 +43,7 @@ impl Broker {
     /// Surveys this node, and returns all of its problems. It may wait for a disk, so it must not run on a data core.
     pub fn problems(&self) -> Listing {
         let mut found = node::of_disks(self);
-        let mut survey = lock(&self.survey);
+        let mut survey = self.survey.lock();
         let image = self.metadata.image();
         let is_controller = self.confirmed_quorum_leader() == Some(node_id(self.id));
         let basis = Some((image.version(), is_controller));
@@ -65,7 +66,7 @@ impl Broker {
         found.extend(trouble.map(|it| {
             Problem::new(Code::SchemasNotServed, it).affecting("topic", [schemas::TOPIC])
         }));
-        let mut missing = lock(&self.missing_topics);
+        let mut missing = self.missing_topics.lock();
         missing.retain(|name, _| image.topics().by_name(name).is_none());
         found.extend(missing.values().cloned());
         survey.of_state.replace(found, Vec::new());
@@ -91,10 +92,6 @@ impl Broker {
 
     /// Reports `problem` until the internal topic `name` exists.
     pub(crate) fn report_missing_topic(&self, name: &'static str, problem: Problem) {
-        lock(&self.missing_topics).insert(name, problem);
+        self.missing_topics.lock().insert(name, problem);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,10 +6,11 @@
 //!   on the same core costs no more than a push to its run queue.
 //! - Nobody parks once the node stops, and who is parked then is woken.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 
+use ottla_platform::sync::Mutex;
 use ottla_replica::view::{Change, Watch};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
@@ -21,14 +22,14 @@ pub(crate) struct WakeCell(Mutex<Option<Waker>>);
 impl WakeCell {
     /// Remembers whom to wake. Look at the condition again afterwards.
     pub(crate) fn set(&self, waker: &Waker) {
-        let mut cell = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cell = self.0.lock();
         if !cell.as_ref().is_some_and(|known| known.will_wake(waker)) {
             *cell = Some(waker.clone());
         }
     }
 
     pub(crate) fn wake(&self) {
-        let waker = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let waker = self.0.lock().take();
         if let Some(waker) = waker {
             waker.wake();
         }

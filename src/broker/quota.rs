@@ -7,13 +7,14 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_config::QuotaWindows;
 use ottla_metadata::image::QuotasImage;
 use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey};
+use ottla_platform::sync::Mutex;
 use ottla_security::principal;
 use ottla_telemetry::clock;
 use ottla_telemetry::counters::Counter;
@@ -77,10 +78,6 @@ pub(super) fn is_unmetered(api: ApiKey) -> bool {
     matches!(api, ApiKey::WriteTxnMarkers | ApiKey::StoreShareState)
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Quotas {
     pub(super) fn new(windows: QuotaWindows) -> Self {
         Self {
@@ -105,7 +102,7 @@ impl Quotas {
             entity.client_id.map(|_| client_id),
         );
         let (now, windows) = (clock::uptime(), self.windows);
-        let mut buckets = lock(&self.buckets);
+        let mut buckets = self.buckets.lock();
         buckets.sweep(now);
         let bucket = buckets
             .by_name
@@ -128,7 +125,7 @@ impl Buckets {
         if self.by_name.len() >= self.sweep_at {
             let keeps_debts = self.by_name.len() < BUCKETS_MAX;
             self.by_name.retain(|_, bucket| {
-                Arc::strong_count(bucket) > 1 || (keeps_debts && lock(bucket).balance(now) < 0.0)
+                Arc::strong_count(bucket) > 1 || (keeps_debts && bucket.lock().balance(now) < 0.0)
             });
             self.sweep_at = SWEEP_FROM.max(2 * self.by_name.len());
         }
@@ -201,7 +198,7 @@ impl Meter<'_> {
         }
         let user = principal::user_name(&self.connection.principal)?;
         let client_id = self.client_id.unwrap_or_default();
-        let mut found = lock(&self.connection.allowance.found);
+        let mut found = self.connection.allowance.found.lock();
         if found.digest != quotas.digest() || found.client_id != client_id {
             let limits = QuotaKey::ALL.into_iter();
             *found = Found {
@@ -217,7 +214,12 @@ impl Meter<'_> {
 
     /// Uses `amount` of a quota, if the client has one. Returns how long it should wait.
     pub(super) fn record(self, key: QuotaKey, amount: f64) -> Duration {
-        let take = |limit: Limit| lock(&limit.bucket).take(clock::uptime(), amount / limit.rate);
+        let take = |limit: Limit| {
+            limit
+                .bucket
+                .lock()
+                .take(clock::uptime(), amount / limit.rate)
+        };
         self.limit(key).map_or(Duration::ZERO, take)
     }
 
@@ -274,7 +276,7 @@ impl Context {
     /// For a request that creates or deletes partitions. From version `strict_since` on, clients understand `THROTTLING_QUOTA_EXCEEDED`.
     pub(super) fn mutations(&self, strict_since: i16) -> Mutations<'_> {
         let limit = self.meter().limit(QuotaKey::ControllerMutationRate);
-        let saved = limit.map(|limit| lock(&limit.bucket).balance(clock::uptime()) * limit.rate);
+        let saved = limit.map(|limit| limit.bucket.lock().balance(clock::uptime()) * limit.rate);
         Mutations {
             cx: self,
             left: saved.filter(|_| self.version >= strict_since),

@@ -5,10 +5,11 @@
 //! asks every broker would fail.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use ottla_metadata::{BrokerId, MetadataDelta};
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
 /// How long a dead broker stays listed. librdkafka asks for metadata within a second of losing a leader.
@@ -48,6 +49,6 @@ impl RecentlyLive {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, MonoMillis>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

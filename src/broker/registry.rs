@@ -6,7 +6,7 @@ pub(crate) mod admission;
 mod route;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use ottla_config::registry::{Strategy, is_enabled};
@@ -15,6 +15,7 @@ use ottla_metadata::mirror::MirrorOptions;
 use ottla_metadata::record::SCHEMAS_SINCE;
 use ottla_metadata::schemas::{TOPIC, acl_name};
 use ottla_metadata::{BrokerId, MetadataDelta, MetadataImage};
+use ottla_platform::sync::Mutex;
 use ottla_registry::{Call, Code, Refusal, RegistryMachine, Reply, Settings, Summary};
 use ottla_replica::Replicas;
 use ottla_security::audit::Act;
@@ -88,10 +89,7 @@ impl Schemas {
     }
 
     fn start(&self) -> Result<(), Refusal> {
-        let mut is_started = self
-            .is_started
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut is_started = self.is_started.lock();
         if !*is_started {
             self.machine.start().map_err(|error| {
                 Code::Unavailable.because(format!(
@@ -151,21 +149,13 @@ impl Broker {
             return;
         };
         while let Some(summary) = summaries.recv().await {
-            *self
-                .schemas
-                .summary
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner) = Some(summary);
+            *self.schemas.summary.lock() = Some(summary);
         }
     }
 
     /// The state of the registry, if this broker leads it.
     pub fn registry_summary(&self) -> Option<Summary> {
-        let latest = self
-            .schemas
-            .summary
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let latest = self.schemas.summary.lock();
         latest
             .as_ref()
             .filter(|it| it.is_wanted())

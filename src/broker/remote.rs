@@ -8,12 +8,13 @@ mod lookup;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::task::{Poll, Waker};
 
 use arc_swap::ArcSwap;
 use ottla_metadata::remote::RemoteLog;
 use ottla_metadata::{BrokerId, MetadataImage, Publisher};
+use ottla_platform::sync::Mutex;
 use ottla_replica::ReplicaKey;
 use ottla_replica::repair::Lent;
 use ottla_storage::{LeaderEpoch, LogView, Offset};
@@ -73,7 +74,7 @@ impl Remote {
     }
 
     pub fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     /// The partition's remote log. Ask after taking the view of the local log: on a leader, the two then leave no gap.

@@ -15,9 +15,10 @@ mod turns;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_platform::sync::Mutex;
 use ottla_replica::repair::Condition;
 use ottla_replica::{Replica, ReplicaKey};
 use ottla_storage::Offset;
@@ -50,7 +51,7 @@ pub(super) struct Losses(Mutex<BTreeMap<ReplicaKey, Vec<Range<Offset>>>>);
 
 impl Losses {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ReplicaKey, Vec<Range<Offset>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds `found` to a replica's losses, and returns the part of it that is new. A loss stays known while its hole exists,

@@ -10,8 +10,9 @@ mod schedule;
 mod walk;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use ottla_platform::sync::Mutex;
 use ottla_replica::ReplicaKey;
 use ottla_storage::time::WallMillis;
 use tokio::sync::Notify;
@@ -92,7 +93,7 @@ impl Scrubber {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 }
 

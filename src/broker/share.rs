@@ -22,13 +22,14 @@ mod warnings;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::GroupId;
 use ottla_metadata::record::SHARE_GROUPS_SINCE;
+use ottla_platform::sync::Mutex;
 use ottla_replica::{Replica, ReplicaKey};
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
@@ -62,7 +63,7 @@ pub(crate) struct Shares {
 
 impl Shares {
     fn lender(&self, group: &GroupId, key: ReplicaKey) -> Option<Arc<Lender>> {
-        lock(&self.lenders).get(&(group.clone(), key)).cloned()
+        self.lenders.lock().get(&(group.clone(), key)).cloned()
     }
 }
 
@@ -159,8 +160,4 @@ fn find_readable(cx: &Context, (topic, index): Key) -> Result<Arc<Replica>, Miss
     let image = cx.broker.metadata.load();
     let topic = find_allowed_topic(cx, &image, Operation::Read, Named::Id(topic))?;
     partitions::find_leader(&cx.broker, topic, index)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

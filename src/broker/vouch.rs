@@ -9,10 +9,11 @@
 //!   look.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::log_dir::LogDir;
 use ottla_storage::time::MonoMillis;
 use tokio::sync::Notify;
@@ -84,7 +85,7 @@ impl Pulses {
     }
 
     fn all(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Pulse>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

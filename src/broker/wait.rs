@@ -3,9 +3,10 @@
 //! The parts are counted in before they are submitted, so nobody sees "all decided" too early; an
 //! answer that comes after the request has given up finds nothing to change.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
+use ottla_platform::sync::Mutex;
 use ottla_replica::Replica;
 use ottla_replica::request::{AskedBy, Asker, Done, Refusal, RequestError};
 use ottla_storage::time::MonoMillis;
@@ -46,24 +47,20 @@ impl Wait {
 
     /// Counts one more part to wait for, and returns what its partition reports to.
     pub(crate) fn ask(self: &Arc<Self>, part: usize) -> AskedBy {
-        self.state().undecided += 1;
+        self.state.lock().undecided += 1;
         AskedBy {
             asker: self.clone(),
             part,
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn is_decided(&self) -> bool {
-        self.state().undecided == 0
+        self.state.lock().undecided == 0
     }
 
     /// The outcomes; a part that was asked and is not decided has timed out.
     pub(crate) fn take(&self) -> Vec<Option<Outcome>> {
-        std::mem::take(&mut self.state().outcomes)
+        std::mem::take(&mut self.state.lock().outcomes)
     }
 
     /// Waits until all parts are decided, or `deadline`. `replica` finds a part's partition.
@@ -77,7 +74,7 @@ impl Wait {
             return;
         }
         let open: Vec<_> = {
-            let state = self.state();
+            let state = self.state.lock();
             let open = state
                 .outcomes
                 .iter()
@@ -124,7 +121,7 @@ impl Wait {
 impl Asker for Wait {
     fn decided(&self, part: usize, outcome: Outcome) {
         let is_last = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if let Some(slot) = state.outcomes.get_mut(part) {
                 *slot = Some(outcome);
                 state.undecided -= 1;

@@ -7,9 +7,10 @@
 //! - Work whose asker is gone is not begun.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread;
 
+use ottla_platform::sync::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 /// What a core does itself: less than a millisecond, in the unit of [`ottla_storage::validate::check`].
@@ -165,15 +166,14 @@ impl Shared {
                 return;
             } else {
                 state.idle_count += 1;
-                let woken = self.pushed.wait(state);
-                state = woken.unwrap_or_else(PoisonError::into_inner);
+                state = self.pushed.wait(state);
                 state.idle_count -= 1;
             }
         }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -243,7 +243,7 @@ mod tests {
         for _ in 0..SHORT_COUNT {
             let released = released.clone();
             workers.short.push(Box::new(move || {
-                released.lock().unwrap().recv().unwrap();
+                released.lock().recv().unwrap();
             }));
         }
         let mut cx = std::task::Context::from_waker(std::task::Waker::noop());

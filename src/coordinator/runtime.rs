@@ -10,10 +10,11 @@ mod thread;
 
 use std::fmt::Debug;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use ottla_metadata::{BrokerId, MetadataDelta, MetadataImage, PartitionIndex};
+use ottla_platform::sync::Mutex;
 use ottla_replica::Replicas;
 use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::BatchView;
@@ -169,10 +170,7 @@ impl<M: Machine> Coordinators<M> {
 
     /// The work that shards give out, for the first who asks.
     pub fn take_jobs(&self) -> Option<mpsc::UnboundedReceiver<Job<M>>> {
-        self.jobs
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        self.jobs.lock().take()
     }
 
     /// Starts the thread.
@@ -189,18 +187,14 @@ impl<M: Machine> Coordinators<M> {
         let thread = std::thread::Builder::new()
             .name(M::THREAD.to_owned())
             .spawn(move || worker.run())?;
-        *self.thread.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread);
+        *self.thread.lock() = Some(thread);
         Ok(())
     }
 
     /// Refuses the requests that wait and all that come from now on, and ends the thread.
     pub fn stop(&self) {
         self.inbox.stop();
-        let thread = self
-            .thread
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let thread = self.thread.lock().take();
         if thread.is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the thread that coordinates {} panicked", M::SUBJECT);
         }

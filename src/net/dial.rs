@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use tokio::net::{TcpStream, lookup_host};
@@ -56,7 +56,7 @@ async fn resolve(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
 /// Logs why `host` is not reached, unless that was done a moment ago: connecting is tried many times a second.
 pub(super) fn warn_seldom(host: &str, reason: std::fmt::Arguments<'_>) {
     let now = clock::mono();
-    let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut said = SAID.lock();
     let last = said.get(host);
     if last.is_none_or(|last| now.since(*last) >= SAY_EVERY) {
         said.insert(host.to_owned(), now);

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_platform::sync::Mutex;
 use ottla_security::ClientSecurity;
 use ottla_wire::api::ApiKey;
 use ottla_wire::writer::{EncodeError, Segments};
@@ -59,7 +60,7 @@ impl PeerPool {
 
 impl Peers for PeerPool {
     fn call(&self, address: Address, api: ApiKey, encode: Encode) -> Called {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         let slot = slots.entry((address.clone(), api)).or_default().clone();
         let security = self.security.clone();
         // A task of its own: a caller that gives up must not leave half a frame on a connection that others share.

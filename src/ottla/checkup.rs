@@ -13,9 +13,10 @@ mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_raft::{Metrics, Peer, Raft};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -109,13 +110,13 @@ impl Checkups {
     }
 
     fn links(&self) -> MutexGuard<'_, Links> {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         links.advance(clock::mono());
         links
     }
 
     fn calendar(&self) -> MutexGuard<'_, calendar::Calendar> {
-        self.calendar.lock().unwrap_or_else(PoisonError::into_inner)
+        self.calendar.lock()
     }
 
     fn leads(&self) -> bool {

@@ -9,9 +9,10 @@ pub mod files;
 mod settings;
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::LocalSet;
 
@@ -104,7 +105,7 @@ impl Console {
             .acquire_owned()
             .await
             .map_err(|_| stopping())?;
-        let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = || self.idle.lock();
         let carriers = idle().pop();
         let carriers =
             carriers.unwrap_or_else(|| Carriers::of_node(self.monitor.roster(), &self.to_quorum));
@@ -135,7 +136,7 @@ impl Console {
     }
 
     fn thread(&self) -> std::io::Result<mpsc::Sender<Job>> {
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut thread = self.thread.lock();
         if let Some(jobs) = &*thread {
             return Ok(jobs.clone());
         }

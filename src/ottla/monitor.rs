@@ -27,10 +27,11 @@ mod replication;
 mod requests;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_client::remote::RemoteStatus;
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::WallMillis;
 
 use crate::broker::Broker;
@@ -191,12 +192,7 @@ impl Monitor {
             return;
         };
         let listeners = self.listeners.get().map_or(&[][..], Vec::as_slice);
-        requests::write(
-            page,
-            broker,
-            listeners,
-            &mut self.window.lock().unwrap_or_else(PoisonError::into_inner),
-        );
+        requests::write(page, broker, listeners, &mut self.window.lock());
         replication::of_node(page, broker);
         cluster::of_node(page, broker);
         groups::of_node(page, groups);

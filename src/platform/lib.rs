@@ -1,6 +1,9 @@
 //! The system calls that differ between Linux and macOS. Each has a portable fallback, which `OTTLA_PORTABLE=1` selects on Linux too.
 //!
-//! A fallback may be slower or report less, but it never weakens a sync. The public items exist for ottla's own parts and tests.
+//! A fallback may be slower or report less, but it never weakens a sync. The crate also holds the locks of [`sync`], because every
+//! crate may use it.
+//!
+//! The public items exist for ottla's own parts and tests.
 
 #![expect(
     clippy::missing_errors_doc,
@@ -15,6 +18,7 @@ pub mod file;
 pub mod memory;
 pub mod process;
 pub mod socket;
+pub mod sync;
 
 use std::path::Path;
 use std::sync::LazyLock;

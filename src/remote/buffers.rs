@@ -3,7 +3,9 @@
 //! Only the buffers that are in use keep the spare ones alive, so an idle broker holds none.
 
 use std::cell::RefCell;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use ottla_platform::sync::Mutex;
 
 type Spare = Mutex<Vec<Vec<u8>>>;
 
@@ -21,11 +23,7 @@ impl Buffers {
     pub(crate) fn take(&self) -> Buffer {
         let spare = self.0.borrow().upgrade().unwrap_or_default();
         self.0.replace(Arc::downgrade(&spare));
-        let bytes = spare
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .pop()
-            .unwrap_or_default();
+        let bytes = spare.lock().pop().unwrap_or_default();
         Buffer { bytes, spare }
     }
 }
@@ -39,9 +37,6 @@ impl AsRef<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         self.bytes.clear();
-        self.spare
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(std::mem::take(&mut self.bytes));
+        self.spare.lock().push(std::mem::take(&mut self.bytes));
     }
 }

@@ -8,8 +8,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::WallMillis;
 
 use super::Replica;
@@ -56,8 +57,7 @@ impl Agenda {
     }
 
     fn list(&self, chore: Chore) -> MutexGuard<'_, List> {
-        let list = self.lists[chore as usize].lock();
-        list.unwrap_or_else(PoisonError::into_inner)
+        self.lists[chore as usize].lock()
     }
 }
 

@@ -11,12 +11,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
+use std::sync::{Arc, MutexGuard, Weak, mpsc};
 use std::time::Duration;
 
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
 use ottla_metadata::record::{CHECKUPS_SINCE, REPAIR_SINCE};
 use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_platform::sync::Mutex;
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::{LogConfig, PartitionLog};
 use ottla_storage::log_dir::{Done, LogDir, LogStatus, Repair, Repaired};
@@ -107,10 +108,6 @@ pub(crate) fn wait_for<T: Send + 'static>(ask: impl FnOnce(Done<T>)) -> Option<T
     answer.recv().ok()
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Directories {
     pub(crate) fn new(dirs: Vec<Arc<LogDir>>) -> Arc<Self> {
         Arc::new(Self {
@@ -150,7 +147,7 @@ impl Directories {
 
     /// The replicas that have stopped because their logs break an invariant.
     pub(crate) fn breaches(&self) -> MutexGuard<'_, BTreeMap<ReplicaKey, Breach>> {
-        lock(&self.breaches)
+        self.breaches.lock()
     }
 
     pub(crate) fn in_doubt(&self) -> &InDoubt {
@@ -164,23 +161,23 @@ impl Directories {
     /// Whether calls on a directory do not come back while others do: a replica there is as good as lost for now. One
     /// that hangs alone is its broker's matter.
     pub(crate) fn hangs(&self, id: DirectoryId) -> bool {
-        self.dirs.len() > 1 && lock(&self.hanging).contains(&id)
+        self.dirs.len() > 1 && self.hanging.lock().contains(&id)
     }
 
     /// Notes which directories hang; returns those of which something else was known.
     pub(crate) fn set_hanging(&self, now: BTreeSet<DirectoryId>) -> BTreeSet<DirectoryId> {
-        let mut known = lock(&self.hanging);
+        let mut known = self.hanging.lock();
         let changed = known.symmetric_difference(&now).copied().collect();
         *known = now;
         changed
     }
 
     pub(crate) fn cordoned(&self) -> Vec<DirectoryId> {
-        lock(&self.cordoned).clone()
+        self.cordoned.lock().clone()
     }
 
     pub(crate) fn set_cordoned(&self, cordoned: Vec<DirectoryId>) {
-        *lock(&self.cordoned) = cordoned;
+        *self.cordoned.lock() = cordoned;
     }
 
     /// The directory that holds the log, if any does. Where several do, a disk was away for a while: the metadata know
@@ -263,7 +260,7 @@ impl Directories {
 
     /// The directory that somebody wished for, or the one with the fewest logs, made or planned, of those that take any.
     fn choose(&self, key: ReplicaKey) -> Option<DirectoryId> {
-        let wished = lock(&self.wished).remove(&key);
+        let wished = self.wished.lock().remove(&key);
         let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
         let mut cordoned = self.cordoned();
         if online.clone().all(|dir| cordoned.contains(&dir.id())) {
@@ -273,7 +270,7 @@ impl Directories {
         let usable = online.filter(|dir| {
             !cordoned.contains(&dir.id()) && !dir.is_disk_full() && !self.hangs(dir.id())
         });
-        let count = |dir: &&Arc<LogDir>| dir.log_count() + lock(&self.planned).count(dir.id());
+        let count = |dir: &&Arc<LogDir>| dir.log_count() + self.planned.lock().count(dir.id());
         let chosen = usable.clone().find(|dir| Some(dir.id()) == wished);
         let chosen = chosen.or_else(|| usable.min_by_key(count))?.id();
         Some(self.plan(key, chosen))
@@ -281,19 +278,19 @@ impl Directories {
 
     /// Has the log of a replica that is to come made in this directory.
     pub(crate) fn wish(&self, key: ReplicaKey, directory: DirectoryId) {
-        lock(&self.wished).insert(key, directory);
+        self.wished.lock().insert(key, directory);
     }
 
     fn plan(&self, key: ReplicaKey, home: DirectoryId) -> DirectoryId {
         if self.dirs.len() > 1 {
-            lock(&self.planned).insert(key, home);
+            self.planned.lock().insert(key, home);
         }
         home
     }
 
     /// The replica will make no log any more.
     pub(crate) fn unplan(&self, key: ReplicaKey) {
-        lock(&self.planned).remove(key);
+        self.planned.lock().remove(key);
     }
 
     /// The metadata may have to hear of where a replica lies.
@@ -303,7 +300,7 @@ impl Directories {
 
     /// What readers see of a log that was never written, in the epoch of its leader if this broker is that.
     pub(crate) fn unwritten(&self, leader_epoch: Option<LeaderEpoch>) -> Arc<LogView> {
-        let mut shared = lock(&self.unwritten);
+        let mut shared = self.unwritten.lock();
         if let Some(view) = shared.get(&leader_epoch).and_then(Weak::upgrade) {
             return view;
         }
@@ -385,7 +382,7 @@ impl Directories {
     }
 
     fn found(&self, home: &LogDir, replica: &Replica, log: PartitionLog) -> OpenedLog {
-        lock(&self.planned).remove(replica.key());
+        self.planned.lock().remove(replica.key());
         if replica.assigned_directory() != home.id() {
             self.doubt(replica.key());
         }
@@ -480,7 +477,7 @@ impl Directories {
         delay: Duration,
     ) {
         let key = replica.key();
-        lock(&self.planned).remove(key);
+        self.planned.lock().remove(key);
         let home = replica.directory().and_then(|id| self.find(id));
         let Some(dir) = home.filter(|dir| log.is_some() || dir.log(log_key(key)).is_some()) else {
             return;

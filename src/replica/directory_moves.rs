@@ -9,10 +9,11 @@ mod mover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use ottla_platform::sync::{Condvar, Mutex};
 use ottla_storage::{Clock, DirectoryId, Offset};
 
 use super::ReplicaKey;
@@ -116,27 +117,23 @@ impl DirectoryMoves {
 
     /// The replicas that are on their way, with what is copied of each.
     pub fn futures(&self) -> BTreeMap<ReplicaKey, FutureReplica> {
-        self.lock().wanted.clone()
+        self.moves.lock().wanted.clone()
     }
 
     /// Ends the thread after the step that it is at. Moves that are not done stay as they are.
     pub fn stop(&self) {
-        self.lock().is_over = true;
+        self.moves.lock().is_over = true;
         self.changed.notify_all();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Moves> {
-        self.moves.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The replica whose writes wait for its copy just now, and the copy's directory.
     pub(super) fn switching(&self) -> Option<(ReplicaKey, DirectoryId)> {
-        self.lock().switching.map(|one| (one.key, one.to))
+        self.moves.lock().switching.map(|one| (one.key, one.to))
     }
 
     /// Has a replica end up there, and nowhere else. `home` says where it is.
     fn want(&self, key: ReplicaKey, to: DirectoryId, home: impl FnOnce() -> Option<DirectoryId>) {
-        let mut moves = self.lock();
+        let mut moves = self.moves.lock();
         if moves.wanted.get(&key).is_some_and(|future| future.to == to) {
             return;
         }
@@ -158,33 +155,33 @@ impl DirectoryMoves {
 
     /// A move is over, unless another one has taken its place.
     fn end(&self, wanted: Move) {
-        let mut moves = self.lock();
+        let mut moves = self.moves.lock();
         if moves.future_of(wanted).is_some() {
             moves.remove(wanted.key);
         }
     }
 
     fn is_wanted(&self, wanted: Move) -> bool {
-        let mut moves = self.lock();
+        let mut moves = self.moves.lock();
         !moves.is_over && moves.future_of(wanted).is_some()
     }
 
     /// Returns false if the move is not wanted any more.
     fn begin_switch(&self, wanted: Move) -> bool {
-        let mut moves = self.lock();
+        let mut moves = self.moves.lock();
         moves.switching = moves.future_of(wanted).map(|_| wanted);
         moves.switching.is_some()
     }
 
     fn end_switch(&self) {
-        self.lock().switching = None;
+        self.moves.lock().switching = None;
     }
 
     /// The moves that began or ended, but for those of one replica; each with whether it is wanted now.
     fn take_changed(&self, but: Option<ReplicaKey>) -> Vec<(ReplicaKey, DirectoryId, bool)> {
         let Moves {
             wanted, changed, ..
-        } = &mut *self.lock();
+        } = &mut *self.moves.lock();
         let is_wanted = |key, to| wanted.get(&key).is_some_and(|future| future.to == to);
         let taken = changed.extract_if(.., |(key, _)| Some(*key) != but);
         taken
@@ -194,24 +191,21 @@ impl DirectoryMoves {
 
     /// Waits for so long, or until something else is wanted.
     fn wait(&self, at_most: Duration) {
-        let waited = self.changed.wait_timeout(self.lock(), at_most);
-        drop(waited.unwrap_or_else(PoisonError::into_inner));
+        drop(self.changed.wait_timeout(self.moves.lock(), at_most));
     }
 
     fn is_over(&self) -> bool {
-        self.lock().is_over
+        self.moves.lock().is_over
     }
 
     /// Waits for something to do. `None`: it is over.
     fn next(&self, has_waiting: bool) -> Option<Vec<Move>> {
-        let mut moves = self.lock();
+        let mut moves = self.moves.lock();
         if has_waiting && !moves.is_over {
-            let waited = self.changed.wait_timeout(moves, PAUSE);
-            moves = waited.unwrap_or_else(PoisonError::into_inner).0;
+            moves = self.changed.wait_timeout(moves, PAUSE);
         }
         while !moves.is_over && moves.wanted.is_empty() && moves.changed.is_empty() {
-            let waited = self.changed.wait(moves);
-            moves = waited.unwrap_or_else(PoisonError::into_inner);
+            moves = self.changed.wait(moves);
         }
         let wanted = moves.wanted.iter();
         let wanted = wanted
@@ -226,7 +220,7 @@ impl DirectoryMoves {
 
     /// Notes how much is copied.
     fn note(&self, wanted: Move, size_bytes: u64, copied_end: Offset) {
-        if let Some(future) = self.lock().future_of(wanted) {
+        if let Some(future) = self.moves.lock().future_of(wanted) {
             (future.size_bytes, future.copied_end) = (size_bytes, copied_end);
         }
     }

@@ -4,9 +4,10 @@
 //! the leader looks the time up here when the partition's log grows.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use ottla_metadata::BrokerId;
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
 /// The ids come from the network. Beyond this many, the follower that has been silent for longest is forgotten.
@@ -32,7 +33,7 @@ impl LastFetches {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, MonoMillis>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -29,12 +29,13 @@ pub mod view;
 pub mod worker;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
+use std::sync::{Arc, Weak, mpsc};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_metadata::{BrokerId, ImageVersion, PartitionEpoch, PartitionIndex, TopicId};
+use ottla_platform::sync::Mutex;
 use ottla_storage::ProducerId;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::producer_state::ProducerEntry;
@@ -245,34 +246,26 @@ impl Replica {
 
     /// Where the metadata say that the log is, or shall be made.
     pub fn assigned_directory(&self) -> DirectoryId {
-        let assigned = self.assigned_directory.lock();
-        *assigned.unwrap_or_else(PoisonError::into_inner)
+        *self.assigned_directory.lock()
     }
 
     fn assign_directory(&self, directory: DirectoryId) {
-        let assigned = self.assigned_directory.lock();
-        *assigned.unwrap_or_else(PoisonError::into_inner) = directory;
+        *self.assigned_directory.lock() = directory;
     }
 
     /// Chooses where the log will be made, unless somebody has.
     pub(crate) fn set_directory(&self, directory: DirectoryId) {
-        self.home().get_or_insert(directory);
+        self.directory.lock().get_or_insert(directory);
     }
 
     /// The log is in another directory than before.
     pub(crate) fn change_directory(&self, directory: DirectoryId) {
-        *self.home() = Some(directory);
+        *self.directory.lock() = Some(directory);
     }
 
     /// Where its log is, or will be made; `None` as long as that is open.
     pub fn directory(&self) -> Option<DirectoryId> {
-        *self.home()
-    }
-
-    fn home(&self) -> MutexGuard<'_, Option<DirectoryId>> {
-        self.directory
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        *self.directory.lock()
     }
 
     /// Has the files of a log made that was never written.

@@ -4,8 +4,8 @@
 //! - Only the replica is noted, not its directory: that is looked up when the controller is told.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
+use ottla_platform::sync::Mutex;
 use tokio::sync::Notify;
 
 use super::ReplicaKey;
@@ -19,7 +19,7 @@ pub struct InDoubt {
 
 impl InDoubt {
     pub(crate) fn note(&self, keys: impl IntoIterator<Item = ReplicaKey>) {
-        let mut all = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.keys.lock();
         all.extend(keys);
         if !all.is_empty() {
             self.noted.notify_one();
@@ -28,7 +28,7 @@ impl InDoubt {
 
     /// Takes what was noted since the last time.
     pub fn take(&self) -> BTreeSet<ReplicaKey> {
-        std::mem::take(&mut *self.keys.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.keys.lock())
     }
 
     /// Returns once something was noted since the last time that this returned.

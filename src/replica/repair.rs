@@ -6,9 +6,10 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
+use ottla_platform::sync::Mutex;
 use ottla_storage::batch::{BatchView, Batches};
 use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::{LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
@@ -122,7 +123,7 @@ pub(crate) struct Damaged {
 
 impl Damaged {
     pub(crate) fn set(&self, key: ReplicaKey, is_damaged: bool) {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock();
         if is_damaged {
             keys.insert(key);
         } else if !keys.remove(&key) {
@@ -134,7 +135,7 @@ impl Damaged {
 
 impl Replica {
     pub(crate) fn trouble(&self) -> MutexGuard<'_, Trouble> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
+        self.trouble.lock()
     }
 
     /// The state of the log, or `None` while it is closed, recovering or offline.
@@ -298,13 +299,7 @@ pub(crate) fn merged(ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
 impl Replicas {
     /// The replicas that are suspect, have holes or have a conflict.
     pub fn damaged(&self) -> Vec<Arc<Replica>> {
-        let keys = self
-            .homes()
-            .damaged
-            .keys
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let keys = self.homes().damaged.keys.lock().clone();
         keys.into_iter()
             .filter_map(|key| self.find(key.topic, key.partition))
             .collect()

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
+use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -14,6 +14,7 @@ use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST, DIRECTORY_UNASSIGNE
 use ottla_metadata::{
     BrokerId, CowMap, ImageVersion, PartitionImage, PartitionIndex, RecoveryState, TopicId,
 };
+use ottla_platform::sync::Mutex;
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::LogConfig;
 use ottla_storage::log_dir::{LogDir, LogStatus};
@@ -553,10 +554,7 @@ impl Replicas {
 
     fn partition_config(&self, topic: &TopicConfig, key: ReplicaKey) -> Arc<PartitionConfig> {
         let config = PartitionConfig::new(topic, &self.storage, self.lag_max, jitter_of(key));
-        let mut last = self
-            .last_config
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_config.lock();
         let same = last.upgrade().filter(|last| **last == config);
         let config = same.unwrap_or_else(|| Arc::new(config));
         *last = Arc::downgrade(&config);
@@ -564,7 +562,7 @@ impl Replicas {
     }
 
     fn change(&self, change: impl FnOnce(&mut Map)) {
-        let _one = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.changing.lock();
         let mut map = Map::clone(&self.map.all.load());
         change(&mut map);
         self.map.all.store(Arc::new(map));

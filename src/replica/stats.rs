@@ -1,8 +1,9 @@
 //! What metrics read of a replica, without its lock and without opening its log. No decision rests on it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_platform::sync::Mutex;
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::request::{FollowerFetch, Refusal};
@@ -21,7 +22,7 @@ impl FollowerEnds {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<(BrokerId, LeaderEpoch, Offset)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,7 +3,6 @@
 //! The directory has no threads of its own: its I/O happens when the test says so.
 
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::sync::atomic::AtomicI64;
 use std::task::Waker;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use ottla_config::{Layers, NodeConfig, Sources, TopicConfig};
 use ottla_metadata::{PartitionEpoch, PartitionImage, RecoveryState};
+use ottla_platform::sync::Mutex;
 use ottla_sim_disk::SimDisk;
 use ottla_storage::batch::{BatchBuilder, BatchView, NewRecord};
 use ottla_storage::log_dir::{LogDir, LogDirOptions, Tuning};
@@ -37,7 +37,7 @@ struct Heard(Mutex<Vec<Option<String>>>);
 
 impl Heard {
     fn of(&self, part: usize) -> Option<String> {
-        self.0.lock().unwrap().get(part).cloned().flatten()
+        self.0.lock().get(part).cloned().flatten()
     }
 }
 
@@ -47,7 +47,7 @@ impl Asker for Heard {
             Ok(done) => format!("at {} from {}", done.base_offset, done.log_start),
             Err(error) => error.to_string(),
         };
-        let mut heard = self.0.lock().unwrap();
+        let mut heard = self.0.lock();
         assert!(heard[part].is_none(), "W2: one answer for part {part}");
         heard[part] = Some(text);
     }
@@ -58,7 +58,7 @@ struct Seen(Mutex<Vec<Change>>);
 
 impl Watch for Seen {
     fn changed(&self, change: Change) {
-        self.0.lock().unwrap().push(change);
+        self.0.lock().push(change);
     }
 }
 
@@ -236,7 +236,7 @@ impl World {
     fn run_io(&self) {
         loop {
             self.dir.run_pending();
-            let Ok(replica) = self.line.lock().unwrap().try_recv() else {
+            let Ok(replica) = self.line.lock().try_recv() else {
                 return;
             };
             replica.work_for(1);
@@ -248,11 +248,11 @@ impl World {
         let world = Self::new(flags);
         let made = Arc::new(Mutex::new(None));
         let tell = made.clone();
-        let done = move |log: Result<_, _>| *tell.lock().unwrap() = log.ok();
+        let done = move |log: Result<_, _>| *tell.lock() = log.ok();
         let (log_key, config) = (Replicas::log_key(key()), Arc::default());
         world.dir.create(log_key, "t", config, Box::new(done));
         world.run_io();
-        let log = made.lock().unwrap().take().unwrap();
+        let log = made.lock().take().unwrap();
         world.dir.close(log, Box::new(|result| result.unwrap()));
         world.run_io();
         world.replica().ask_open();
@@ -262,7 +262,7 @@ impl World {
 
     fn ask(&self, request: impl FnOnce(AskedBy) -> Request) -> usize {
         let part = {
-            let mut heard = self.heard.0.lock().unwrap();
+            let mut heard = self.heard.0.lock();
             heard.push(None);
             heard.len() - 1
         };
@@ -831,10 +831,10 @@ fn watchers_hear_how_many_bytes_became_visible() {
         appended_bytes: u64::try_from(bytes.len()).unwrap(),
         is_other: false,
     };
-    assert_eq!(*seen.0.lock().unwrap(), [expected]);
+    assert_eq!(*seen.0.lock(), [expected]);
     drop(watching);
     world.produce(Acks::Leader, LONG);
-    assert_eq!(seen.0.lock().unwrap().len(), 1);
+    assert_eq!(seen.0.lock().len(), 1);
 }
 
 /// A topic that is deleted and made again under its name begins anew.

@@ -7,10 +7,10 @@
 //!   answers are.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_platform::sync::Mutex;
 use ottla_storage::pace::TokenBucket;
 use ottla_storage::time::MonoMillis;
 
@@ -79,7 +79,7 @@ impl Throttle {
     /// How long nothing may pass from now on; `None`: something may.
     pub fn closed_for(&self, now: MonoMillis) -> Option<Duration> {
         let rate = self.rate()?;
-        let mut bucket = self.bucket();
+        let mut bucket = self.bucket.lock();
         bucket.take_bytes(now, rate, 0);
         // A copy of the bucket shows how long the next byte would wait.
         let wait = bucket.clone().take_bytes(now, rate, 1);
@@ -90,12 +90,8 @@ impl Throttle {
     /// So many bytes have passed.
     pub fn passed(&self, now: MonoMillis, bytes: u64) {
         if let Some(rate) = self.rate() {
-            self.bucket().take_bytes(now, rate, bytes);
+            self.bucket.lock().take_bytes(now, rate, bytes);
         }
-    }
-
-    fn bucket(&self) -> MutexGuard<'_, TokenBucket> {
-        self.bucket.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Says whether the rate is also for replicas that are being added and that no topic names.

@@ -7,9 +7,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use ottla_platform::sync::Mutex;
 use ottla_storage::epoch_cache::EpochEnd;
 use ottla_storage::{LeaderEpoch, LogView, Offset};
 
@@ -200,13 +201,13 @@ impl Published {
     /// Shows the view to readers, then tells who waits.
     pub(crate) fn publish(&self, view: View, change: Change) {
         self.view.store(Arc::new(view));
-        let waiting = &mut self.watchers().waiting;
+        let waiting = &mut self.watchers.lock().waiting;
         waiting.retain(|_, watcher| watcher.stays_after(change));
     }
 
     /// Registers a watcher; it is forgotten by [`Published::forget`].
     pub(crate) fn watch(&self, watcher: Arc<dyn Watch>) -> u64 {
-        let mut watchers = self.watchers();
+        let mut watchers = self.watchers.lock();
         let id = watchers.next;
         watchers.next += 1;
         watchers.waiting.insert(id, watcher);
@@ -214,10 +215,6 @@ impl Published {
     }
 
     pub(crate) fn forget(&self, id: u64) {
-        self.watchers().waiting.remove(&id);
-    }
-
-    fn watchers(&self) -> MutexGuard<'_, Watchers> {
-        self.watchers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watchers.lock().waiting.remove(&id);
     }
 }

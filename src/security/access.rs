@@ -8,13 +8,13 @@ mod denials;
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use ottla_config::SecurityConfig;
 use ottla_config::security::AuthorizerConfig;
 use ottla_metadata::acl::Operation;
 use ottla_metadata::record::SECURITY_SINCE;
 use ottla_metadata::{MetadataImage, Publisher};
+use ottla_platform::sync::Mutex;
 
 use ottla_telemetry::clock;
 use serde::{Deserialize, Serialize};
@@ -179,7 +179,7 @@ impl Access {
             operation: operation.to_string(),
             resource: shortened(&resource.to_string()).to_owned(),
         };
-        let mut denials = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut denials = self.denials.lock();
         let due = denials.note(&denial, clock::mono(), is_enforced);
         drop(denials);
         let Denial {
@@ -210,7 +210,7 @@ impl Access {
         let image = self.metadata.load();
         let administrator = image.users().administrator();
         let administrator = administrator.map(|name| principal::of_user(name).to_string());
-        let denials = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        let denials = self.denials.lock();
         let status = AccessStatus {
             has_authorizer: true,
             is_enforced: is_enforced(&image),

@@ -7,9 +7,10 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use ottla_config::security::AuditTarget;
+use ottla_platform::sync::Mutex;
 use ottla_telemetry::clock;
 use ottla_telemetry::problems::{Code, Problem, Reporter};
 use serde::Serialize;
@@ -81,7 +82,7 @@ impl AuditLog {
                     append_to(path).and_then(|mut file| file.write_all(lines.as_bytes()))
                 }
             };
-            let mut reporter = reporter.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut reporter = reporter.lock();
             if let Err(error) = written {
                 tracing::error!(%error, lines, "could not write the audit log");
                 let message = format!("the audit log cannot be written: {error}");

@@ -9,12 +9,13 @@ mod inline;
 pub(crate) mod refused;
 pub(crate) mod replacement;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_config::Secret;
 use ottla_config::tls::{ClientAuth, Store, TlsConfig};
+use ottla_platform::sync::Mutex;
 use ottla_telemetry::clock;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -198,7 +199,7 @@ impl<T> Tls<T> {
     /// Loads the stores again if they have changed, or if `config` names others. Contents are compared, so it does not matter how
     /// a file is replaced. `role` is for the log.
     pub(super) fn refresh(&self, config: Option<&TlsConfig>, role: &str) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         let config = config.unwrap_or(&seen.0).clone();
         let stored = Stored::read(&config);
         if config == seen.0 && stored.as_ref().ok() == seen.1.as_ref() {

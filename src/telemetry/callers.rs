@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
+
+use ottla_platform::sync::Mutex;
 
 use super::counters::Counter;
 
@@ -57,7 +59,7 @@ impl Callers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<CallerKey, Weak<CallerTraffic>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

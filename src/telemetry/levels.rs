@@ -4,8 +4,9 @@
 //! --entity-type broker-loggers` does; a restart forgets that.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use ottla_platform::sync::Mutex;
 use tracing_subscriber::EnvFilter;
 
 /// The logger above all others.
@@ -107,7 +108,7 @@ struct Levels {
 static LEVELS: Mutex<Option<Levels>> = Mutex::new(None);
 
 fn levels() -> MutexGuard<'static, Option<Levels>> {
-    LEVELS.lock().unwrap_or_else(PoisonError::into_inner)
+    LEVELS.lock()
 }
 
 /// From now on a change reaches the log of the process.

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead as _};
-use std::sync::{Mutex, PoisonError};
+
+use ottla_platform::sync::Mutex;
 
 const BYTES_MAX: usize = 1 << 20;
 
@@ -14,7 +15,7 @@ pub(super) struct Writer;
 impl io::Write for Writer {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let kept = &event[event.len().saturating_sub(BYTES_MAX)..];
-        let mut lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = LINES.lock();
         while lines.len() + kept.len() > BYTES_MAX {
             lines.skip_until(b'\n')?;
         }
@@ -29,7 +30,7 @@ impl io::Write for Writer {
 
 /// The last lines, the oldest first.
 pub fn lines() -> String {
-    let lines = LINES.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let lines = LINES.lock().clone();
     String::from_utf8_lossy(&Vec::from(lines)).into_owned()
 }
 

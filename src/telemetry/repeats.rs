@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::fmt::{Debug, Write as _};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 use tracing::callsite::Identifier;
 use tracing::field::Field;
@@ -87,7 +87,7 @@ impl<S: Subscriber> Layer<S> for Repeats {
         }
         let is_of_client = place.fields().field(PEER).is_some();
         let (now, digest) = (crate::clock::mono(), digest(event, is_of_client));
-        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut places = self.0.lock();
         let count = places
             .entry(place.callsite())
             .or_default()

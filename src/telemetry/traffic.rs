@@ -3,7 +3,9 @@
 //! The replicas of a topic share its counters, so none goes back when one partition moves away. They end with the last replica.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
+
+use ottla_platform::sync::Mutex;
 
 use super::counters::Counter;
 
@@ -114,7 +116,7 @@ impl Traffic {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Weak<TopicTraffic>>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 }
 

@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use ottla_platform::sync::Mutex;
 
 use crate::directory::{Fault, replace_file};
 use crate::fs::{Fs, read_all};
@@ -38,12 +40,8 @@ impl Checksums {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Entries>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn with<T>(&self, then: impl FnOnce(&mut Entries) -> T) -> io::Result<T> {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         if entries.is_none() {
             *entries = Some(self.load()?);
         }
@@ -121,7 +119,7 @@ impl Checksums {
         if new != old {
             // The lock is not held during the write, so that readers of indexes never wait for a sync.
             replace_file(&*self.fs, &self.dir.join(FILE), encode(&new).as_bytes())?;
-            *self.lock() = Some(new);
+            *self.entries.lock() = Some(new);
         }
         Ok(())
     }

@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use rustix::io::Errno;
 
 use crate::checksums::Checksums;
@@ -253,25 +254,19 @@ impl Directory {
         }
     }
 
-    fn lock_compacted(&self) -> MutexGuard<'_, BTreeMap<LogKey, Weak<LogShared>>> {
-        self.compacted
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Lets the cleaner see an open log.
     pub(crate) fn add_compacted(&self, log: &Arc<LogShared>) {
-        self.lock_compacted().insert(log.key, Arc::downgrade(log));
+        self.compacted.lock().insert(log.key, Arc::downgrade(log));
     }
 
     /// A log is closed, or not compacted.
     pub(crate) fn remove_compacted(&self, key: LogKey) {
-        self.lock_compacted().remove(&key);
+        self.compacted.lock().remove(&key);
     }
 
     /// The open logs that are compacted.
     pub(crate) fn compacted(&self) -> Vec<Arc<LogShared>> {
-        let mut compacted = self.lock_compacted();
+        let mut compacted = self.compacted.lock();
         compacted.retain(|_, log| log.upgrade().is_some_and(|log| !log.is_closed()));
         compacted.values().filter_map(Weak::upgrade).collect()
     }

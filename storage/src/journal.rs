@@ -12,7 +12,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_platform::sync::Mutex;
 
 use crate::clean_shutdown::CleanStop;
 use crate::directory::Fault;
@@ -293,7 +295,7 @@ impl Journal {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// What is known of `key`.
@@ -392,8 +394,7 @@ impl Journal {
     /// # Errors
     /// The sync's, which is final for the directory (S7).
     pub fn sync(&self) -> io::Result<()> {
-        let has_failed = self.has_sync_failed.lock();
-        let mut has_failed = has_failed.unwrap_or_else(PoisonError::into_inner);
+        let mut has_failed = self.has_sync_failed.lock();
         if *has_failed {
             return Err(io::Error::other("an earlier sync of the journal failed"));
         }

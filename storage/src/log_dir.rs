@@ -11,10 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use rustix::process::{Resource, getrlimit};
 use uuid::Uuid;
 
@@ -197,7 +198,7 @@ impl Drop for Claim {
 
 impl Catalog {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<LogKey, LogStatus>> {
-        self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.statuses.lock()
     }
 
     fn status(&self, key: LogKey) -> LogStatus {
@@ -205,7 +206,7 @@ impl Catalog {
     }
 
     fn set(&self, key: LogKey, status: LogStatus) {
-        self.lock_looked().remove(&key);
+        self.looked.lock().remove(&key);
         let mut logs = self.lock();
         if matches!(status, LogStatus::Unrecovered) {
             self.unrecovered().insert(key);
@@ -219,38 +220,32 @@ impl Catalog {
     }
 
     fn unrecovered(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
-        self.unrecovered
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.unrecovered.lock()
     }
 
     fn claimed(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
-        self.claimed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.claimed.lock()
     }
 
     fn leaving(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
-        self.leaving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leaving.lock()
     }
 
     fn salvaged(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
-        self.salvaged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.salvaged.lock()
     }
 
     fn is_leaving(&self, key: LogKey) -> bool {
         self.leaving().contains(&key)
     }
 
-    fn lock_looked(&self) -> MutexGuard<'_, BTreeMap<LogKey, retain::Looked>> {
-        self.looked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn looked(&self, key: LogKey) -> Option<retain::Looked> {
-        self.lock_looked().get(&key).cloned()
+        self.looked.lock().get(&key).cloned()
     }
 
     /// It holds until the log is something else than closed.
     fn set_looked(&self, key: LogKey, looked: retain::Looked) {
-        self.lock_looked().insert(key, looked);
+        self.looked.lock().insert(key, looked);
     }
 
     /// Claims a closed log for a scan or its removal. `None` if another job has it.
@@ -449,8 +444,7 @@ impl LogDir {
     /// Lets the threads finish what is posted, and waits for them.
     fn end_threads(&self) {
         self.directory.queue.close();
-        let threads =
-            std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
+        let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             // The last owner may be a callback on the I/O thread itself: it can not wait for its own end.
             if thread.thread().id() != std::thread::current().id() {
@@ -462,7 +456,7 @@ impl LogDir {
 
     /// Lets another process have the directory.
     fn release(&self) {
-        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.lock.lock() = None;
     }
 
     /// Does everything that is due now, on the calling thread. For directories without threads of their own.

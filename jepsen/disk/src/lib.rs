@@ -24,8 +24,9 @@ mod storage_port;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_platform::sync::{Condvar, Mutex};
 use rustix::io::Errno;
 
 use crate::rng::Rng;
@@ -259,10 +260,7 @@ impl SimDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0
-            .state
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 
@@ -333,12 +331,7 @@ impl SimFs {
     fn state_for_sync(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state()?;
         while state.faults.are_syncs_held {
-            state = self
-                .disk
-                .0
-                .released
-                .wait(state)
-                .unwrap_or_else(std::sync::PoisonError::into_inner);
+            state = self.disk.0.released.wait(state);
             if state.boot != self.boot {
                 return Err(power_is_off());
             }

@@ -20,12 +20,12 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use ottla::clock;
+use ottla_platform::sync::Mutex;
 
 use super::cluster::make_dir;
 use super::network::NetworkKind;
@@ -284,18 +284,18 @@ fn in_parallel<T, R: Send>(
     work: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {
     let (items, results) = (Mutex::new(items), Mutex::new(Vec::new()));
-    let next = || lock(&items).next();
+    let next = || items.lock().next();
     thread::scope(|scope| {
         for _ in 0..jobs.get() {
             scope.spawn(|| {
                 while let Some(item) = next() {
                     let result = work(item);
-                    lock(&results).push(result);
+                    results.lock().push(result);
                 }
             });
         }
     });
-    results.into_inner().unwrap_or_else(PoisonError::into_inner)
+    results.into_inner()
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -336,10 +336,6 @@ fn retry<T>(seconds: u32, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
 
 fn pause(milliseconds: u64) {
     thread::park_timeout(Duration::from_millis(milliseconds));
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn say(text: &str) {

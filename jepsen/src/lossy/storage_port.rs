@@ -3,9 +3,10 @@
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::fs::{DirEntry, File, FileStat, Fs, OpenMode, Space, StdFs};
 use ottla_storage::time::WallMillis;
 

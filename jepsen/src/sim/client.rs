@@ -1,6 +1,6 @@
 //! Producers: what they send, and what they were told.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::BytesMut;
@@ -9,6 +9,7 @@ use ottla::replica::request::{
     Submission, Writer,
 };
 use ottla::replica::{Replica, ReplicaKey};
+use ottla_platform::sync::Mutex;
 use ottla_storage::batch::{BatchBuilder, NewRecord};
 use ottla_storage::log::PrepareError;
 use ottla_storage::time::MonoMillis;
@@ -64,7 +65,7 @@ pub(super) struct Ears(Mutex<Vec<Told>>);
 
 impl Ears {
     pub(super) fn take(&self) -> Vec<Told> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 
@@ -80,7 +81,7 @@ impl Asker for Client {
             answer: Answer::of(&outcome),
             ..self.told.clone()
         };
-        let mut all = self.ears.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.ears.0.lock();
         all.push(told);
     }
 }

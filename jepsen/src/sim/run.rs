@@ -2,7 +2,8 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use ottla_platform::sync::Mutex;
 
 use super::Counts;
 use super::check::Violation;
@@ -78,13 +79,13 @@ pub(super) fn run<P: Simulated>(options: &Options) -> Report {
                         is_over.store(true, Ordering::Relaxed);
                     }
                     let is_same = !options.twice || plan.play(false).hash == outcome.hash;
-                    let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut results = results.lock();
                     results.push((number, outcome, is_same));
                 }
             });
         }
     });
-    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut results = results.into_inner();
     results.sort_by_key(|(number, ..)| *number);
     report::<P>(options, results)
 }

@@ -2,9 +2,10 @@
 
 use std::cmp::Ordering;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -143,7 +144,7 @@ impl Silence {
 
     /// When a leader last called this process.
     pub(crate) fn heard(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.heard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.heard.lock()
     }
 
     pub(crate) fn note_reached(&self) {
@@ -204,7 +205,7 @@ impl Silence {
 
     fn lasting(&self) -> MutexGuard<'_, Lasting> {
         let lasting = &self.0.lasting;
-        lasting.lock().unwrap_or_else(PoisonError::into_inner)
+        lasting.lock()
     }
 
     /// Returns once it has lasted too long. The first time it may last longer by what `more` says then.

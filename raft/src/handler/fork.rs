@@ -6,9 +6,10 @@
 mod marker;
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -60,7 +61,7 @@ impl Fork {
         let is_new = self
             .is_found
             .send_if_modified(|it| !std::mem::replace(it, true));
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         if !is_new && reported.is_some_and(|at| at.elapsed() < REPORT_EVERY) {
             return;
         }

@@ -1,6 +1,6 @@
 //! Collects the pieces of a snapshot, and hands the whole of it to openraft.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -34,7 +34,7 @@ impl Inner {
             return Ok(own_vote);
         }
         let state = {
-            let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pieces = self.pieces.lock();
             match pieces.add(&meta.id, offset, data) {
                 Ok(()) if is_last => pieces.take(),
                 Ok(()) => return Ok(own_vote),

@@ -1,8 +1,9 @@
 //! Times the log's writes, so that elections can wait for a slow disk and the node can report it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use tokio::time::Instant;
 
 /// An idle log makes no new measurement, so an older one says too little about the disk.
@@ -77,6 +78,6 @@ impl Writes {
     }
 
     fn times(&self) -> MutexGuard<'_, Times> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

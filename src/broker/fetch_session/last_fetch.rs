@@ -5,8 +5,9 @@
 //! like a first one.
 
 use std::cell::RefCell;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use ottla_platform::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{PARTITION_BYTES, Session, SessionAsk, Visit};

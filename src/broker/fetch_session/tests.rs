@@ -504,7 +504,7 @@ proptest! {
             prop_assert!(cache.size <= 5 * PARTITION_BYTES);
             prop_assert_eq!(cache.size, cache.slots.values().map(|slot| slot.size).sum::<usize>());
             for slot in cache.slots.values() {
-                let session = lock(&slot.session);
+                let session = slot.session.lock();
                 prop_assert!(session.partitions.count() <= 3);
                 prop_assert_eq!(slot.size, session.partitions.size());
             }

@@ -25,7 +25,7 @@ mod park;
 pub mod read;
 mod targets;
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage, TopicId};
@@ -159,8 +159,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
 }
 
 fn sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
-    let sessions = cx.broker.sessions.lock();
-    let mut sessions = sessions.unwrap_or_else(PoisonError::into_inner);
+    let mut sessions = cx.broker.sessions.lock();
     sessions.fit(
         cx.broker
             .metadata

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_controller::decide::check_name;
@@ -15,6 +15,7 @@ use ottla_metadata::{
     BrokerId, BrokerImage, ImageVersion, MetadataImage, PartitionImage, PartitionIndex, TopicId,
     TopicImage, is_internal,
 };
+use ottla_platform::sync::Mutex;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::metadata::{
@@ -72,7 +73,7 @@ pub(crate) type Made = Arc<OnceCell<Result<Bytes, EncodeError>>>;
 
 impl AllTopics {
     fn find(&self, key: AllTopicsKey) -> Made {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         if let Some((_, made)) = kept.iter().find(|(known, _)| *known == key) {
             return made.clone();
         }

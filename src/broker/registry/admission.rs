@@ -1,11 +1,12 @@
 //! Asks the registry whether a record may carry a schema id, and remembers the ids that it has admitted.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_config::registry::Strategy;
+use ottla_platform::sync::Mutex;
 use ottla_registry::{Call, Code, Reply};
 use ottla_schema::id::SchemaId;
 use ottla_storage::time::MonoMillis;
@@ -26,12 +27,7 @@ const REMEMBERED_MAX: usize = 100_000;
 pub(super) struct Admitted(Mutex<HashMap<String, MonoMillis>>);
 
 fn admitted(cx: &Context) -> MutexGuard<'_, HashMap<String, MonoMillis>> {
-    cx.broker
-        .schemas
-        .admitted
-        .0
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
+    cx.broker.schemas.admitted.0.lock()
 }
 
 /// Checks the id of a record's `part`, which is `key` or `value`.

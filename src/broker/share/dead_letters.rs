@@ -28,7 +28,7 @@ use ottla_wire::records::Records;
 use tokio::sync::Notify;
 
 use super::lender::Lender;
-use super::{lock, log, warnings};
+use super::{log, warnings};
 use crate::Broker;
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
@@ -51,7 +51,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
             .with_window(|window, _| window.dead_letters())
             .unwrap_or_default();
         if letters.is_empty() {
-            *lock(&lender.trouble) = None;
+            *lender.trouble.lock() = None;
             dying.notified().await;
             continue;
         }
@@ -70,7 +70,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                 incomplete,
             }) => {
                 backoff.reset();
-                *lock(&lender.trouble) = None;
+                *lender.trouble.lock() = None;
                 if let Some(offset) = incomplete.first() {
                     warnings::letter_incomplete(&cx.broker, lender, *offset);
                 }
@@ -81,7 +81,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                 });
             }
             Err(reason) => {
-                if lock(&lender.trouble).replace(reason.clone()).as_ref() != Some(&reason) {
+                if lender.trouble.lock().replace(reason.clone()).as_ref() != Some(&reason) {
                     let (group, topic) =
                         (shortened(lender.group.as_str()), &**lender.replica.topic());
                     tracing::warn!(

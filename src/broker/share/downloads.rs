@@ -10,7 +10,7 @@ use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 
-use super::{lock, log};
+use super::{log};
 use crate::Broker;
 
 /// A shorter wait is an ordinary download. After a pause of this length between two fetches, the wait starts again.
@@ -30,7 +30,7 @@ pub(super) struct Wait {
 
 /// Notes that a fetch has not found a tiered record in the cache.
 pub(super) fn missed(broker: &Broker, group: &GroupId, key: ReplicaKey, offset: i64) {
-    let (mut waits, now) = (lock(&broker.shares.downloads), clock::mono());
+    let (mut waits, now) = (broker.shares.downloads.lock(), clock::mono());
     let key = (group.clone(), key);
     if let Some(wait) = waits.get_mut(&key)
         && wait.offset == offset
@@ -51,7 +51,7 @@ pub(super) fn missed(broker: &Broker, group: &GroupId, key: ReplicaKey, offset: 
 }
 
 pub(super) fn forget(broker: &Broker, group: &GroupId, key: ReplicaKey) {
-    lock(&broker.shares.downloads).remove(&(group.clone(), key));
+    broker.shares.downloads.lock().remove(&(group.clone(), key));
 }
 
 /// Tells a client that the group's next record is overdue. This retries the download, so the report ends even if no member is left.
@@ -62,7 +62,7 @@ pub(super) fn explain(
     led: &Led,
 ) -> Option<String> {
     let key = replica.key();
-    let wait = *lock(&broker.shares.downloads).get(&(group.clone(), key))?;
+    let wait = *broker.shares.downloads.lock().get(&(group.clone(), key))?;
     if wait.last_miss.since(wait.first_miss) < OVERDUE_AFTER {
         return None;
     }

@@ -20,7 +20,7 @@ use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
 
 use super::lender::Lender;
-use super::{Refusal, dead_letters, lock, log, store, warnings};
+use super::{Refusal, dead_letters, log, store, warnings};
 use crate::context::Context;
 use crate::partitions;
 
@@ -256,7 +256,7 @@ impl Drop for Driver {
     fn drop(&mut self) {
         self.lender.end(self.refusal.take());
         let key = (self.lender.group.clone(), self.lender.replica.key());
-        let mut lenders = lock(&self.cx.broker.shares.lenders);
+        let mut lenders = self.cx.broker.shares.lenders.lock();
         if lenders
             .get(&key)
             .is_some_and(|it| Arc::ptr_eq(it, &self.lender))

@@ -4,11 +4,13 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 
+use ottla_platform::sync::Mutex;
+
+use super::Key;
 use super::lender::Lender;
-use super::{Key, lock};
 
 #[derive(Debug, Default)]
 pub(super) struct Inbox(Mutex<State>);
@@ -27,7 +29,7 @@ struct State {
 impl Inbox {
     /// Lists a partition, and returns whether that woke a fetch.
     pub(super) fn list(&self, key: Key, by: Weak<Lender>) -> bool {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.listed.insert(key);
         state.has_news = true;
         let Some(parked) = state.parked.take() else {
@@ -40,19 +42,19 @@ impl Inbox {
     }
 
     pub(super) fn unlist(&self, key: Key) {
-        lock(&self.0).listed.remove(&key);
+        self.0.lock().listed.remove(&key);
     }
 
     /// Starts a pass over the listed partitions, and returns their number.
     pub(super) fn begin_pass(&self) -> usize {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.has_news = false;
         state.listed.len()
     }
 
     /// The partitions take turns across fetches, so a busy one does not starve the others.
     pub(super) fn next(&self) -> Option<Key> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         let mut later = state
             .listed
             .range((Bound::Excluded(state.cursor), Bound::Unbounded));
@@ -62,13 +64,13 @@ impl Inbox {
 
     /// Gives the next turn to the partition that had the last one.
     pub(super) fn repeat_turn(&self) {
-        let index = &mut lock(&self.0).cursor.1;
+        let index = &mut self.0.lock().cursor.1;
         *index = index.saturating_sub(1);
     }
 
     /// Is ready if a partition was listed since the last pass began.
     pub(super) fn poll_news(&self, waker: &Waker) -> Poll<()> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if state.has_news {
             return Poll::Ready(());
         }
@@ -78,13 +80,13 @@ impl Inbox {
 
     /// Ends the wait of a fetch, and returns the lender that woke it.
     pub(super) fn unpark(&self) -> Option<Arc<Lender>> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.parked = None;
         std::mem::take(&mut state.woken_by).upgrade()
     }
 
     pub(super) fn interrupt(&self) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.has_news = true;
         if let Some(parked) = state.parked.take() {
             parked.wake();

@@ -14,7 +14,7 @@ use ottla_wire::messages::inspect_share_partitions::{
 };
 
 use super::lender::Lender;
-use super::{Key, downloads, lock, log, problems};
+use super::{Key, downloads, log, problems};
 use crate::context::Context;
 use crate::partitions::{self, Named};
 
@@ -135,7 +135,9 @@ async fn inspect(
         answer.lent = lender
             .with_window(|window, _| window.lent_count())
             .unwrap_or(0);
-        answer.trouble = lock(&lender.trouble)
+        answer.trouble = lender
+            .trouble
+            .lock()
             .as_ref()
             .map(|reason| problems::explain(reason).into());
         if wanted.has_work {

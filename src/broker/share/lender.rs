@@ -4,11 +4,12 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::GroupId;
 use ottla_coordinator::share::{Revision, Window};
+use ottla_platform::sync::Mutex;
 use ottla_replica::Replica;
 use ottla_replica::view::{Change, Led, View, Watch};
 use ottla_storage::LeaderEpoch;
@@ -18,7 +19,7 @@ use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
 
 use super::inbox::Inbox;
-use super::{Key, Refusal, driver, lock, log};
+use super::{Key, Refusal, driver, log};
 use crate::context::Context;
 
 #[derive(Debug)]
@@ -73,9 +74,9 @@ impl Lender {
     /// Adds a session to the lender of a partition, which is started if necessary. The session must call [`Lender::detach`].
     pub(super) fn attach(cx: &Context, group: &GroupId, replica: &Arc<Replica>) -> Arc<Self> {
         let key = (group.clone(), replica.key());
-        let mut lenders = lock(&cx.broker.shares.lenders);
+        let mut lenders = cx.broker.shares.lenders.lock();
         if let Some(lender) = lenders.get(&key) {
-            let mut state = lock(&lender.state);
+            let mut state = lender.state.lock();
             if !matches!(state.phase, Phase::Ended(_)) {
                 state.session_count += 1;
                 drop(state);
@@ -106,12 +107,12 @@ impl Lender {
     }
 
     pub(super) fn detach(&self) {
-        lock(&self.state).session_count -= 1;
+        self.state.lock().session_count -= 1;
         self.work.notify_one();
     }
 
     pub(super) fn leave_line(&self, inbox: &Arc<Inbox>) {
-        lock(&self.state).line.retain(|it| !Arc::ptr_eq(it, inbox));
+        self.state.lock().line.retain(|it| !Arc::ptr_eq(it, inbox));
     }
 
     /// Makes the lender find out whether its progress was reset or deleted, in which case it ends.
@@ -120,12 +121,12 @@ impl Lender {
     }
 
     pub(super) fn set_rules(&self, rules: ShareRules) {
-        lock(&self.state).rules = rules;
+        self.state.lock().rules = rules;
     }
 
     /// Tells a fetch where to read, or moves its session from the inbox to the line.
     pub(super) fn prospect(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Prospect {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if std::mem::replace(&mut state.rules, rules) != rules {
             // A retry delay may now end earlier.
             self.work.notify_one();
@@ -156,7 +157,7 @@ impl Lender {
 
     /// Wakes the next fetch in the line, if there is something for it.
     pub(super) fn offer(&self) {
-        self.offer_in(&mut lock(&self.state));
+        self.offer_in(&mut self.state.lock());
     }
 
     fn offer_in(&self, state: &mut State) {
@@ -176,7 +177,7 @@ impl Lender {
         &self,
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
     ) -> Option<T> {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         let Phase::Serving(_, window) = &mut state.phase else {
             return None;
         };
@@ -206,7 +207,7 @@ impl Lender {
 
     /// Has the driver save a revision now.
     pub(super) fn hurry(&self, revision: Revision) {
-        if lock(&self.state).saved < revision {
+        if self.state.lock().saved < revision {
             self.work.notify_one();
         }
     }
@@ -219,7 +220,7 @@ impl Lender {
     ) -> Result<(), Refusal> {
         loop {
             let saved = self.saves.notified();
-            match &*lock(&self.state) {
+            match &*self.state.lock() {
                 state if state.saved >= revision => return Ok(()),
                 State {
                     phase: Phase::Ended(_),
@@ -240,22 +241,22 @@ impl Lender {
 
     pub(super) fn saved(&self, revision: Revision) {
         self.with_window(|window, _| window.saved(revision));
-        lock(&self.state).saved = revision;
+        self.state.lock().saved = revision;
         self.saves.notify_waiters();
     }
 
     pub(super) fn serve(&self, epoch: LeaderEpoch, window: Window) {
-        self.enter(&mut lock(&self.state), Phase::Serving(epoch, window));
+        self.enter(&mut self.state.lock(), Phase::Serving(epoch, window));
     }
 
     pub(super) fn end(&self, refusal: Option<Refusal>) {
-        self.enter(&mut lock(&self.state), Phase::Ended(refusal));
+        self.enter(&mut self.state.lock(), Phase::Ended(refusal));
     }
 
     /// Ends the lender if no session uses it and no work is left, and returns whether it did. With `may_abandon`, the work that is
     /// left falls to the next leader.
     pub(super) fn retire(&self, may_abandon: bool) -> bool {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let is_idle = state.session_count == 0
             && (may_abandon
                 || !matches!(&state.phase, Phase::Serving(_, window) if !window.is_at_rest()));

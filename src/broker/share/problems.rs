@@ -7,7 +7,6 @@ use ottla_security::shortened;
 use ottla_telemetry::problems::{Code, Problem};
 
 use super::dead_letters::{configured_topic, settings_of};
-use super::lock;
 use crate::Broker;
 
 /// The groups of this coordinator whose dead-letter topic is unusable. This needs no fetch, so it also works after a restart.
@@ -33,10 +32,14 @@ pub(super) fn configured_groups<'a>(
 
 /// The groups whose letters fail on this leader for any other reason.
 pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
-    let failing: BTreeMap<_, _> = lock(&broker.shares.lenders)
+    let failing: BTreeMap<_, _> = broker
+        .shares
+        .lenders
+        .lock()
         .values()
         .filter_map(|it| {
-            lock(&it.trouble)
+            it.trouble
+                .lock()
                 .clone()
                 .map(|reason| (it.group.clone(), reason))
         })

@@ -4,17 +4,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::{GroupId, MemberId};
+use ottla_platform::sync::Mutex;
 use ottla_replica::Replica;
 use ottla_security::shortened;
 use ottla_wire::error_code::ErrorCode;
 
 use super::inbox::Inbox;
 use super::lender::Lender;
-use super::{Key, Refusal, lock};
+use super::{Key, Refusal};
 use crate::context::Context;
 
 /// The session epochs of a first and of a last request.
@@ -74,7 +75,7 @@ impl Session {
     /// Opens a session. It replaces the member's previous one, and as in Kafka the member keeps its records.
     pub(crate) fn open(cx: &Context, name: Name) -> Result<Arc<Self>, Refusal> {
         let all = &cx.broker.shares.sessions;
-        let mut sessions = lock(all);
+        let mut sessions = all.lock();
         let max = cx.broker.config.group.share.sessions_max;
         let lenders = match sessions.get(&name) {
             Some(previous) => previous.end(),
@@ -114,9 +115,9 @@ impl Session {
         if epoch == OPEN {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        let session = lock(&cx.broker.shares.sessions).get(name).cloned();
+        let session = cx.broker.shares.sessions.lock().get(name).cloned();
         let session = session.ok_or(ErrorCode::ShareSessionNotFound)?;
-        match &mut lock(&session.state).epoch {
+        match &mut session.state.lock().epoch {
             None => return Err(ErrorCode::ShareSessionNotFound),
             Some(_) if epoch == CLOSE => {}
             Some(next) if *next == epoch => *next = epoch.checked_add(1).unwrap_or(1),
@@ -133,7 +134,7 @@ impl Session {
         forgotten: &mut dyn Iterator<Item = Key>,
     ) -> Result<Vec<Key>, Refusal> {
         let max = partitions_max(cx);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let added: Vec<_> = named.filter(|key| state.fetched.insert(*key)).collect();
         for key in &added {
             self.inbox.list(*key, Weak::new());
@@ -166,7 +167,7 @@ impl Session {
 
     pub(crate) fn close(&self) {
         if let Some(sessions) = self.sessions.upgrade() {
-            let (mut sessions, name) = (lock(&sessions), (self.group.clone(), self.member.clone()));
+            let (mut sessions, name) = (sessions.lock(), (self.group.clone(), self.member.clone()));
             if sessions
                 .get(&name)
                 .is_some_and(|it| std::ptr::eq(Arc::as_ptr(it), self))
@@ -181,7 +182,7 @@ impl Session {
     }
 
     fn end(&self) -> BTreeMap<Key, Arc<Lender>> {
-        let state = std::mem::take(&mut *lock(&self.state));
+        let state = std::mem::take(&mut *self.state.lock());
         for lender in state.lenders.values() {
             lender.leave_line(&self.inbox);
         }
@@ -201,12 +202,12 @@ impl Session {
 
     /// How many partitions the member fetches. A session that has ended has none.
     pub(super) fn partition_count(&self) -> usize {
-        lock(&self.state).fetched.len()
+        self.state.lock().fetched.len()
     }
 
     /// The next listed partition that the member still fetches.
     pub(super) fn next_listed(&self) -> Option<Key> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state.epoch?;
         loop {
             let key = self.inbox.next()?;
@@ -224,7 +225,7 @@ impl Session {
         key: Key,
         replica: &Arc<Replica>,
     ) -> Option<Arc<Lender>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.epoch?;
         Some(
             state
@@ -237,19 +238,19 @@ impl Session {
 
     /// Lets go of a lender that has ended, or whose partition this broker no longer leads.
     pub(super) fn drop_lender(&self, key: Key) {
-        if let Some(lender) = lock(&self.state).lenders.remove(&key) {
+        if let Some(lender) = self.state.lock().lenders.remove(&key) {
             lender.leave_line(&self.inbox);
             lender.detach();
         }
     }
 
     pub(super) fn note_loan(&self, key: Key) {
-        lock(&self.state).borrowed.insert(key);
+        self.state.lock().borrowed.insert(key);
     }
 
     /// A member that holds a lone record holds no other, so the first partition with records decides.
     pub(super) fn holding(&self) -> Holding {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         while let Some(key) = state.borrowed.first().copied() {
             let is_alone = state.lenders.get(&key).and_then(|lender| {
                 lender.with_window(|window, rules| {
@@ -269,7 +270,7 @@ impl Session {
 
     /// Runs `act` unless the session has ended, and keeps it from ending meanwhile.
     pub(super) fn while_open<T>(&self, act: impl FnOnce() -> Option<T>) -> Option<T> {
-        lock(&self.state).epoch.and_then(|_| act())
+        self.state.lock().epoch.and_then(|_| act())
     }
 }
 

@@ -10,7 +10,6 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 
 use super::lender::Lender;
-use super::lock;
 use crate::Broker;
 
 const PERIOD: Duration = Duration::from_mins(1);
@@ -31,7 +30,7 @@ pub(super) struct Recent {
 
 /// Returns the names of the group and of the partition if the warning is due.
 fn admit(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String)> {
-    let (mut recent, now) = (lock(&broker.shares.warned), clock::mono());
+    let (mut recent, now) = (broker.shares.warned.lock(), clock::mono());
     if recent.since.is_none_or(|since| now.since(since) >= PERIOD) {
         recent.since = Some(now);
         recent.logged.clear();
@@ -52,7 +51,7 @@ fn admit(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String
 pub(super) fn lock_expired(broker: &Broker, lender: &Lender, member: &MemberId, offset: i64) {
     if let Some((group, partition)) = admit(broker, lender, Kind::LockExpired) {
         let name = (lender.group.clone(), member.clone());
-        let session = lock(&broker.shares.sessions).get(&name).cloned();
+        let session = broker.shares.sessions.lock().get(&name).cloned();
         tracing::warn!(
             group,
             partition,

@@ -5,10 +5,11 @@
 //! - Whoever tells never waits: a partition's writer tells under its lock.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_metadata::{MetadataImage, PartitionIndex};
+use ottla_platform::sync::{Condvar, Mutex};
 use ottla_replica::request::RequestError;
 use ottla_storage::Offset;
 use tokio::sync::{mpsc, oneshot};
@@ -100,18 +101,14 @@ impl<M: Machine> Inbox<M> {
     }
 
     fn put(&self, put: impl FnOnce(&mut Mail<M>)) {
-        put(&mut self.mail());
+        put(&mut self.mail.lock());
         self.came.notify_one();
-    }
-
-    fn mail(&self) -> MutexGuard<'_, Mail<M>> {
-        self.mail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// # Errors
     /// There is no room for it, or the thread stops.
     pub(super) fn ask(&self, asked: Asked<M>) -> Result<(), Unserved> {
-        let mut mail = self.mail();
+        let mut mail = self.mail.lock();
         if mail.is_stopping {
             return Err(Unserved::NotCoordinator);
         }
@@ -157,11 +154,11 @@ impl<M: Machine> Inbox<M> {
 
     /// Everything that came, as soon as something has or after `wait`.
     pub(super) fn take(&self, wait: Duration) -> Mail<M> {
-        let mail = self.mail();
-        let waited = self
+        let mail = self.mail.lock();
+        let mut mail = self
             .came
             .wait_timeout_while(mail, wait, |mail| mail.is_empty());
-        let (mut mail, _) = waited.unwrap_or_else(PoisonError::into_inner);
+
         let is_stopping = mail.is_stopping;
         let taken = std::mem::take(&mut *mail);
         mail.is_stopping = is_stopping;

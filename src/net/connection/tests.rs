@@ -3,10 +3,10 @@
 use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream as Client};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use ottla_platform::sync::Mutex;
 use ottla_storage::fs::{File, Fs, OpenMode, StdFs};
 use ottla_wire::api::ApiKey;
 use ottla_wire::reader::DecodeError;
@@ -34,7 +34,7 @@ struct Script {
 
 impl Script {
     fn started(&self) -> Vec<Vec<u8>> {
-        self.started.lock().unwrap().clone()
+        self.started.lock().clone()
     }
 }
 
@@ -78,7 +78,7 @@ fn file_response(file: &FileSlice) -> Response {
 impl Service for Echo {
     fn start_holding(&self, frame: BytesMut, holding: Holding) -> Reply {
         if frame.first() == Some(&b'k') {
-            self.0.kept.lock().unwrap().push(holding);
+            self.0.kept.lock().push(holding);
         }
         self.start(frame)
     }
@@ -91,7 +91,6 @@ impl Service for Echo {
         script
             .started
             .lock()
-            .unwrap()
             .push(frame[..frame.len().min(10)].to_vec());
         match frame.first() {
             Some(b'0') => Reply::Silent,
@@ -101,16 +100,16 @@ impl Service for Echo {
                 source: DecodeError::LeftOver { at: 9, left: 1 },
             }),
             Some(b'l') => {
-                let size = *script.long_answer.lock().unwrap();
+                let size = *script.long_answer.lock();
                 Reply::Ready(response(&vec![b'l'; size]))
             }
             Some(b'f') => {
-                let file = script.file.lock().unwrap().clone();
+                let file = script.file.lock().clone();
                 Reply::Ready(file_response(&file.unwrap()))
             }
             // What no request should do: it keeps the core, here until the gate opens and for longer than a turn.
             Some(b'c') => {
-                drop(script.gate.lock().unwrap());
+                drop(script.gate.lock());
                 let begin = ottla_telemetry::clock::uptime();
                 while ottla_telemetry::clock::uptime() < begin + 2 * TURN_TIME {}
                 Reply::Ready(response(&frame))
@@ -283,7 +282,7 @@ fn what_is_kept_of_an_answered_request_still_counts() {
         scope.spawn(move || writer.write_all(&second).unwrap());
         std::thread::park_timeout(Duration::from_millis(100));
         assert_eq!(node.script.started().len(), 1, "both are too much");
-        node.script.kept.lock().unwrap().clear();
+        node.script.kept.lock().clear();
         assert_eq!(read_frame(&mut client), request);
     });
 }
@@ -439,7 +438,7 @@ fn a_client_that_does_not_read_is_not_read_from() {
 #[test]
 fn answers_that_nobody_reads_are_bounded_in_count() {
     let node = Node::start(limits());
-    *node.script.long_answer.lock().unwrap() = 4 << 20;
+    *node.script.long_answer.lock() = 4 << 20;
     let mut client = node.connect();
     let many = ["l"; 50];
     client.write_all(&frames(&many)).unwrap();
@@ -460,7 +459,7 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
         in_flight_count: 100,
         ..limits()
     });
-    let gate = node.script.gate.lock().unwrap();
+    let gate = node.script.gate.lock();
     let mut busy = node.connect();
     // Every other connection is on the same core.
     let _elsewhere = node.connect();
@@ -530,7 +529,7 @@ fn answers_that_nobody_reads_are_bounded_in_bytes() {
         in_flight_count: 100,
         ..limits()
     });
-    *node.script.long_answer.lock().unwrap() = 2 << 20;
+    *node.script.long_answer.lock() = 2 << 20;
     let mut client = node.connect();
     client.write_all(&frames(&["l"; 50])).unwrap();
     node.wait_until("the first started", |script| !script.started().is_empty());
@@ -666,7 +665,7 @@ fn file_ranges_are_sent_as_they_are() {
             position,
             len,
         };
-        *node.script.file.lock().unwrap() = Some(slice);
+        *node.script.file.lock() = Some(slice);
         client.write_all(&frames(&["f", "after"])).unwrap();
         let start = usize::try_from(position).unwrap();
         let end = start + usize::try_from(len).unwrap();
@@ -691,11 +690,11 @@ fn an_idle_core_holds_no_file() {
         position: 0,
         len: 7,
     };
-    *node.script.file.lock().unwrap() = Some(slice);
+    *node.script.file.lock() = Some(slice);
     let mut client = node.connect();
     client.write_all(&frame(b"f")).unwrap();
     assert_eq!(read_text(&mut client), "records");
-    *node.script.file.lock().unwrap() = None;
+    *node.script.file.lock() = None;
     node.wait_until("the file is let go", |_| Arc::strong_count(&file) == 1);
 }
 
@@ -713,7 +712,7 @@ fn a_file_that_is_too_short_closes_the_connection() {
             position: 99_500,
             len,
         };
-        *node.script.file.lock().unwrap() = Some(slice);
+        *node.script.file.lock() = Some(slice);
         let mut client = node.connect();
         client.write_all(&frame(b"f")).unwrap();
         let received = read_to_end(&mut client);

@@ -4,9 +4,10 @@
 //! It ends when it is idle for long, with its token, and as soon as its user's password is changed or deleted.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
 use crate::clock;
@@ -94,6 +95,6 @@ impl Sessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Session>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -2,9 +2,10 @@
 
 use std::hash::Hash;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 
@@ -157,7 +158,7 @@ impl Activity for Monitor {
 
 impl Samples {
     fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 }
 

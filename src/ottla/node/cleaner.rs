@@ -1,9 +1,10 @@
 //! The log cleaner of a node, which begins anew when its settings change.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use ottla_platform::memory::usable_bytes;
+use ottla_platform::sync::Mutex;
 use ottla_storage::compact::{CleanerCounters, LogCleaner};
 
 use crate::broker::Broker;
@@ -45,7 +46,7 @@ impl Cleaner {
 
     /// Gives up the rounds under way and begins with other settings. Takes as long as a step of a round: not for a core.
     pub(super) fn restart(&self, live: &LiveConfig) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(running) = state.running.take() {
             running.stop();
         }
@@ -70,14 +71,10 @@ impl Cleaner {
     }
 
     pub(super) fn stop(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_over = true;
         if let Some(running) = state.running.take() {
             running.stop();
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

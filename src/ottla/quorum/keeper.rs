@@ -7,9 +7,10 @@ mod orders;
 mod registry;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_raft::members::{self, Seating, Seen, Step};
 use ottla_raft::{Member, Metrics, NodeId, Raft, Term};
 use tokio::runtime::Handle;
@@ -88,7 +89,7 @@ impl Keeper {
     }
 
     fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.noted.lock()
     }
 
     /// Runs for as long as the node does.

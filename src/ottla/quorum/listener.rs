@@ -15,10 +15,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use ottla_platform::sync::Mutex;
 use ottla_raft::Raft;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -128,18 +129,12 @@ impl Doors {
     }
 
     fn brokers(&self) -> MutexGuard<'_, Option<Arc<dyn ServeBrokers>>> {
-        self.0
-            .brokers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.0.brokers.lock()
     }
 
     /// The member of a cluster that has called last, from where, and when.
     fn last_member(&self) -> MutexGuard<'_, Option<(BrokerId, IpAddr, Instant)>> {
-        self.0
-            .last_member
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.0.last_member.lock()
     }
 
     /// A member of an existing cluster that keeps calling this node, while this node has no cluster.
@@ -150,24 +145,24 @@ impl Doors {
     }
 
     pub(super) fn hello(&self) -> Hello {
-        *self.0.hello.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.hello.lock()
     }
 
     /// The disk belongs to a cluster from now on.
     pub(super) fn set_cluster(&self, cluster: Uuid, incarnation: Option<Uuid>) {
-        let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hello = self.0.hello.lock();
         (hello.cluster, hello.incarnation) = (Some(cluster), incarnation);
     }
 
     /// This node has another identity as a voter from now on.
     pub(super) fn set_directory(&self, directory: Uuid) {
-        let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hello = self.0.hello.lock();
         hello.directory = directory;
     }
 
     /// The cluster has a quorum, even if this node's log is empty.
     pub(super) fn set_initialized(&self) {
-        let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hello = self.0.hello.lock();
         hello.is_initialized = true;
     }
 
@@ -178,7 +173,7 @@ impl Doors {
 
     /// This node knows more of the peers that it was told of.
     pub(super) fn set_peers(&self, peers: PeersDigest) {
-        let mut hello = self.0.hello.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hello = self.0.hello.lock();
         hello.peers = peers;
     }
 

@@ -9,8 +9,9 @@
 //! - A node that has missed the arrival of new voters learns their addresses by asking the nodes that it knows.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_platform::sync::Mutex;
 use ottla_raft::Metrics;
 
 use super::broker_id;
@@ -60,7 +61,7 @@ impl Roster {
     }
 
     fn learned(&self) -> MutexGuard<'_, Learned> {
-        self.learned.lock().unwrap_or_else(PoisonError::into_inner)
+        self.learned.lock()
     }
 
     /// The address at which other nodes reach this one, once it is known.

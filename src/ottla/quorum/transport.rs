@@ -9,9 +9,10 @@
 mod link;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_raft::{CallClass, CallFuture, Metrics, NodeId, Peer, Transport, TransportError};
 
 use super::hello::{Addresses, Hello, HelloError};
@@ -145,7 +146,7 @@ impl Peers {
 
     /// Closes the connections to members that have left, and to whoever only applied.
     pub(super) fn keep_only(&self, metrics: &Metrics) {
-        let mut links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.0.links.lock();
         links.retain(|(whom, _), _| match whom.addressee {
             Some(Identity { node, .. }) => {
                 metrics.voters.contains_key(&node) || metrics.observers.contains_key(&node)
@@ -178,12 +179,12 @@ impl Peers {
 
     /// Notes which node answers at an address that was given without an id.
     pub(super) fn found(&self, node: NodeId, address: &str) {
-        let mut named = self.0.named.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut named = self.0.named.lock();
         named.insert(node, address.to_owned());
     }
 
     fn link(&self, whom: Whom, api: PrivateApi) -> Arc<Link> {
-        let mut links = self.0.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.0.links.lock();
         let link = links.entry((whom, api)).or_insert_with_key(|(whom, api)| {
             let limits = match api {
                 PrivateApi::Forward | PrivateApi::Relay => FORWARD_LIMITS,
@@ -202,7 +203,7 @@ impl Peers {
 
     /// A member, wherever it may be.
     fn member(&self, peer: &Peer) -> Whom {
-        let named = self.0.named.lock().unwrap_or_else(PoisonError::into_inner);
+        let named = self.0.named.lock();
         let mut addresses: Vec<_> = named.get(&peer.id).cloned().into_iter().collect();
         drop(named);
         let stored = &peer.member.address;

@@ -6,9 +6,10 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Error, Result};
@@ -237,10 +238,7 @@ fn create(broker: &Broker, bytes: u64) -> io::Result<Arc<dyn File>> {
     let (_, dir) = roomiest
         .filter(|(available, _)| *available >= bytes + SPARED_BYTES)
         .ok_or(io::ErrorKind::StorageFull)?;
-    let (path, _name) = (
-        dir.join(NEW_FILE),
-        NAME.lock().unwrap_or_else(PoisonError::into_inner),
-    );
+    let (path, _name) = (dir.join(NEW_FILE), NAME.lock());
     let file = StdFs.open(&path, OpenMode::Create)?;
     StdFs.remove(&path)?;
     Ok(file)

@@ -118,7 +118,9 @@ fn refuse(request: Request) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
+
+    use ottla_platform::sync::Mutex;
 
     use super::*;
     use crate::request::{AskedBy, Asker, DeleteRecords, Done, RequestError};
@@ -130,7 +132,7 @@ mod tests {
     impl Asker for Told {
         fn decided(&self, part: usize, outcome: Result<Done, RequestError>) {
             assert!(outcome.is_err());
-            self.0.lock().unwrap().push(part);
+            self.0.lock().push(part);
         }
     }
 
@@ -155,10 +157,10 @@ mod tests {
             waiting.add(at(0), request(&told, part, deadline));
         }
         waiting.expire(at(9));
-        assert!(told.0.lock().unwrap().is_empty());
+        assert!(told.0.lock().is_empty());
         waiting.expire(at(10));
         waiting.add(at(45), request(&told, 4, 45));
-        assert_eq!(*told.0.lock().unwrap(), [1, 2, 4]);
+        assert_eq!(*told.0.lock(), [1, 2, 4]);
         let left = waiting.take_turn().into_iter();
         let left = left.map(|request| request.into_asker().part);
         assert_eq!(left.collect::<Vec<_>>(), [0, 3]);

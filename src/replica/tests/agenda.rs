@@ -71,7 +71,7 @@ impl World {
 
     fn drops_the_follower(&self) -> bool {
         self.round(Chore::CheckIsr);
-        let proposal = self.proposals.lock().unwrap().try_recv();
+        let proposal = self.proposals.lock().try_recv();
         proposal.is_ok_and(|proposal| proposal.isr == [(ME, None)])
     }
 
@@ -98,7 +98,7 @@ fn an_idle_partition_is_not_visited_and_has_no_news() {
     world.follower_catches_up();
     world.pass(9 * LAG_MAX);
     assert_eq!(Chore::ALL.map(|chore| world.round(chore)), [0; 3]);
-    assert_eq!(*seen.0.lock().unwrap(), []);
+    assert_eq!(*seen.0.lock(), []);
 }
 
 /// A session at rest reports a partition again only after a new view.
@@ -175,7 +175,7 @@ fn a_follower_that_never_fetches_is_dropped_from_an_idle_partition() {
 fn a_follower_outside_the_isr_gets_no_credit_for_other_partitions() {
     let world = World::replicated(&[ME], &[("min.insync.replicas", "1")]);
     world.follower_catches_up();
-    let proposal = world.proposals.lock().unwrap().try_recv().unwrap();
+    let proposal = world.proposals.lock().try_recv().unwrap();
     world.replicas.isr_answered(
         &proposal,
         IsrAnswer::Accepted {

@@ -1,8 +1,8 @@
 //! The regular expressions of a schema. They are compiled on first use, because most are never needed.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
+use ottla_platform::sync::Mutex;
 use regex::{Regex, RegexBuilder};
 
 const PATTERNS_MAX: usize = 200;
@@ -14,7 +14,7 @@ pub(super) struct Patterns(Mutex<HashMap<String, Option<Regex>>>);
 
 impl Patterns {
     pub(super) fn is_match(&self, pattern: &str, text: &str) -> Result<bool, String> {
-        let mut compiled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compiled = self.0.lock();
         if compiled.len() < PATTERNS_MAX && !compiled.contains_key(pattern) {
             compiled.insert(pattern.to_owned(), compile(pattern));
         }

@@ -1,9 +1,10 @@
 //! Holds the current problems of one node. Each problem belongs to a [`Reporter`], so none outlives the work that it is about.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
 use super::{Code, Listing, Problem};
@@ -61,7 +62,7 @@ impl Problems {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Report>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
+
+use ottla_platform::sync::Mutex;
 
 use crate::checkpoint::{CLEANER_FILE, LogName, decode_offsets, encode_offsets};
 use crate::checksums::is_damage;
@@ -55,7 +57,7 @@ impl CleanedOffsets {
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     pub(crate) fn get(&self, key: LogKey) -> Option<Offset> {
@@ -94,7 +96,7 @@ impl CleanedOffsets {
 
     /// Writes the file, unless it says what is known. Waits for the disk.
     pub(crate) fn write(&self, directory: &Directory) -> Result<(), Fault> {
-        let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.writing.lock();
         let Some(offsets) = self.take_unwritten() else {
             return Ok(());
         };

@@ -9,10 +9,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use ottla_platform::sync::{Condvar, Mutex};
 use uuid::Uuid;
 
 use super::compacted_log::CompactedLog;
@@ -140,7 +141,7 @@ impl Drop for LogCleaner {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn work(&self) {
@@ -165,10 +166,10 @@ impl Shared {
     /// Lets so much time pass; false if the threads are to end.
     fn pass(&self, time: Duration) -> bool {
         let state = self.lock();
-        let passed = self
+        let state = self
             .stopped
             .wait_timeout_while(state, time, |state| !state.is_stopping);
-        let (state, _) = passed.unwrap_or_else(PoisonError::into_inner);
+
         !state.is_stopping
     }
 

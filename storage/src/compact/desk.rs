@@ -5,7 +5,9 @@
 //!   cleaner.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_platform::sync::Mutex;
 
 use super::rules::LastOfProducers;
 use super::swap::Cleaned;
@@ -54,7 +56,7 @@ pub(crate) struct Desk {
 
 impl Desk {
     fn lock(&self) -> MutexGuard<'_, Turn> {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+        self.turn.lock()
     }
 
     /// Leaves a wish of the cleaner's; false if the files of an earlier copy are not in place yet.
@@ -103,17 +105,11 @@ impl Desk {
     }
 
     pub(crate) fn deletable_end(&self) -> Offset {
-        self.deletable_end
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .unwrap_or(Offset::MAX)
+        self.deletable_end.lock().unwrap_or(Offset::MAX)
     }
 
     pub(crate) fn set_deletable_end(&self, end: Offset) {
-        *self
-            .deletable_end
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(end);
+        *self.deletable_end.lock() = Some(end);
     }
 
     /// Whether a round found that the log can't be cleaned.

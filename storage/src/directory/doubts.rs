@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use ottla_platform::sync::Mutex;
 
 use crate::directory::{Fault, replace_file};
 use crate::fs::{Fs, read_all};
@@ -43,38 +45,38 @@ impl Doubts {
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Vec::new(),
             read => read?,
         };
-        *lock(&self.keys) = decode(&bytes).unwrap_or_else(|| {
+        *self.keys.lock() = decode(&bytes).unwrap_or_else(|| {
             tracing::warn!(dir = %self.dir.display(), "the file {FILE} is damaged, so every log is in doubt until it is in sync again");
             all()
         });
-        *lock(&self.stored) = Some(bytes);
+        *self.stored.lock() = Some(bytes);
         Ok(())
     }
 
     pub(crate) fn contains(&self, key: LogKey) -> bool {
-        lock(&self.keys).contains(&key)
+        self.keys.lock().contains(&key)
     }
 
     /// The doubt is durable when this returns.
     pub(crate) fn raise(&self, keys: impl IntoIterator<Item = LogKey>) -> Result<(), Fault> {
-        lock(&self.keys).extend(keys);
+        self.keys.lock().extend(keys);
         self.save()
     }
 
     /// Returns whether the log was in doubt. The file follows with the next [`Self::save`].
     pub(crate) fn end(&self, key: LogKey) -> bool {
-        lock(&self.keys).remove(&key)
+        self.keys.lock().remove(&key)
     }
 
     /// Creates the file if there is none.
     pub(crate) fn begin_to_store(&self) -> Result<(), Fault> {
-        lock(&self.stored).get_or_insert_default();
+        self.stored.lock().get_or_insert_default();
         self.save()
     }
 
     pub(crate) fn save(&self) -> Result<(), Fault> {
-        let mut stored = lock(&self.stored);
-        let bytes = encode(&lock(&self.keys));
+        let mut stored = self.stored.lock();
+        let bytes = encode(&self.keys.lock());
         if stored.as_ref().is_some_and(|old| *old != bytes) {
             replace_file(&*self.fs, &self.dir.join(FILE), &bytes)?;
             self.fs.sync_dir(&self.dir).map_err(Fault::of_sync_dir)?;
@@ -82,10 +84,6 @@ impl Doubts {
         }
         Ok(())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn encode(keys: &Keys) -> Vec<u8> {

@@ -6,8 +6,10 @@
 //! - A sync may have to wait for the writes of its whole group. A group is small enough that this does not look like a disk that
 //!   hangs.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
+
+use ottla_platform::sync::Mutex;
 
 use super::Directory;
 use super::queue::Job;
@@ -65,12 +67,7 @@ impl Threads {
         };
         let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
         let waiting = Mutex::new(items.into_iter().zip(&mut results));
-        let next = || {
-            waiting
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .next()
-        };
+        let next = || waiting.lock().next();
         on_threads(count, &|| {
             while let Some((item, result)) = next() {
                 *result = Some(work(item));

@@ -9,8 +9,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
+
+use ottla_platform::sync::{Condvar, Mutex};
 
 use super::Directory;
 use super::group::{Load, LogJob};
@@ -99,7 +101,7 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Wakes the I/O thread if it would sleep past `due`. A wake-up is a system call, even if nobody waits.
@@ -192,10 +194,7 @@ impl Queue {
             // At least a millisecond: the clock has that resolution, and a zero wait would spin.
             let idle = idle.max(Duration::from_millis(1));
             state.sleeps_until = Some(time.saturating_add(idle));
-            state = match self.wake.wait_timeout(state, idle) {
-                Ok((state, _)) => state,
-                Err(poisoned) => poisoned.into_inner().0,
-            };
+            state = self.wake.wait_timeout(state, idle);
             state.sleeps_until = None;
         }
     }

@@ -4,8 +4,10 @@
 //! this age. Waiting for work does not count, only calls.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
+
+use ottla_platform::sync::Mutex;
 
 use crate::time::MonoMillis;
 
@@ -21,7 +23,7 @@ struct Calls {
 
 impl Watch {
     fn lock(&self) -> MutexGuard<'_, Calls> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Makes `call`, whose age counts from `due` on.

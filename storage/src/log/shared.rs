@@ -7,10 +7,11 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_platform::sync::Mutex;
 
 use super::LogConfig;
 use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
@@ -167,31 +168,23 @@ impl LogShared {
         // Where no cleaner runs, nobody else would take it off the list.
         self.directory.remove_compacted(self.key);
         // A timer may keep this value for another minute, and these would keep their descriptors.
-        self.tails().clear();
-        self.leaving().clear();
-    }
-
-    fn tails(&self) -> MutexGuard<'_, Vec<Tail>> {
-        self.tails.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tails.lock().clear();
+        self.leaving.lock().clear();
     }
 
     pub(crate) fn add_tail(&self, tail: Tail) {
-        self.tails().push(tail);
+        self.tails.lock().push(tail);
     }
 
     /// These segments leave the log's front. To be called before the view shows it.
     pub(crate) fn add_leaving(&self, segments: &[Arc<Segment>]) {
         let unsynced = segments.iter().filter(|segment| segment.is_unsynced());
-        self.leaving().extend(unsynced.cloned());
-    }
-
-    fn leaving(&self) -> MutexGuard<'_, Vec<Arc<Segment>>> {
-        self.leaving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leaving.lock().extend(unsynced.cloned());
     }
 
     /// Shortens the files that nobody reads as they were before a cut; all of them if the log is being closed.
     pub(crate) fn take_tails_off(&self, is_closing: bool) -> Result<(), Fault> {
-        let mut tails = self.tails();
+        let mut tails = self.tails.lock();
         while let Some(at) = tails
             .iter()
             .position(|tail| is_closing || tail.before.strong_count() == 0)
@@ -207,7 +200,7 @@ impl LogShared {
     }
 
     fn lock(&self) -> MutexGuard<'_, Durable> {
-        self.durable.lock().unwrap_or_else(PoisonError::into_inner)
+        self.durable.lock()
     }
 
     /// Everything below is on stable storage.
@@ -411,7 +404,7 @@ impl LogShared {
     fn sync_files(&self, view: &LogView) -> Result<(), Fault> {
         self.take_tails_off(false)?;
         // A power cut may bring back what retention took. With a hole at its end, recovery would take all behind it for lost.
-        let leaving = std::mem::take(&mut *self.leaving());
+        let leaving = std::mem::take(&mut *self.leaving.lock());
         for segment in leaving.iter().chain(view.segments.iter()) {
             segment.sync().map_err(Fault::Sync)?;
         }
@@ -565,7 +558,7 @@ impl LogShared {
     }
 
     fn has_no_file_work(&self) -> bool {
-        self.jobs() == 0 && self.tails().is_empty()
+        self.jobs() == 0 && self.tails.lock().is_empty()
     }
 
     /// File jobs posted and not done.

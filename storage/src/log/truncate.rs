@@ -9,8 +9,10 @@
 //! - Segments go from the last to the first, so that what a crash leaves is always a prefix.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+use ottla_platform::sync::Mutex;
 
 use super::files::{self, Rebuilt, RemovedSegment};
 use super::shared::Tail;
@@ -35,14 +37,11 @@ pub(crate) struct TruncationSlot {
 
 impl TruncationSlot {
     pub(super) fn take_rebuilt(&self) -> Option<Rebuilt> {
-        self.rebuilt
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        self.rebuilt.lock().take()
     }
 
     fn finish(&self, rebuilt: Rebuilt) {
-        *self.rebuilt.lock().unwrap_or_else(PoisonError::into_inner) = Some(rebuilt);
+        *self.rebuilt.lock() = Some(rebuilt);
         self.is_done.store(true, Ordering::Release);
     }
 }

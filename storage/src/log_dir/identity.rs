@@ -6,7 +6,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
+
+use ottla_platform::sync::Mutex;
 
 use super::LogDir;
 use crate::fs::Fs;
@@ -143,9 +145,7 @@ impl Identity {
     }
 
     fn lock(&self) -> MutexGuard<'_, MetaProperties> {
-        self.properties
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.properties.lock()
     }
 }
 

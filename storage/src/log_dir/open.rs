@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use ottla_platform::sync::Mutex;
 
 use super::recover::recover;
 use super::{Catalog, Config, LogDir, LogStatus, OpenDone, names, refuse, rename};
@@ -89,7 +91,7 @@ impl Answer {
     }
 
     fn take(&self) -> Option<OpenDone> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 
     fn give(&self, result: Result<PartitionLog, OpenError>) {

@@ -5,8 +5,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
+
+use ottla_platform::sync::Mutex;
 
 use super::{Catalog, Config, LogDir, LogStatus, names, open};
 use crate::directory::events::LogEvent;
@@ -23,10 +25,7 @@ type Pending = Mutex<VecDeque<LogKey>>;
 
 /// Takes one large log, or a group of small ones, whose scans mostly wait for syncs.
 fn next_group(directory: &Directory, pending: &Pending) -> Option<Vec<LogKey>> {
-    let (mut pending, mut load) = (
-        pending.lock().unwrap_or_else(PoisonError::into_inner),
-        Load::default(),
-    );
+    let (mut pending, mut load) = (pending.lock(), Load::default());
     let next = || pending.pop_front_if(|key| load.admit(active_size(directory, *key).unwrap_or(0)));
     Some(std::iter::from_fn(next).collect::<Vec<_>>()).filter(|group| !group.is_empty())
 }
@@ -69,7 +68,7 @@ impl LogDir {
                 Threads::Caller,
             );
         }
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = self.threads.lock();
         for _ in 0..self.tuning.threads {
             let (directory, catalog) = (Arc::clone(&self.directory), Arc::clone(&self.catalog));
             let (pending, config) = (Arc::clone(&pending), Arc::clone(config));

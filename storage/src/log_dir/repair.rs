@@ -3,9 +3,10 @@
 //! The log counts as open throughout, so nothing else touches it. Readers keep using their views of the old files (S5).
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_platform::sync::Mutex;
 
 use super::recover::recover;
 use super::{Catalog, Config, Done, LogDir, LogStatus, names, open};
@@ -156,7 +157,7 @@ impl Job {
         let job = Arc::new(Mutex::new(Some(self)));
         let directory = Arc::clone(directory);
         let work = move || {
-            let job = job.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let job = job.lock().take();
             let Some(job) = job else { return };
             let outcome = job.change_files(&directory);
             if let Err(error) = &outcome {

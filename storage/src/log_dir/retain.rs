@@ -7,7 +7,9 @@
 //!   look finds.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_platform::sync::Mutex;
 
 use super::{Catalog, Config, LogDir, LogStatus, names, open};
 use crate::directory::{Directory, Fault};
@@ -50,7 +52,7 @@ pub(super) struct Looked {
 
 impl Waiting {
     fn lock(&self) -> MutexGuard<'_, Line> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

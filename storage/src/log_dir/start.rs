@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use ottla_platform::sync::Mutex;
 
 use super::identity::{Identity, IdentityError};
 use super::reconcile::reconcile;

@@ -1,7 +1,7 @@
 //! The directories of logs that were set aside, because the metadata do not place them on this broker.
 
 use std::collections::BTreeSet;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use super::{LogDir, names, remove};
@@ -10,7 +10,7 @@ use crate::journal::LogKey;
 
 impl Directory {
     pub(super) fn strays(&self) -> MutexGuard<'_, BTreeSet<(LogKey, String)>> {
-        self.strays.lock().unwrap_or_else(PoisonError::into_inner)
+        self.strays.lock()
     }
 
     /// Remembers a subdirectory if it is a stray.

@@ -9,8 +9,9 @@
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
+use ottla_platform::sync::Mutex;
 use rustix::io::Errno;
 
 use super::linked::{self, Names};
@@ -98,7 +99,7 @@ impl SegmentFile {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn table(&self) -> Option<&OpenFiles> {
@@ -225,7 +226,7 @@ impl SegmentFile {
     /// With `spares_used`, a file that was used since the last call is left alone.
     pub(super) fn close_if_idle(self: Arc<Self>, spares_used: bool) -> bool {
         // Whoever has the lock is using the file.
-        let Ok(mut state) = self.state.try_lock() else {
+        let Some(mut state) = self.state.try_lock() else {
             return false;
         };
         if std::mem::take(&mut state.is_used) && spares_used {

@@ -8,7 +8,9 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use ottla_platform::sync::Mutex;
 
 use super::file::SegmentFile;
 
@@ -33,10 +35,6 @@ impl OpenFiles {
             count: AtomicUsize::new(0),
             turns: Mutex::default(),
         }
-    }
-
-    fn turns(&self) -> MutexGuard<'_, VecDeque<Weak<SegmentFile>>> {
-        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn count(&self) -> usize {
@@ -67,7 +65,7 @@ impl OpenFiles {
 
     pub(super) fn add(&self, file: Weak<SegmentFile>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
-        let mut turns = self.turns();
+        let mut turns = self.turns.lock();
         if turns.len() > 2 * count + LOOKS_MAX {
             turns.retain(|file| file.strong_count() > 0);
         }
@@ -80,7 +78,7 @@ impl OpenFiles {
 
     /// Takes the file whose turn it is.
     fn next(&self) -> Option<Arc<SegmentFile>> {
-        let mut turns = self.turns();
+        let mut turns = self.turns.lock();
         std::iter::from_fn(|| turns.pop_front()).find_map(|file| file.upgrade())
     }
 
@@ -95,7 +93,7 @@ impl OpenFiles {
             if file.close_if_idle(self.count() < self.limit) {
                 self.note_closed();
             } else {
-                self.turns().push_back(turn);
+                self.turns.lock().push_back(turn);
             }
         }
         self.count() < self.limit

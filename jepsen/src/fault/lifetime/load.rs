@@ -1,19 +1,20 @@
 //! The clients that write records and register schemas while faults and actions happen, and book every request in the ledger.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 use anyhow::{Context as _, Result};
 use kafka_protocol::messages::{EndTxnRequest, InitProducerIdRequest};
+use ottla_platform::sync::Mutex;
 use uuid::Uuid;
 
 use super::client::{Client, Coordinator, Producer, accepted};
 use super::ledger::{Fact, Ledger, Truth};
 use super::plan::pick;
 use super::topics::{PARTITIONS, SCRATCH, Topic};
-use super::{lock, pause};
+use super::{pause};
 use crate::frames::text;
 use crate::rng::Rng;
 
@@ -39,7 +40,7 @@ impl Writer {
     ) -> Result<(i64, Vec<Fact>)> {
         let id = *self.topics.get(topic).context("the topic does not exist")?;
         self.client.with_leader(topic, partition, |client, node| {
-            let mut ledger = lock(&self.ledger);
+            let mut ledger = self.ledger.lock();
             // The number of keys grows, so that some of them stay deleted.
             let keys = 4 + ledger.acknowledged as u64 / 30;
             let records: Vec<_> = (0..=self.rng.below(3))
@@ -56,7 +57,7 @@ impl Writer {
             drop(ledger);
             let mut offset = client.produce(node, (topic, id), partition, &records, producer)?;
             for record in &records {
-                lock(&self.ledger).acknowledge(record.id, offset);
+                self.ledger.lock().acknowledge(record.id, offset);
                 offset += 1;
             }
             Ok((
@@ -113,7 +114,7 @@ impl Writer {
             facts
                 .iter()
                 .filter(|_| commits)
-                .for_each(|fact| lock(&self.ledger).set(*fact, truth));
+                .for_each(|fact| self.ledger.lock().set(*fact, truth));
         };
         let request = EndTxnRequest::default()
             .with_transactional_id(text(producer.0).into())

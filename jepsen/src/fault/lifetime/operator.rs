@@ -15,11 +15,12 @@ mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::{fmt, fs};
 
 use anyhow::{Context as _, Result, ensure};
 use ottla::clock;
+use ottla_platform::sync::Mutex;
 use uuid::Uuid;
 
 use super::command::Shell;
@@ -29,7 +30,7 @@ use super::pairs::{Pairs, Thing};
 use super::plan::{Feature, Kind, Line, Plan, name, pick};
 use super::readers::Readers;
 use super::topics::Topic;
-use super::{Machine, lock, pause};
+use super::{Machine, pause};
 use crate::fault::cluster::Cluster;
 use crate::rng::Rng;
 use faults::Faults;
@@ -288,7 +289,7 @@ impl<'a> Operator<'a> {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        lock(&self.ledger)
+        self.ledger.lock()
     }
 
     fn writer(&self) -> Writer {

@@ -1,16 +1,14 @@
 //! A client of the schema registry. It sends the REST calls over the Kafka port, so that they meet the same faults and logins as
 //! all other requests.
 
-use std::sync::Mutex;
-
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{Buf as _, BufMut as _, Bytes};
+use ottla_platform::sync::Mutex;
 use serde_json::{Value, json};
 
 use super::client::{Client, accepted};
 use super::command::{items, number, string};
 use super::ledger::{Ledger, Listed, Rule};
-use super::lock;
 
 const CALL_REGISTRY: i16 = 31022;
 const SUBJECTS: [&str; 3] = ["orders-key", "orders-value", "addresses"];
@@ -48,11 +46,13 @@ fn recognize(answer: &Value) -> Option<usize> {
 impl Client {
     /// Registers a new schema through the next node, and books it.
     pub(super) fn register(&mut self, ledger: &Mutex<Ledger>) -> Result<()> {
-        let serial = lock(ledger).send_schema();
+        let serial = ledger.lock().send_schema();
         let target = format!("/subjects/{}/versions", subject(serial));
         let body = json!({"schema": schema(serial).to_string()});
         let id = number(&self.rest("POST", &target, &body.to_string())?["id"])?;
-        lock(ledger).acknowledge_schema(Listed { number: serial, id });
+        ledger
+            .lock()
+            .acknowledge_schema(Listed { number: serial, id });
         Ok(())
     }
 

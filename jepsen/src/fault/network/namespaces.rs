@@ -8,9 +8,9 @@ use std::ffi::OsStr;
 use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::process::{self, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_platform::sync::Mutex;
 
 use super::{Direction, Port, Rejection};
 use crate::fault::guard::{Guard, Made};
@@ -78,7 +78,7 @@ impl Namespaces {
     pub(super) fn create(nodes: &[i32], guard: &mut Guard) -> Result<Self> {
         // The lock also keeps other threads from choosing the same addresses before the bridge has its route.
         static SERIAL: Mutex<u8> = Mutex::new(0);
-        let mut serial = SERIAL.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut serial = SERIAL.lock();
         *serial = serial.wrapping_add(1);
         let here = Self {
             tag: format!("{:x}{:02x}", process::id(), *serial),

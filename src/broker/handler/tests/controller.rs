@@ -1,11 +1,11 @@
 //! What a broker asks the controller, over a controller whose quorum is in memory and that node 1 leads.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use ottla_metadata::BrokerEpoch;
+use ottla_platform::sync::Mutex;
 use ottla_raft::Peer;
 use ottla_wire::envelope::{Answer, BrokerCall, Envelope};
 use ottla_wire::header::RequestHeader;
@@ -50,12 +50,12 @@ struct Clerk {
 
 impl Clerk {
     fn last(&self) -> Option<BrokerHeartbeatRequest> {
-        self.told.lock().unwrap().last().cloned()
+        self.told.lock().last().cloned()
     }
 
     /// Returns when a heartbeat that was begun from now on has been answered.
     async fn answered(&self) {
-        let count = || self.told.lock().unwrap().len();
+        let count = || self.told.lock().len();
         let before = count();
         // One may have been on its way, and the last shows only that the one before is over.
         while count() < before + 3 {
@@ -71,9 +71,9 @@ impl Carry for Clerk {
         if call.api_key == 63 {
             let mut reader = Reader::new(call.message);
             let beat = BrokerHeartbeatRequest::decode(&mut reader, call.api_version).unwrap();
-            self.told.lock().unwrap().push(beat);
+            self.told.lock().push(beat);
             let response = BrokerHeartbeatResponse {
-                error_code: *self.code.lock().unwrap(),
+                error_code: *self.code.lock(),
                 is_caught_up: true,
                 is_fenced: false,
                 ..BrokerHeartbeatResponse::default()
@@ -334,7 +334,7 @@ fn after_a_pause_only_an_answer_that_proves_something_ends_the_doubt() {
             (ErrorCode::NotController, false),
             (ErrorCode::StaleBrokerEpoch, true),
         ] {
-            *clerk.code.lock().unwrap() = code;
+            *clerk.code.lock() = code;
             clerk.answered().await;
             let now = ottla_telemetry::clock::mono();
             contact.pretend_pause(now);
@@ -364,7 +364,7 @@ fn a_lost_directory_is_told_at_once() {
                 let mut dirs = world.broker.replicas.directories().iter();
                 let lost = dirs.find(|dir| dir.failure().is_some());
                 let is_told = |id| {
-                    let told = clerk.told.lock().unwrap();
+                    let told = clerk.told.lock();
                     told.iter().any(|beat| beat.offline_log_dirs == [id])
                 };
                 if lost.is_some_and(|lost| is_told(lost.id().uuid())) {

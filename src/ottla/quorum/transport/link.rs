@@ -11,10 +11,11 @@
 //!   call, so that a call that was sent has reached its addressee; an end that accepts and hangs up counts as none.
 //! - A copy of the cluster has the same identities, so the [`Roster`] must accept the node as well.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_platform::sync::Mutex;
 use ottla_raft::{DirectoryId, NodeId};
 use tokio::sync::watch;
 
@@ -131,7 +132,7 @@ impl Link {
 
     /// The last opening if it is of use, else a new one.
     fn opening(self: &Arc<Self>) -> Opening {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if let Some(opening) = last.as_ref().filter(|opening| is_of_use(opening)) {
             return opening.clone();
         }

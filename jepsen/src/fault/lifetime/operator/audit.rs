@@ -10,7 +10,7 @@ use crate::fault::lifetime::ledger::{Fact, Finding, Log, Rule, Truth};
 use crate::fault::lifetime::plan::{Feature, Kind};
 use crate::fault::lifetime::readers::position;
 use crate::fault::lifetime::topics::{JOBS, PARTITIONS, SHORT_RETENTION_MS, Topic, names};
-use crate::fault::lifetime::{Deadline, lock, pause, retry};
+use crate::fault::lifetime::{Deadline, pause, retry};
 
 /// A cluster may call itself healthy for at most so many seconds while a partition does not work.
 const UNNOTICED_SECONDS: u32 = 25;
@@ -49,7 +49,7 @@ impl Operator<'_> {
         let mut logs = Vec::new();
         for (topic, partition) in self.partitions() {
             let log = self.write_and_read(topic, partition).map_err(as_finding)?;
-            let mut ledger = lock(&self.ledger);
+            let mut ledger = self.ledger.lock();
             ledger.judge_log(&log)?;
             ledger.confirm(&log);
             if self.plan.has(Feature::Groups) {
