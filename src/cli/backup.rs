@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use ottla_client::remote::{BACKUP, BackupInfo, BackupStatus, FULL_BACKUP};
+use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
-use crate::output::{Report, named, print, printable};
+use crate::output::{Report, print, printable};
 use crate::remote::{calls, problems};
 use crate::value::{age_ms, bytes, rfc3339, span};
 use crate::{Reporting, say, value};
@@ -110,7 +111,7 @@ impl Report for BackupInfo {
             return writeln!(
                 out,
                 "backup {id} is partial: it holds the other partitions as of {moment} ({size}), but lacks {}",
-                printable(&named(&self.lacks))
+                printable(&listed(&self.lacks))
             );
         }
         writeln!(
@@ -147,7 +148,7 @@ impl Report for Assessed {
             writeln!(
                 out,
                 "excluded  {}",
-                printable(&named(&status.excluded_topics))
+                printable(&listed(&status.excluded_topics))
             )?;
         }
         for note in &self.notes {

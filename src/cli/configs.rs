@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Result, bail};
 use ottla_client::Client;
 use ottla_config::{TopicConfig, broker_keys, group_keys, topic_keys};
+use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_wire::messages::incremental_alter_configs::{
@@ -12,7 +13,7 @@ use ottla_wire::messages::incremental_alter_configs::{
 };
 use serde::Serialize;
 
-use crate::output::{named, optional};
+use crate::output::optional;
 use crate::value::KeyValue;
 use crate::{embedded, say};
 
@@ -69,7 +70,7 @@ pub(super) async fn described(
     {
         let resource = match kind {
             Kind::Broker => "the cluster".to_owned(),
-            _ => named(&forbidden),
+            _ => listed(&forbidden),
         };
         say(&format!(
             "warning: you lack the DescribeConfigs permission on {resource}, so the result assumes default settings"

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError, Metadata, Topics};
+use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use tokio::time::Instant;
 
-use crate::output::{joined, named};
+use crate::output::joined;
 use crate::say;
 
 /// How long a listing waits for a coordinator that is loading, or for the successor of one that has just died.
@@ -110,7 +111,7 @@ async fn absent(client: &mut Client, topic: &str) -> Result<BTreeSet<i32>, Clien
         say(&format!(
             "the list is incomplete: the coordinator on broker {} is unavailable: partitions {} of {topic} have no leader",
             joined(&Vec::from_iter(&brokers)),
-            named(&indexes)
+            listed(&indexes)
         ));
     }
     Ok(brokers)

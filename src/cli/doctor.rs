@@ -10,12 +10,13 @@ mod visit;
 
 use anyhow::Result;
 use ottla_client::{Client, Cluster, HostPort, Metadata, Topics, if_denied};
+use ottla_telemetry::listing::listed;
 use tokio::task::JoinSet;
 
 use self::report::{Check, Diagnosis, Notes};
 use self::visit::Visit;
 use crate::cluster::{self, Unhealthy};
-use crate::output::{named, print};
+use crate::output::print;
 use crate::problems::Reported;
 use crate::remote::{calls, problems};
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
@@ -170,7 +171,7 @@ async fn throttles(client: &mut Client, notes: &mut Notes) -> Result<()> {
             Check::Replication,
             format!(
                 "no reassignment is running, but a throttle still slows down replicas that must catch up: {}",
-                named(&topics)
+                listed(&topics)
             ),
             "run `ottla reassign throttle --off`",
         );

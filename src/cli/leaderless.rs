@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use ottla_client::{Client, ClientError, Metadata, Partition};
+use ottla_telemetry::listing::listed;
 
-use crate::output::{joined, named};
+use crate::output::joined;
 use crate::topic::{Eligible, eligible_leaders};
 
 /// The most lines of advice. Partitions that wait for the same brokers share a line.
@@ -71,7 +72,7 @@ pub(crate) fn advice(partitions: &[Leaderless]) -> Vec<String> {
     let lines = groups.iter().take(LINE_COUNT_MAX).map(|(wait, names)| {
         format!(
             "the election for {} waits for {}, or compare the replicas and choose one with `ottla partition elect`",
-            named(names),
+            listed(names),
             wait.explain()
         )
     });

@@ -17,9 +17,6 @@ pub(crate) use ottla_client::text::counted;
 /// To the top left corner of a terminal, and nothing below it.
 pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
 
-/// The most names that one line lists.
-const NAMED_COUNT_MAX: usize = 5;
-
 /// How a command prints its report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum OutputFormat {
@@ -165,15 +162,6 @@ pub(crate) fn joined<T: fmt::Display>(items: &[T]) -> String {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(",")
-}
-
-/// The first few names, and how many more there are.
-pub(crate) fn named(names: &[String]) -> String {
-    let (shown, more) = names.split_at(names.len().min(NAMED_COUNT_MAX));
-    match more.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
 }
 
 /// A sum that lacks `missing` of its parts. It prints as a lower bound, or as `-` if nothing was counted.

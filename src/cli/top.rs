@@ -11,13 +11,14 @@ use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, ClientError, Link, Topics, told};
 use ottla_telemetry::activity::{ACTIVITY_RESOURCE, ClientRow, GroupRow, LagRow, LogRow, Section};
 use ottla_telemetry::clients::ClientInstance;
+use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, named, print, printable};
+use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print, printable};
 use super::{Reporting, message, say, value};
 
 /// What is shown if no section is named.
@@ -217,12 +218,8 @@ async fn look(client: &mut Client, options: &Options) -> Result<Top> {
 fn uncounted(rows: &[LogRow], kind: &str, count: fn(&LogRow) -> usize) -> Option<String> {
     let affected = rows.iter().filter(|row| count(row) > 0);
     let topics: BTreeSet<_> = affected.map(|row| row.topic.clone()).collect();
-    (!topics.is_empty()).then(|| {
-        format!(
-            "partitions {kind} are not counted, in {}",
-            named(&Vec::from_iter(topics))
-        )
-    })
+    (!topics.is_empty())
+        .then(|| format!("partitions {kind} are not counted, in {}", listed(topics)))
 }
 
 /// Says why named topics have no row. Brokers leave out a forbidden topic just like one that does not exist.

@@ -318,13 +318,3 @@ fn task(work: impl Future<Output = ()> + 'static) -> JoinSet<()> {
     task.spawn_local(work);
     task
 }
-
-/// Lists the first few names for a message, and counts the rest.
-fn listed<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
-    let mut names = names.into_iter();
-    let first: Vec<_> = names.by_ref().take(5).map(|it| it.to_string()).collect();
-    match names.count() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
-    }
-}

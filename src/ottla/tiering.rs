@@ -302,14 +302,6 @@ impl Quorum for Agent {
     }
 }
 
-/// Joins the first sentences of a list, and counts the others.
-fn listed(all: &[String]) -> String {
-    match all.split_at_checked(10) {
-        Some((first, more @ [_, ..])) => format!("{}; and {} more", first.join("; "), more.len()),
-        _ => all.join("; "),
-    }
-}
-
 fn send<T>(answer: Answer<T>, result: Result<T>) {
     drop(answer.send(result.map_err(|error| error.to_string())));
 }

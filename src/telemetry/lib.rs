@@ -14,6 +14,7 @@ pub mod facts;
 mod given;
 pub mod histogram;
 pub mod levels;
+pub mod listing;
 pub mod problems;
 pub mod recent;
 mod repeats;

@@ -3,10 +3,11 @@
 use std::io::{self, Write};
 
 use ottla_client::{Client, Metadata};
+use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 use serde::Serialize;
 
-use crate::output::{Table, joined, named, optional};
+use crate::output::{Table, joined, optional};
 use crate::replica_logs::{self, ReplicaLog, State};
 use crate::value::{cell_bytes, rfc3339};
 
@@ -71,7 +72,7 @@ impl Damage {
                 .map(ToString::to_string)
                 .collect();
             let name = replicas.first().filter(|_| !lost.is_empty())?.name();
-            Some(format!("{name} (offsets {})", named(&lost)))
+            Some(format!("{name} (offsets {})", listed(&lost)))
         });
         let kinds = [
             (
@@ -104,7 +105,7 @@ impl Damage {
             .filter(|(_, _, names, _)| !names.is_empty());
         found
             .map(|(code, what, names, advice)| {
-                Problem::new(code, format!("{what} {}: {advice}", named(&names)))
+                Problem::new(code, format!("{what} {}: {advice}", listed(&names)))
             })
             .collect()
     }

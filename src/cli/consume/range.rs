@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 use ottla_client::{At, Client, Isolation, ListedOffsets};
+use ottla_telemetry::listing::listed;
 
 use super::cursor::{Cursor, Key};
 use super::position::{Bounds, StartAt};
-use crate::output::named;
 use crate::say;
 
 /// What the command line asks for.
@@ -97,7 +97,7 @@ impl Range {
         let names = |is_wanted: &dyn Fn(&Bounded) -> bool| {
             let wanted = partitions.iter().filter(|one| is_wanted(one));
             let names: Vec<_> = wanted.map(|one| one.name.clone()).collect();
-            (!names.is_empty()).then(|| named(&names))
+            (!names.is_empty()).then(|| listed(&names))
         };
         let Some(longest) = partitions.iter().max_by_key(|one| one.high_watermark) else {
             return Ok(Vec::new());

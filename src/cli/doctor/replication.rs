@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use ottla_client::{Metadata, Topic};
+use ottla_telemetry::listing::listed;
 
 use super::report::{Check, Notes};
-use crate::output::{joined, named};
+use crate::output::joined;
 
 /// The fewest replicas that a partition of the topic has.
 fn factor(topic: &Topic) -> Option<usize> {
@@ -16,7 +17,7 @@ fn factor(topic: &Topic) -> Option<usize> {
 /// Notes one finding about all of `topics`, if there are any.
 fn find(notes: &mut Notes, problem: &str, topics: &[String], cure: &str) {
     if !topics.is_empty() {
-        let problem = format!("{problem}: {}", named(topics));
+        let problem = format!("{problem}: {}", listed(topics));
         notes.find(Check::Replication, problem, cure);
     }
 }

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_telemetry::listing::listed;
 
 use super::export::Export;
 use crate::input_file;
-use crate::output::named;
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 const EXPECTED: &str = "expected TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET";
@@ -63,13 +63,13 @@ pub(super) fn parse(bytes: &[u8], group: &str) -> Result<OffsetsFile> {
         )),
         (true, _) => bail!(
             "it has offsets of several groups ({}), but none of {group}",
-            named(&others)
+            listed(&others)
         ),
         (false, _) => {
             rows.retain(|row| row.group.as_deref() == Some(group));
             let remark = format!(
                 "the offsets of other groups are skipped: {}",
-                named(&others)
+                listed(&others)
             );
             file.remarks.push(remark);
         }

@@ -3,11 +3,11 @@
 use anyhow::{Context as _, Result, bail};
 use ottla_client::mirror::{MirrorStatus, Order};
 use ottla_client::{Client, told};
+use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 
 use super::{Named, counted, find, send};
 use crate::configs::{self, Kind};
-use crate::output::named;
 use crate::{confirm, say, topic};
 
 #[derive(Debug, clap::Args)]
@@ -29,7 +29,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !topics.is_empty() && !options.delete_topics {
         bail!(
             "mirror {name} still has topics that are not promoted ({}): keep them with `ottla mirror promote {name}`, or add --delete-topics",
-            named(&topics)
+            listed(&topics)
         );
     }
     check_unprotected(&mut client, &topics).await?;
@@ -39,7 +39,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         } else {
             format!(
                 "mirror {name} and this cluster's copy of {}",
-                named(&topics)
+                listed(&topics)
             )
         })?;
     }
@@ -71,7 +71,7 @@ async fn check_unprotected(client: &mut Client, topics: &[String]) -> Result<()>
     if let Some(first) = protected.first() {
         bail!(
             "nothing was deleted, because delete.protection is set on {}: lift it in this cluster first, as in `ottla topic alter {first} --set delete.protection=false`",
-            named(&protected)
+            listed(&protected)
         );
     }
     Ok(())
@@ -96,7 +96,7 @@ async fn delete_topics(client: &mut Client, mirror: &str) -> Result<()> {
     say(&format!(
         "deleted {}: {}",
         counted(names.len(), "topic"),
-        named(&names)
+        listed(&names)
     ));
     Ok(())
 }

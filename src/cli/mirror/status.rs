@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use ottla_client::mirror::{MirrorStatus, PartitionState, TopicStatus};
 use ottla_client::{Client, ClientError};
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
+use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use super::progress::{
@@ -15,7 +16,7 @@ use super::progress::{
 };
 use super::receipt::write_ranges;
 use super::{besides_topics, explain, find, write_remarks};
-use crate::output::{Report, Table, joined, named, optional, print, printable};
+use crate::output::{Report, Table, joined, optional, print, printable};
 use crate::waiting::Waiting;
 use crate::{Reporting, embedded, value};
 
@@ -322,7 +323,11 @@ fn write_reasons(out: &mut dyn Write, mirror: &MirrorStatus) -> io::Result<()> {
     }
     write_remarks(out, "note", &mirror.sync.notes)?;
     for ((state, reason), names) in reasons {
-        write_remarks(out, state.name(), &[format!("{}: {reason}", named(&names))])?;
+        write_remarks(
+            out,
+            state.name(),
+            &[format!("{}: {reason}", listed(&names))],
+        )?;
     }
     write_remarks(out, "problem", &mirror.sync.problems)
 }

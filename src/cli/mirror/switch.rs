@@ -13,6 +13,7 @@ use ottla_client::mirror::{MirrorStatus, Order, PartitionState, login};
 use ottla_client::{Client, Topics};
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
 use ottla_metadata::record::FAILOVER_SINCE;
+use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use super::choices::{Addresses, addresses};
@@ -20,7 +21,7 @@ use super::progress::{partitions, trouble};
 use super::receipt::{Action, Outcome, STILL_WRITTEN};
 use super::{Named, explain, find, promote, repeat, send, source_config};
 use crate::cluster::upgrade::levels;
-use crate::output::{Report, named, print, printable};
+use crate::output::{Report, print, printable};
 use crate::waiting::Waiting;
 use crate::{confirm, credentials, value};
 
@@ -188,7 +189,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         ensure!(
             left.is_empty(),
             "the mirror has topics that it no longer selects, which would stay writable in both clusters ({}): select them with `ottla mirror alter`, or delete them here",
-            named(&left)
+            listed(&left)
         );
     }
     if options.dry_run || !options.yes {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use ottla_storage::time::WallMillis;
+use ottla_telemetry::listing::listed;
 
 use super::framing::{Frame, Framer, is_blank};
 use super::json::{Fields, Given, Likeness, has_another_unit};
@@ -323,7 +324,7 @@ fn sent_as_text(line: usize) -> String {
 /// The quoted names of the fields that a record does not have, if there are any.
 fn unknown(fields: &Fields<'_>) -> Option<String> {
     let names: Vec<_> = fields.unknown().map(|name| format!("`{name}`")).collect();
-    (!names.is_empty()).then(|| crate::output::named(&names))
+    (!names.is_empty()).then(|| listed(&names))
 }
 
 /// Whether a line holds one record and nothing else.

@@ -6,12 +6,13 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_telemetry::listing::listed;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::moves::Name;
 use crate::input_file::{self, whole, wholes};
-use crate::output::{Stdout, classify, named};
+use crate::output::{Stdout, classify};
 use crate::say;
 
 /// What `--generate` prints before the plan; people keep the whole output.
@@ -108,7 +109,7 @@ impl PlanFile {
         if !unknown.is_empty() {
             say(&format!(
                 "warning: unknown keys in {name} are ignored: {}. A plan has version, cluster_id and partitions, and a partition has topic, partition, replicas and log_dirs",
-                named(&unknown)
+                listed(&unknown)
             ));
         }
         Ok(plan)

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use ottla_client::Client;
+use ottla_telemetry::listing::listed;
 
 use super::moves::{self, Name};
 use super::status::Status;
 use super::throttle::{self, ALL};
 use crate::broker::assignments;
 use crate::configs::Kind;
-use crate::output::named;
 use crate::say;
 
 /// The moves whose throttle is not needed any more.
@@ -90,7 +90,7 @@ pub(crate) async fn release(client: &mut Client, finished: Finished<'_>) -> Resu
             say(&format!(
                 "the brokers keep their rate limit, because these topics are still throttled: {}; \
                  `ottla reassign throttle --off` removes every throttle",
-                named(&Vec::from_iter(throttled))
+                listed(throttled)
             ));
         }
     }
@@ -99,7 +99,7 @@ pub(crate) async fn release(client: &mut Client, finished: Finished<'_>) -> Resu
     if matches!(finished, Finished::Departure { .. }) && !released.is_empty() {
         say(&format!(
             "these topics are no longer throttled: {}",
-            named(&released)
+            listed(&released)
         ));
     }
     Ok(())

@@ -3,9 +3,9 @@
 use anyhow::{Result, bail};
 use ottla_client::remote::RemoteStatus;
 use ottla_telemetry::clock;
+use ottla_telemetry::listing::listed;
 
 use crate::embedded;
-use crate::output::named;
 use crate::value::{age_ms, span};
 
 const NO_STORE: &str = "the cluster has no object store: start all brokers with remote.storage.url";
@@ -90,7 +90,7 @@ pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
         format!(
             "the latest backup, {}, is partial and lacks {}",
             it.moment_ms,
-            named(&it.lacks)
+            listed(&it.lacks)
         )
     }));
     let Some(newest) = &backup.newest else {

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use anyhow::Result;
 use ottla_client::{At, Client, Isolation, Metadata, Partition, Topics};
+use ottla_telemetry::listing::listed;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
@@ -13,7 +14,7 @@ use super::eligible::{Eligible, EligibleLeaders, eligible_leaders};
 use super::selection::{Internal, matching};
 use super::settings::{Setting, is_tiered, min_insync_replicas, settings};
 use crate::log_dirs::{self, Sizes};
-use crate::output::{Report, Table, joined, named, optional, partial, print};
+use crate::output::{Report, Table, joined, optional, partial, print};
 use crate::reassign::note_additions;
 use crate::replica_logs::{self, Name, Tiers};
 use crate::value::cell_bytes;
@@ -169,7 +170,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     if description.sections.summary && !unmeasured.is_empty() {
         say(&format!(
             "warning: the size of {} is incomplete, because replicas are offline or you lack the Describe permission on the cluster",
-            named(&unmeasured)
+            listed(&unmeasured)
         ));
     }
     if description.topics.is_empty() && options.topics.is_empty() {

@@ -5,12 +5,13 @@ use std::str::FromStr;
 
 use anyhow::Result;
 use ottla_client::{Metadata, Topic, Topics};
+use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use super::describe::{Ends, ends, topic_id};
 use super::selection::{Internal, compile};
 use super::settings::{Described, Setting, described};
-use crate::output::{OutputFormat, Report, Table, named, optional, print, printable};
+use crate::output::{OutputFormat, Report, Table, optional, print, printable};
 use crate::reassign::note_additions;
 use crate::{Reporting, access, say};
 
@@ -173,7 +174,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !uncounted.is_empty() {
         say(&format!(
             "warning: the messages of {} could not be counted; `ottla topic offsets` shows which partitions do not answer",
-            named(&uncounted)
+            listed(&uncounted)
         ));
     }
     if list.topics.is_empty() {

@@ -16,6 +16,7 @@ use ottla_metadata::{
     TopicImage,
 };
 use ottla_telemetry::counters::Counters;
+use ottla_telemetry::listing::Listing;
 use uuid::Uuid;
 
 use super::Driver;
@@ -23,36 +24,25 @@ use crate::command::Checkup;
 use crate::command::{BrokerState, ChangeBroker, Heartbeat};
 use crate::{Command, PartitionKey};
 
-/// Partitions that a line names.
-const NAMED_MAX: u64 = 5;
-
-/// Partitions that something happened to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Named {
-    count: u64,
-    /// The first ones, and what they are like now.
-    first: String,
-}
-
 /// What became of one decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Consequences {
-    shrunk: Named,
+    shrunk: Listing,
     /// Whether a replica has left an ISR for another reason than that its broker is sidelined.
     has_other_departure: bool,
-    grown: Named,
-    clean: Named,
-    from_elr: Named,
-    unclean: Named,
-    leaderless: Named,
+    grown: Listing,
+    clean: Listing,
+    from_elr: Listing,
+    unclean: Listing,
+    leaderless: Listing,
     /// The partitions whose leaders are asked for a handover.
-    asked: Named,
+    asked: Listing,
     /// Whether a leader has granted one.
     has_handed_over: bool,
     /// Moves that begin or get another target, each with what it achieves.
     moves: Vec<(String, Option<String>)>,
     /// Moves that have ended.
-    moved: Named,
+    moved: Listing,
     fenced: Option<(BrokerId, BrokerEpoch)>,
     /// A broker that has registered with the data directories of an earlier run than its last.
     restored: Option<BrokerId>,
@@ -80,31 +70,9 @@ enum Why {
     Operator,
 }
 
-impl Named {
-    fn add(&mut self, name: impl fmt::Display) {
-        use std::fmt::Write as _;
-        if self.count < NAMED_MAX {
-            let comma = if self.count == 0 { "" } else { ", " };
-            // A string takes everything.
-            let _ = write!(self.first, "{comma}{name}");
-        }
-        self.count += 1;
-    }
-
-    /// A field of a log line; `None` leaves it out.
-    fn field(&self) -> Option<tracing::field::DisplayValue<&Self>> {
-        (self.count > 0).then(|| tracing::field::display(self))
-    }
-}
-
-impl fmt::Display for Named {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.first)?;
-        match self.count.saturating_sub(NAMED_MAX) {
-            0 => Ok(()),
-            more => write!(f, " and {more} more"),
-        }
-    }
+/// A field of a log line. `None` leaves it out.
+fn field(partitions: &Listing) -> Option<tracing::field::DisplayValue<&Listing>> {
+    (partitions.count() > 0).then(|| tracing::field::display(partitions))
 }
 
 impl Consequences {
@@ -273,12 +241,12 @@ impl Consequences {
 
     fn count(&self, why: Why, counters: &Counters) {
         let (isr, elections) = (&counters.isr, &counters.elections);
-        isr.shrinks.add(self.shrunk.count);
-        isr.expansions.add(self.grown.count);
-        elections.clean.add(self.clean.count);
-        elections.from_elr.add(self.from_elr.count);
-        elections.unclean.add(self.unclean.count);
-        elections.leaderless.add(self.leaderless.count);
+        isr.shrinks.add(self.shrunk.count());
+        isr.expansions.add(self.grown.count());
+        elections.clean.add(self.clean.count());
+        elections.from_elr.add(self.from_elr.count());
+        elections.unclean.add(self.unclean.count());
+        elections.leaderless.add(self.leaderless.count());
         if self.fenced.is_some() {
             let fences = &counters.fences;
             let counter = match why {
@@ -331,7 +299,7 @@ impl Consequences {
         let epoch = self.fenced.map(|(_, epoch)| tracing::field::display(epoch));
         let message = if self.fenced.is_some() {
             "a broker is fenced"
-        } else if self.asked.count > 0 {
+        } else if self.asked.count() > 0 {
             "leaders are asked to hand their partitions over"
         } else {
             "leaders or in-sync sets changed"
@@ -340,17 +308,17 @@ impl Consequences {
             why = self.text(why),
             broker,
             epoch,
-            isr_shrunk = self.shrunk.field(),
-            isr_grown = self.grown.field(),
-            elected = self.clean.field(),
-            elected_from_elr = self.from_elr.field(),
-            elected_unclean = self.unclean.field(),
-            leaderless = self.leaderless.field(),
-            moved = self.moved.field(),
-            handing_over = self.asked.field(),
+            isr_shrunk = field(&self.shrunk),
+            isr_grown = field(&self.grown),
+            elected = field(&self.clean),
+            elected_from_elr = field(&self.from_elr),
+            elected_unclean = field(&self.unclean),
+            leaderless = field(&self.leaderless),
+            moved = field(&self.moved),
+            handing_over = field(&self.asked),
             "{message}"
         );
-        if let Some(partitions) = self.unclean.field() {
+        if let Some(partitions) = field(&self.unclean) {
             tracing::warn!(
                 partitions,
                 "unclean leader election: these partitions are now led by replicas that may lack acknowledged records"
@@ -375,14 +343,16 @@ impl Consequences {
             Why::Restart => {
                 "the broker has restarted, and its new registration replaces the previous one"
             }
-            Why::Leader if self.moved.count > 0 => "the new replicas of a move have caught up",
+            Why::Leader if self.moved.count() > 0 => "the new replicas of a move have caught up",
             Why::Leader if self.has_handed_over => "the leader has handed its partitions over",
-            Why::Leader if self.grown.count == 0 => "a follower is lagging or has stopped fetching",
-            Why::Leader if self.shrunk.count == 0 => "a follower has caught up",
+            Why::Leader if self.grown.count() == 0 => {
+                "a follower is lagging or has stopped fetching"
+            }
+            Why::Leader if self.shrunk.count() == 0 => "a follower has caught up",
             Why::Leader => "one follower is lagging, and another has caught up",
             Why::LetIn => "a broker is ready and was unfenced",
             // Any change to a partition ejects its sidelined replicas, even the report of a new replica's directory.
-            Why::Replica if self.shrunk.count > 0 && !self.has_other_departure => {
+            Why::Replica if self.shrunk.count() > 0 && !self.has_other_departure => {
                 self.text(Why::Sick)
             }
             Why::Directory | Why::Replica => {
@@ -648,7 +618,7 @@ mod tests {
             after.apply_records(&records).unwrap();
             let found = Consequences::of(&before, &after, &records, &lossless);
             assert_eq!(
-                (found.unclean.count, found.clean.count),
+                (found.unclean.count(), found.clean.count()),
                 (unclean, 1 - unclean)
             );
         }

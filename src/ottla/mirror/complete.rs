@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use ottla_client::mirror::{OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus};
 
 use super::freeze::{Endings, NotYet};
-use super::listed;
 use super::source::Offsets;
+use crate::telemetry::listing::listed;
 
 /// Everything that a copy lacks.
 #[derive(Default)]

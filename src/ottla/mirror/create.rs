@@ -12,12 +12,13 @@ use super::reversal::Plan;
 use super::settings::Described;
 use super::source::{explained, partitions_of};
 use super::sync::Syncer;
-use super::{group_settings, history, listed, origin, schemas, topics};
+use super::{group_settings, history, origin, schemas, topics};
 use crate::clock;
 use crate::controller::decide::check_name;
 use crate::metadata::MetadataImage;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirrorState, SourceSecret};
 use crate::metadata::record::{FAILOVER_SINCE, Record};
+use crate::telemetry::listing::listed;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {

@@ -8,13 +8,13 @@ use ottla_client::{ClientError, Said};
 
 use super::groups::Groups;
 use super::history::{self, group_setting};
-use super::listed;
 use super::source::explained;
 use super::sync::Syncer;
 use crate::config::ConfigSource;
 use crate::config::group_keys::GROUP_KEYS;
 use crate::metadata::MetadataImage;
 use crate::metadata::mirror::MirrorHistory;
+use crate::telemetry::listing::listed;
 use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use crate::wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,

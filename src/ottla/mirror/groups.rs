@@ -16,12 +16,12 @@ use tokio::time::Instant;
 use super::acls::Names;
 use super::complete::named;
 use super::history;
-use super::listed;
 use super::local::Local;
 use super::source::explained;
 use super::sync::Syncer;
 use crate::config::agreement;
 use crate::metadata::record::SHARE_GROUPS_SINCE;
+use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::list_groups::ListGroupsRequest;
 

@@ -8,7 +8,6 @@ use ottla_client::mirror::OffsetRange;
 use ottla_client::{At, Metadata, Topic};
 
 use super::BrokerReport;
-use super::listed;
 use super::local::{find, topics_of};
 use super::source::partitions_of;
 use super::status::beyond;
@@ -17,6 +16,7 @@ use super::topics::is_same_topic;
 use crate::metadata::MetadataImage;
 use crate::metadata::epochs::MIRROR_LEAD;
 use crate::metadata::mirror::MirrorState;
+use crate::telemetry::listing::listed;
 
 pub(super) const FILE: &str = "late-writes.json";
 

@@ -2,9 +2,10 @@
 
 use ottla_client::mirror::{PartitionState, PartitionStatus};
 
-use super::{BrokerReport, listed};
+use super::BrokerReport;
 use crate::metadata::MetadataImage;
 use crate::metadata::mirror::MirrorState;
+use crate::telemetry::listing::listed;
 use crate::telemetry::problems::{Code, Problem, Reporter};
 
 pub(super) fn publish(reports: &[BrokerReport], image: &MetadataImage, reporter: &mut Reporter) {

@@ -22,10 +22,11 @@ use super::selection::is_chosen;
 use super::source::{Offsets, partitions_of};
 use super::status::{self, Gathered, Scope};
 use super::sync::Syncer;
-use super::{aborts, history, listed, topics};
+use super::{aborts, history, topics};
 use crate::clock;
 use crate::metadata::mirror::{MirrorChange, MirrorState, Phase};
 use crate::metadata::{MetadataImage, TopicImage};
+use crate::telemetry::listing::listed;
 
 /// The source's ends must stand still for this many looks, a second apart.
 const LOOKS: u32 = 3;

@@ -10,7 +10,6 @@ use ottla_client::{At, Client, ClientError, Isolation, Metadata, Said, Topics};
 use ottla_security::allowlist::Allowlist;
 
 use super::access::{Access, Quota};
-use super::listed;
 use super::settings::{Described, Setting};
 use crate::broker::Broker;
 use crate::config::ConfigSource;
@@ -18,6 +17,7 @@ use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, Resourc
 use crate::metadata::mirror::{Mirror, MirrorOptions};
 use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use crate::metadata::record::FAILOVER_SINCE;
+use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_acls::DescribeAclsRequest;
 use crate::wire::messages::describe_client_quotas::DescribeClientQuotasRequest;

@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::complete::{Gaps, missing_start};
 use super::groups::Bounds;
+use super::history;
 use super::local::{Local, find, topics_of};
 use super::sync::Findings;
-use super::{history, listed};
 use crate::metadata::mirror::{MirrorState, MirroredTopic, MissedRecords, OpenTransaction, Phase};
 use crate::metadata::{MetadataImage, TopicId, TopicImage};
+use crate::telemetry::listing::listed;
 use crate::wire::Uuid;
 
 /// The field `scope` of `DescribeMirrors`.

@@ -6,7 +6,6 @@ use ottla_client::mirror::SyncStatus;
 use ottla_client::{Metadata, Topic};
 use ottla_storage::time::WallMillis;
 
-use super::listed;
 use super::local::topics_of;
 use super::progress::WAYS_OUT;
 use super::reversal::Plan;
@@ -15,6 +14,7 @@ use super::settings::{Described, Target, tombstones_last};
 use crate::config::Layers;
 use crate::metadata::MetadataImage;
 use crate::metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic, is_about_tiering};
+use crate::telemetry::listing::listed;
 
 /// Kafka's brokers keep their own state in these topics.
 const KAFKA_OWN: [&str; 2] = ["__remote_log_metadata", "__share_group_state"];

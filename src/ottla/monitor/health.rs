@@ -10,9 +10,7 @@ use serde::Serialize;
 use super::{Monitor, remote};
 use crate::broker::Broker;
 use crate::metadata::{BrokerId, PartitionImage};
-
-/// The most out-of-sync partitions that a status lists.
-const NAMED_MAX: usize = 5;
+use crate::telemetry::listing::listed;
 
 /// How far a node is in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -160,22 +158,17 @@ fn check(broker: &Broker) -> Result<(), String> {
     if load.in_sync == load.replicas {
         return Ok(());
     }
-    let mut behind = image.topics().iter().flat_map(|topic| {
+    let behind = image.topics().iter().flat_map(|topic| {
         let behind = topic
             .partitions()
             .filter(|(_, partition)| is_behind(partition, broker.id));
         behind.map(|(index, _)| (topic.name(), index))
     });
-    let named: Vec<_> = behind
-        .by_ref()
-        .take(NAMED_MAX)
-        .map(|(topic, index)| format!("{topic}-{index}"))
-        .collect();
-    match behind.count() {
-        0 if named.is_empty() => Ok(()),
-        0 => Err(format!("not in sync: {}", named.join(", "))),
-        more => Err(format!("not in sync: {} and {more} more", named.join(", "))),
+    let named = listed(behind.map(|(topic, index)| format!("{topic}-{index}")));
+    if named.is_empty() {
+        return Ok(());
     }
+    Err(format!("not in sync: {named}"))
 }
 
 /// A replica that a reassignment adds is not relied on yet. One that it removes is, until the others make up the replication

@@ -25,7 +25,7 @@ use tokio::time::sleep;
 
 use super::cut::{Anew, Outcome, Step};
 use super::steps::{self, parsed};
-use super::{Agent, aside, listed, local, status};
+use super::{Agent, aside, local, status};
 use crate::clock;
 use crate::config::agreement;
 use crate::metadata::record::SCHEMAS_SINCE;
@@ -33,6 +33,7 @@ use crate::metadata::remote::{RemoteChange, RemoteLog};
 use crate::metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TRANSACTION_TOPIC, TopicImage, schemas,
 };
+use crate::telemetry::listing::sentences;
 
 /// The pauses between attempts, in milliseconds. A failover or a new topic spoils an attempt, and the next one reuses its uploads.
 const PAUSES: [u64; 3] = [200, 1000, 3000];
@@ -194,7 +195,7 @@ impl Attempt<'_> {
             )));
             tracing::warn!(
                 id = moment_ms,
-                lacks = listed(&backup.lacks),
+                lacks = sentences(&backup.lacks),
                 "stored a partial backup"
             );
         }
@@ -204,7 +205,7 @@ impl Attempt<'_> {
     fn tolerate(&self, lacks: &[String]) -> Result<()> {
         (lacks.is_empty() || self.may_be_partial)
             .then_some(())
-            .ok_or_else(|| local(format!("a complete backup needs {}", listed(lacks))))
+            .ok_or_else(|| local(format!("a complete backup needs {}", sentences(lacks))))
     }
 
     /// The logs that the current leaders have cut, and what is lacking. The attempt began with the image `first`.

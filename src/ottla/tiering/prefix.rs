@@ -8,10 +8,11 @@ use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::{Bucket, Cloud, Limits, Result, Store};
 use uuid::Uuid;
 
-use super::{Agent, listed, local};
+use super::{Agent, local};
 use crate::clock;
 use crate::metadata::TopicId;
 use crate::metadata::remote::RemoteChange;
+use crate::telemetry::listing::sentences;
 
 impl Agent {
     /// The place of `remote.storage.url`, which several clusters may share.
@@ -90,7 +91,7 @@ pub(super) async fn find(agent: &Agent) -> Result<()> {
     if let ([id], []) = (&with_topics[..], &with_id[..]) {
         return attach(agent, id).await;
     }
-    let found = Some(listed(&[with_topics, with_id].concat())).filter(|it| !it.is_empty());
+    let found = Some(sentences(&[with_topics, with_id].concat())).filter(|it| !it.is_empty());
     Err(local(format!(
         "the recovered cluster does not know its prefix below {} (candidates: {}). Run `ottla remote attach PREFIX`, or `ottla remote attach --new` if it had stored nothing",
         top.url(),
@@ -149,6 +150,6 @@ pub(super) async fn earlier_backups(agent: &Agent) -> Result<Option<String>> {
     }
     Ok((!found.is_empty()).then(|| format!(
         "this cluster began empty, but {} holds the backups of another cluster, in {}. `ottla cluster restore --list` shows them",
-        top.url(), listed(&found)
+        top.url(), sentences(&found)
     )))
 }

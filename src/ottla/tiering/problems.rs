@@ -8,10 +8,11 @@ use ottla_client::remote::RemoteStatus;
 use ottla_remote::{Error, Result};
 use ottla_storage::time::MonoMillis;
 
-use super::{Agent, listed};
+use super::Agent;
 use crate::clock;
 use crate::metadata::TopicId;
 use crate::replica::ReplicaKey;
+use crate::telemetry::listing::sentences;
 use crate::telemetry::problems::{Code, Problem};
 
 /// A store that is down fails every partition, so only this many problems are logged and shown.
@@ -142,10 +143,11 @@ pub(super) fn entries(agent: &Agent, status: &RemoteStatus) -> Vec<Problem> {
             ))
         });
     if overtaken.clone().next().is_some() {
-        found.push(of_store(Code::StoreAhead, &format!("these partitions refuse writes, because the object store has records at their next offsets: {}", listed(&overtaken.clone().collect::<Vec<_>>()))).affecting("partition", overtaken));
+        found.push(of_store(Code::StoreAhead, &format!("these partitions refuse writes, because the object store has records at their next offsets: {}", sentences(&overtaken.clone().collect::<Vec<_>>()))).affecting("partition", overtaken));
     }
     let delays = agent.scheduler.delays.borrow();
-    found.extend((!delays.is_empty()).then(|| of_store(Code::DeletionDelayed, &listed(&delays))));
+    found
+        .extend((!delays.is_empty()).then(|| of_store(Code::DeletionDelayed, &sentences(&delays))));
     found.extend(
         agent
             .scheduler

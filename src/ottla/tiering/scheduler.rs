@@ -19,11 +19,12 @@ use tokio::sync::{Mutex, Notify};
 use super::cut::Anew;
 use super::problems::Subject;
 use super::steps::Step;
-use super::{Agent, backup, listed, local, prefix, restore, spawn, sweeps, verification};
+use super::{Agent, backup, local, prefix, restore, spawn, sweeps, verification};
 use crate::clock;
 use crate::controller::command::RemoteError;
 use crate::duty::broker_in_charge;
 use crate::metadata::record::{REMOTE_SINCE, STAMPS_SINCE};
+use crate::telemetry::listing::sentences;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const CLAIM_WITHIN: Duration = Duration::from_secs(5);
@@ -396,7 +397,7 @@ async fn back_up(agent: &Agent, work: Work) -> Job {
         format!(
             "only the partial backup {} was stored, which lacks {}",
             it.moment_ms,
-            listed(&it.lacks)
+            sentences(&it.lacks)
         )
     });
     let error = lack.or_else(|| made.as_ref().err().map(ToString::to_string));

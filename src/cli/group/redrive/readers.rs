@@ -4,23 +4,23 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use ottla_client::{Client, Topics};
+use ottla_telemetry::listing::listed;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 
 use crate::group::share;
 use crate::message;
-use crate::output::named;
 
 pub(super) async fn warning(client: &mut Client, group: &str, topics: &[String]) -> Option<String> {
     match others(client, group, topics).await {
         Ok(names) if names.is_empty() => None,
         Ok(names) => Some(format!(
             "these other groups read {} and also receive the records that are sent back: {}; with --to, you can choose a topic that only {group} reads",
-            named(topics),
-            named(&Vec::from_iter(names))
+            listed(topics),
+            listed(names)
         )),
         Err(error) => Some(format!(
             "could not check whether other groups read {}: {}",
-            named(topics),
+            listed(topics),
             message(&error)
         )),
     }
