@@ -144,8 +144,9 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
                 }
                 // An earlier release stored what it did not use, and the controller does not know what each node was given.
                 Err(error) => {
-                    tracing::error!(%error, "the dynamic settings have no effect on this node, because one is invalid: correct it with `ottla broker \
-                     config set` or `ottla broker config unset`");
+                    tracing::error!(%error, "the dynamic settings have no effect on this node, \
+                        because one is invalid: correct it with `ottla broker config set` or \
+                        `ottla broker config unset`");
                 }
             }
         }

@@ -58,9 +58,10 @@ impl ClientMetrics {
             .filter_map(|(name, configs)| {
                 // The controller that checked it may be of another release.
                 Subscription::new(configs)
-                    .inspect_err(
-                        |error| tracing::error!(name, %error, "a subscription to client metrics has no effect, because its settings are invalid"),
-                    )
+                    .inspect_err(|error| {
+                        tracing::error!(name, %error, "a subscription to client metrics has no \
+                            effect, because its settings are invalid");
+                    })
                     .ok()
             });
         self.subscriptions.store(Arc::new(Subscriptions {

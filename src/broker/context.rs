@@ -216,7 +216,13 @@ impl Context {
                     self.broker.metrics.count_errors(self.api, code, count);
                 }
                 if code == ErrorCode::UnknownServerError {
-                    tracing::error!(peer = %self.connection.peer, client_id = self.client_id.as_deref(), api = %self.api, version, "answered UNKNOWN_SERVER_ERROR: please report this as a bug");
+                    tracing::error!(
+                        peer = %self.connection.peer,
+                        client_id = self.client_id.as_deref(),
+                        api = %self.api,
+                        version,
+                        "answered UNKNOWN_SERVER_ERROR: please report this as a bug"
+                    );
                 }
             }
         });

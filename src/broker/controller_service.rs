@@ -174,8 +174,9 @@ impl ControllerService {
             envelope.image_version == image.version().0 && envelope.image_digest != image.digest();
         if is_diverged {
             let version = image.version();
-            tracing::error!(sender = envelope.sender, %version, "a broker's metadata differ from the controller's, probably because a data directory was restored from a \
-                 backup; that broker's log says what to do");
+            tracing::error!(sender = envelope.sender, %version, "a broker's metadata differ from \
+                the controller's, probably because a data directory was restored from a backup; \
+                that broker's log says what to do");
             return Some(Answer::Diverged);
         }
         None
@@ -218,7 +219,12 @@ impl ControllerService {
                 }
             }
             Err(Refused::Malformed(error)) => {
-                tracing::warn!(sender = call.envelope.sender, key = call.api_key, %error, "cannot decode a broker's request to the controller");
+                tracing::warn!(
+                    sender = call.envelope.sender,
+                    key = call.api_key,
+                    %error,
+                    "cannot decode a broker's request to the controller"
+                );
                 unanswerable()
             }
             Err(Refused::UnknownApi { key, version }) => {

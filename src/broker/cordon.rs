@@ -28,7 +28,8 @@ pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
     }
     if !cordoned.is_empty() && (1..DIRECTORY_STATES_SINCE).contains(&image.feature_level()) {
         tracing::warn!(
-            "cordoned.log.dirs only affects the choice among this broker's directories: the controller keeps assigning replicas to this broker until `ottla cluster upgrade`"
+            "cordoned.log.dirs only affects the choice among this broker's directories: the \
+             controller keeps assigning replicas to this broker until `ottla cluster upgrade`"
         );
     }
     broker.replicas.set_cordoned(cordoned);

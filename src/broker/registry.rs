@@ -204,7 +204,9 @@ pub(crate) async fn answer_forwarded(
 fn check_enabled(broker: &Broker, image: &MetadataImage) -> Result<(), Refusal> {
     match image.feature_level() {
         0 => Err(Code::Unavailable.because("The schema registry starts once all of the cluster's first nodes have started.")),
-        1..SCHEMAS_SINCE => Err(Code::Disabled.because(format!("The schema registry needs feature level {SCHEMAS_SINCE}: upgrade all nodes, and then run `ottla cluster upgrade` and `ottla schema enable`."))),
+        1..SCHEMAS_SINCE => Err(Code::Disabled.because(format!("The schema registry needs feature \
+            level {SCHEMAS_SINCE}: upgrade all nodes, and then run `ottla cluster upgrade` and \
+            `ottla schema enable`."))),
         _ if is_enabled(&broker.config_layers(image, None)) => Ok(()),
         _ => Err(Code::Disabled.because("The schema registry is turned off (schema.registry.enable=false): run `ottla schema enable`.")),
     }
@@ -246,7 +248,10 @@ pub(crate) fn unchecked_topics(broker: &Broker, image: &MetadataImage) -> Option
 
 fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusal> {
     if call.change().is_some() && !origin.may_change {
-        return Err(Code::Denied.because("Over HTTP, other machines may only read this schema registry: set schema.registry.anonymous=write, or require logins."));
+        return Err(Code::Denied.because(
+            "Over HTTP, other machines may only read this schema registry: set \
+             schema.registry.anonymous=write, or require logins.",
+        ));
     }
     let principal = &*origin.principal;
     let require = |operation, resource, what: &str| {

@@ -68,7 +68,11 @@ pub(crate) async fn ask(broker: &Broker, id: &str, mut operation: Operation) -> 
         return response;
     }
     let spare = broker.next_producer_id().await.map_err(|error| {
-        tracing::warn!(error = error.message, "could not get producer ids from the controller, so the producer has to retry; see `ottla quorum status`");
+        tracing::warn!(
+            error = error.message,
+            "could not get producer ids from the controller, so the producer has to retry; see \
+             `ottla quorum status`"
+        );
         // Producers know this one as "ask again here".
         Unserved::LoadInProgress
     })?;

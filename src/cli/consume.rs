@@ -133,7 +133,9 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         group::run(&options, group, (client, metadata), &mut printer).await?;
         if skips_stored && !printer.has_printed() {
             say(&format!(
-                "note: group {group} has no unread record for this member; a new group starts at the end of a topic unless you add --from-beginning, and `ottla group reset-offsets` moves an existing one"
+                "note: group {group} has no unread record for this member; a new group starts at \
+                 the end of a topic unless you add --from-beginning, and \
+                 `ottla group reset-offsets` moves an existing one"
             ));
         }
         return Ok(());
@@ -158,7 +160,9 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     let cursors = range.cursors(&mut client, partitions).await?;
     if skips_stored {
         say(
-            "note: nothing is printed, because reading starts at the end of the topic and --exit stops there; add --from-beginning, or `--offset -10` for the last 10 records of each partition",
+            "note: nothing is printed, because reading starts at the end of the topic and --exit \
+             stops there; add --from-beginning, or `--offset -10` for the last 10 records of each \
+             partition",
         );
     }
     let reader = Reader::new(client, options.level(), metadata, cursors);

@@ -316,7 +316,8 @@ impl Credentials {
         let Some(user) = user.or_else(|| Some(saved.as_ref()?.user.clone())) else {
             if sasl.is_some() {
                 return Err(self.in_file(
-                    &"the file lacks a username or a password: set them in sasl.jaas.config, or as sasl.username and sasl.password, or give --user",
+                    &"the file lacks a username or a password: set them in sasl.jaas.config, or as \
+                      sasl.username and sasl.password, or give --user",
                 ));
             }
             if self.password_file.is_some() || chosen.is_some() {

@@ -124,7 +124,8 @@ impl Wait {
         match (self.down.is_empty(), self.running.is_empty()) {
             (false, true) => format!("{down} (down): start each broker that is down"),
             (true, _) => format!(
-                "{running} (running, but without a usable log so far): wait if it has just started, or put the disk with the log back if it is missing"
+                "{running} (running, but without a usable log so far): wait if it has just \
+                 started, or put the disk with the log back if it is missing"
             ),
             (false, false) => format!(
                 "{down} (down) {} {running} (running, but without a usable log so far): start each broker that is down",

@@ -154,7 +154,8 @@ async fn find(client: &mut Client, name: &str) -> Result<MirrorStatus> {
 fn explain(error: ClientError) -> anyhow::Error {
     match error {
         ClientError::NoCommonVersion { address, .. } => anyhow!(
-            "{address} does not support mirrors, so it is Apache Kafka or an older ottla; --bootstrap must name the ottla cluster that receives the copy"
+            "{address} does not support mirrors, so it is Apache Kafka or an older ottla; \
+             --bootstrap must name the ottla cluster that receives the copy"
         ),
         // Brokers use this code for most refusals, so it adds nothing to the message.
         ClientError::Told {

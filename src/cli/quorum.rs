@@ -46,7 +46,8 @@ pub(super) struct NoLeader {
     pub(super) reason: Option<String>,
 }
 
-const USUAL_REASON: &str = "more than half of its voters must run and reach each other; `ottla cluster status` shows which nodes are running";
+const USUAL_REASON: &str = "more than half of its voters must run and reach each other; \
+    `ottla cluster status` shows which nodes are running";
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

@@ -46,7 +46,9 @@ impl Refusal {
 
     fn new(status: u16, body: &Value) -> Self {
         let message = match body["message"].as_str() {
-            _ if status == 401 => "the registry needs a valid login: give --registry-user and --registry-password-file, or --registry-token-file".to_owned(),
+            _ if status == 401 => "the registry needs a valid login: give --registry-user and \
+                --registry-password-file, or --registry-token-file"
+                .to_owned(),
             Some(message) => format!("{message:.4000}"),
             None => format!("the registry answered with HTTP status {status}; check its URL"),
         };

@@ -14,7 +14,9 @@ use super::security::tls_way_out;
 
 const ACL_CHECK: &str = "`ottla acl check USER OPERATION RESOURCE` says which rule denies it";
 const NO_NODE: &str = "is the node running? Start one with `ottla node start`, or name another broker with --bootstrap HOST:PORT";
-const ADVERTISED: &str = "the cluster advertises this address for a broker. If that broker runs, correct its --advertise (advertised.listeners) or publish its port; `ottla doctor` checks every address";
+const ADVERTISED: &str = "the cluster advertises this address for a broker. If that broker runs, \
+    correct its --advertise (advertised.listeners) or publish its port; `ottla doctor` checks \
+    every address";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -26,7 +28,8 @@ pub enum ClientError {
         is_advertised: bool,
     },
     #[error(
-        "{address} did not answer {api} within {} ms; raise --timeout if it is only slow. If the node waits for its quorum, its log says why",
+        "{address} did not answer {api} within {} ms; raise --timeout if it is only slow. If the \
+         node waits for its quorum, its log says why",
         after.as_millis()
     )]
     Timeout {
@@ -172,7 +175,8 @@ fn next_step(api: ApiKey, code: ErrorCode) -> &'static str {
 fn way_out(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::UnknownTopicOrPartition => {
-            "`ottla topic list` shows the topics, `ottla topic deleted` shows those that can be restored, and `ottla topic create` makes a new one"
+            "`ottla topic list` shows the topics, `ottla topic deleted` shows those that can be \
+             restored, and `ottla topic create` makes a new one"
         }
         ErrorCode::InvalidTopicException => {
             "a name has up to 249 letters, digits, dots, dashes and underscores"

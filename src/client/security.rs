@@ -138,7 +138,8 @@ impl Security {
             }
             _ if reason.starts_with(NOT_OFFERED) => "choose a mechanism with --mechanism",
             Some(Login::Password(login)) if has_stray_space(&login.password) => {
-                "the password has leading or trailing spaces, or a second line, which count as part of it: remove them from the password file or variable"
+                "the password has leading or trailing spaces, or a second line, which count as \
+                 part of it: remove them from the password file or variable"
             }
             Some(Login::Token(_)) => "the node's log says what is wrong with the token",
             _ => "check --user and the password, and --mechanism if the user has only one",

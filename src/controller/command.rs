@@ -368,7 +368,8 @@ pub enum AssignmentError {
     },
     /// The broker has no directory for a new replica.
     #[error(
-        "Broker {broker} takes no new replicas, because all its log directories are cordoned: choose another broker, or change its cordoned.log.dirs."
+        "Broker {broker} takes no new replicas, because all its log directories are cordoned: \
+         choose another broker, or change its cordoned.log.dirs."
     )]
     Cordoned {
         /// The broker.
@@ -416,7 +417,8 @@ pub enum PlacementError {
     NobodyActive,
     /// Too few brokers are left without the cordoned ones.
     #[error(
-        "The target replication factor of {wanted} cannot be reached because {cordoned} broker(s) have all their log directories cordoned: add a broker, or change cordoned.log.dirs."
+        "The target replication factor of {wanted} cannot be reached because {cordoned} broker(s) \
+         have all their log directories cordoned: add a broker, or change cordoned.log.dirs."
     )]
     Cordoned {
         /// Replicas wanted.
@@ -834,7 +836,8 @@ pub enum RegisterError {
     },
     /// The cluster's level is beyond the broker.
     #[error(
-        "The cluster is at ottla.version {level}, but the broker supports only {min} to {max}. Install the release that the other nodes run."
+        "The cluster is at ottla.version {level}, but the broker supports only {min} to {max}. \
+         Install the release that the other nodes run."
     )]
     Feature {
         /// The cluster's.

@@ -78,7 +78,8 @@ impl Admission {
         // Boxed: a connection's task would otherwise keep room for a handshake for as long as it lives.
         let stream = tokio::select! {
             stream = Box::pin(self.authenticate((socket, address), session.as_ref(), service, client_id, &mut place)) => stream,
-            () = tokio::time::sleep(WITHIN) => Err(refused(format!("the client did not finish its handshake and login within {} s", WITHIN.as_secs()))),
+            () = tokio::time::sleep(WITHIN) => Err(refused(format!("the client did not finish its \
+                handshake and login within {} s", WITHIN.as_secs()))),
             _ = displaced => Err(refused("too many connections have not finished their handshake and login")),
         };
         let coming = session

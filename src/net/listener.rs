@@ -401,7 +401,8 @@ impl Dealer {
             self.counts.accepted.add(1);
         } else {
             self.counts.refused.add(1);
-            tracing::warn!(listener = %self.name, %peer, count, "refused a connection: too many are open (max.connections) or waiting to be served");
+            tracing::warn!(listener = %self.name, %peer, count, "refused a connection: too many \
+                are open (max.connections) or waiting to be served");
         }
     }
 

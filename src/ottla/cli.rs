@@ -61,7 +61,8 @@ fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
         tracing::warn!(target: "ottla::cli::node", "{warning}");
     }
     if !ottla_platform::uses_linux_calls() {
-        tracing::info!(target: "ottla::cli::node", "this node uses portable system calls, which are meant for development: in production, use Linux without OTTLA_PORTABLE");
+        tracing::info!(target: "ottla::cli::node", "this node uses portable system calls, which \
+            are meant for development: in production, use Linux without OTTLA_PORTABLE");
     }
     announce(&node)?;
     match node.wait() {

@@ -29,7 +29,8 @@ fn or_plain_fsync(file: &File, synced: io::Result<()>) -> io::Result<()> {
     match synced {
         Err(error) if cfg!(target_vendor = "apple") && is_not_implemented(&error) => {
             WARNING.call_once(|| {
-                tracing::warn!(%error, "a file system does not support F_FULLFSYNC, so a power failure can lose synced data: keep the data on a local APFS volume");
+                tracing::warn!(%error, "a file system does not support F_FULLFSYNC, so a power \
+                    failure can lose synced data: keep the data on a local APFS volume");
             });
             Ok(retry_on_intr(|| rustix::fs::fsync(file))?)
         }

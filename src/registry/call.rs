@@ -105,7 +105,10 @@ impl Call {
     /// The request is malformed, too large or not supported.
     pub fn parse(method: &str, target: &str, body: &[u8]) -> std::result::Result<Self, Refusal> {
         if body.len() > BODY_BYTES_MAX || target.len() > TARGET_BYTES_MAX {
-            return Err(Code::TooLarge.because(format!("A request may have at most {TARGET_BYTES_MAX} bytes in its URL and {BODY_BYTES_MAX} in its body.")));
+            return Err(Code::TooLarge.because(format!(
+                "A request may have at most {TARGET_BYTES_MAX} bytes in its URL and \
+                 {BODY_BYTES_MAX} in its body."
+            )));
         }
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let decode = |part| {
@@ -278,7 +281,10 @@ fn subject(name: &str) -> Result<String> {
         || name.starts_with(":*:")
         || ["", "__GLOBAL", "__EMPTY"].contains(&name)
     {
-        return Err(Code::InvalidSubject.because(format!("A subject must have 1 to {NAME_BYTES_MAX} bytes and no control characters. The names __GLOBAL and __EMPTY, and the prefix :*:, are reserved.")));
+        return Err(Code::InvalidSubject.because(format!(
+            "A subject must have 1 to {NAME_BYTES_MAX} bytes and no control characters. The names \
+             __GLOBAL and __EMPTY, and the prefix :*:, are reserved."
+        )));
     }
     Ok(name.to_owned())
 }

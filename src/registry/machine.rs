@@ -81,19 +81,39 @@ pub struct RegistryMachine {
 }
 
 fn unconfirmed() -> Reply {
-    Code::Unconfirmed.because("The change was not confirmed by the replicas of _schemas, and may still take effect: see `ottla cluster health`, and try again.").into()
+    Code::Unconfirmed
+        .because(
+            "The change was not confirmed by the replicas of _schemas, and may still take effect: \
+             see `ottla cluster health`, and try again.",
+        )
+        .into()
 }
 
 fn congested() -> Reply {
-    Code::Unavailable.because("Earlier changes are still waiting for the replicas of _schemas: see `ottla cluster health`, and try again.").into()
+    Code::Unavailable
+        .because(
+            "Earlier changes are still waiting for the replicas of _schemas: see \
+             `ottla cluster health`, and try again.",
+        )
+        .into()
 }
 
 fn why_read_only(image: &MetadataImage) -> Option<String> {
-    let reason = match image.topics().by_name(TOPIC).and_then(|it| image.mirrors().writer_of(it.id())) {
+    let reason = match image
+        .topics()
+        .by_name(TOPIC)
+        .and_then(|it| image.mirrors().writer_of(it.id()))
+    {
         Some(NO_MIRROR) => "until the restore of _schemas has finished".to_owned(),
-        Some(mirror) => format!("while the mirror {mirror} copies _schemas: make the change at the source, or promote the mirror"),
+        Some(mirror) => format!(
+            "while the mirror {mirror} copies _schemas: make the change at the source, or promote the mirror"
+        ),
         None if image.is_registry_topic(TOPIC) => return None,
-        None => "because the topic _schemas may belong to another registry: stop that one, and run `ottla schema enable --take-over`".to_owned(),
+        None => {
+            "because the topic _schemas may belong to another registry: stop that one, and run \
+             `ottla schema enable --take-over`"
+                .to_owned()
+        }
     };
     Some(format!("The schema registry is read-only {reason}."))
 }
@@ -194,7 +214,12 @@ impl RegistryMachine {
         let records = self.registry.records(&entries);
         let (record_count, max) = (records.len(), cx.settings.batch_bytes_max);
         let bytes = batch_of(&records, cx.wall).filter(|it| it.len() <= max);
-        let bytes = bytes.ok_or_else(|| Code::SchemaTooLarge.because(format!("The change does not fit into {max} bytes: raise max.message.bytes of the topic _schemas.")))?;
+        let bytes = bytes.ok_or_else(|| {
+            Code::SchemaTooLarge.because(format!(
+                "The change does not fit into {max} bytes: raise max.message.bytes of the topic \
+                 _schemas."
+            ))
+        })?;
         let id = self.uncommitted.push((), record_count);
         self.uncommitted.wait(id, until, (ask, reply));
         self.outputs.push(Output::Append(Encoded {

@@ -340,8 +340,19 @@ impl Registry {
     }
 
     pub(crate) fn summary(&self) -> Summary {
-        let unusable = self.unusable.values().next().map(|first| format!("the schema registry skips {} of the records in _schemas, such as the one at {first}", self.unusable.len()));
-        let ambiguous = self.ambiguous.first().map(|id| format!("_schemas has different schemas with the id {id}, so the registry serves that id only together with a subject"));
+        let unusable = self.unusable.values().next().map(|first| {
+            format!(
+                "the schema registry skips {} of the records in _schemas, such as the one at \
+                 {first}",
+                self.unusable.len()
+            )
+        });
+        let ambiguous = self.ambiguous.first().map(|id| {
+            format!(
+                "_schemas has different schemas with the id {id}, so the registry serves that id \
+                 only together with a subject"
+            )
+        });
         Summary {
             subjects: self.subjects.len(),
             versions: self.by_id.len(),

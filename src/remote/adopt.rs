@@ -36,7 +36,9 @@ pub(crate) async fn adopt(
         survey.log.start
     };
     Err(Error::Local(format!(
-        "no remote log has the offsets {first} to {}, because they have expired or the metadata have lost track of them; deleting the records before offset {joint} lets the partition go on",
+        "no remote log has the offsets {first} to {}, because they have expired or the metadata \
+         have lost track of them; deleting the records before offset {joint} lets the partition go \
+         on",
         joint - 1
     )))
 }

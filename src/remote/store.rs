@@ -36,7 +36,10 @@ pub enum Error {
     Refused { names: Vec<String>, reason: String },
     /// T5: the store has a stamp that the metadata do not know.
     #[error(
-        "the object store is ahead of this cluster's metadata, so uploads, backups and sweeps have stopped. If the disks were put back to an older state, stop the nodes and run `ottla quorum recover`. If a copy of the cluster uses the same prefix, stop the copy and delete the directory `sweeps` in that prefix"
+        "the object store is ahead of this cluster's metadata, so uploads, backups and sweeps have \
+         stopped. If the disks were put back to an older state, stop the nodes and run \
+         `ottla quorum recover`. If a copy of the cluster uses the same prefix, stop the copy and \
+         delete the directory `sweeps` in that prefix"
     )]
     OtherHistory,
 }

@@ -197,7 +197,8 @@ impl Access {
                 tracing::info!(?principal, %address, %operation, ?resource, "this request will be denied after `ottla cluster upgrade`");
             }
             Due::Omission => {
-                tracing::warn!(?principal, %address, %operation, ?resource, "too many different denials: this one and others of the next minute are not logged");
+                tracing::warn!(?principal, %address, %operation, ?resource, "too many different \
+                    denials: this one and others of the next minute are not logged");
             }
         }
     }

@@ -41,7 +41,11 @@ impl Contents {
             return java::add(self, bytes, purpose);
         }
         if bytes.starts_with(&JCEKS_MAGIC) {
-            return Err("is a JCEKS store: convert it with `keytool -importkeystore -srckeystore FILE -srcstoretype jceks -destkeystore FILE.p12 -deststoretype pkcs12`".to_owned());
+            return Err(
+                "is a JCEKS store: convert it with `keytool -importkeystore -srckeystore FILE \
+                 -srcstoretype jceks -destkeystore FILE.p12 -deststoretype pkcs12`"
+                    .to_owned(),
+            );
         }
         if let Some(text) = files::text(bytes) {
             return self.add_pem(&text, purpose);

@@ -123,7 +123,8 @@ impl<'a> Logins<'a> {
         let reason = if barred.is_empty() {
             otherwise
         } else {
-            "the client listener requires a trusted certificate as well: serve HTTPS with listener.name.http.ssl.client.auth=requested, and present one"
+            "the client listener requires a trusted certificate as well: serve HTTPS with \
+             listener.name.http.ssl.client.auth=requested, and present one"
         };
         (reachable.into_iter(), Refusal(reason.to_owned()))
     }

@@ -403,7 +403,8 @@ pub(super) fn hinted(text: String) -> String {
         ),
         (
             "UnsupportedCertVersion",
-            "the certificate is of X.509 version 1; issue it with an extension such as subjectAltName, or set ssl.allow.legacy.certificates=true",
+            "the certificate is of X.509 version 1; issue it with an extension such as \
+             subjectAltName, or set ssl.allow.legacy.certificates=true",
         ),
         (
             "CaUsedAsEndEntity",
@@ -411,7 +412,8 @@ pub(super) fn hinted(text: String) -> String {
         ),
         (
             "not valid for any names",
-            "the certificate has no subjectAltName; issue it with one that names the host, or set ssl.allow.legacy.certificates=true if its CN does",
+            "the certificate has no subjectAltName; issue it with one that names the host, or set \
+             ssl.allow.legacy.certificates=true if its CN does",
         ),
         ("NotValidForName", "the certificate does not name the host"),
         (

@@ -116,6 +116,7 @@ pub fn temporary_data_warning(path: &Path) -> Option<String> {
         .into_iter()
         .find(|it| path.starts_with(it))?;
     Some(format!(
-        "a data directory is below {root}, where the system may delete it at a reboot or when the service stops: to keep the records, move it and change log.dirs"
+        "a data directory is below {root}, where the system may delete it at a reboot or when the \
+         service stops: to keep the records, move it and change log.dirs"
     ))
 }

@@ -77,7 +77,8 @@ error_codes! {
     InvalidTopicException 17 "INVALID_TOPIC_EXCEPTION" no "The topic's name is not allowed here.",
     RecordListTooLarge 18 "RECORD_LIST_TOO_LARGE" no "The records do not fit into one segment.",
     NotEnoughReplicas 19 "NOT_ENOUGH_REPLICAS" yes "Too few replicas are in sync (min.insync.replicas); nothing was written.",
-    NotEnoughReplicasAfterAppend 20 "NOT_ENOUGH_REPLICAS_AFTER_APPEND" yes "The records were written, but too few replicas are in sync (min.insync.replicas).",
+    NotEnoughReplicasAfterAppend 20 "NOT_ENOUGH_REPLICAS_AFTER_APPEND" yes "The records were \
+        written, but too few replicas are in sync (min.insync.replicas).",
     InvalidRequiredAcks 21 "INVALID_REQUIRED_ACKS" no "acks must be -1, 0 or 1.",
     IllegalGeneration 22 "ILLEGAL_GENERATION" no "The member's generation is not the group's current one.",
     InconsistentGroupProtocol 23 "INCONSISTENT_GROUP_PROTOCOL" no "The member shares no protocol with its group.",
@@ -113,7 +114,8 @@ error_codes! {
     TransactionalIdAuthorizationFailed 53 "TRANSACTIONAL_ID_AUTHORIZATION_FAILED" no "Not authorized for this transactional id.",
     SecurityDisabled 54 "SECURITY_DISABLED" no "No security is configured.",
     OperationNotAttempted 55 "OPERATION_NOT_ATTEMPTED" no "The operation was not attempted, because another one in the request failed.",
-    KafkaStorageError 56 "KAFKA_STORAGE_ERROR" yes "The disk that holds the log has failed or is full, or records are damaged; `ottla cluster health` shows which.",
+    KafkaStorageError 56 "KAFKA_STORAGE_ERROR" yes "The disk that holds the log has failed or is \
+        full, or records are damaged; `ottla cluster health` shows which.",
     LogDirNotFound 57 "LOG_DIR_NOT_FOUND" no "The broker has no such log directory.",
     SaslAuthenticationFailed 58 "SASL_AUTHENTICATION_FAILED" no "The authentication failed.",
     UnknownProducerId 59 "UNKNOWN_PRODUCER_ID" no "The broker has no state for this producer id.",
@@ -135,7 +137,8 @@ error_codes! {
     UnknownLeaderEpoch 75 "UNKNOWN_LEADER_EPOCH" yes "The leader epoch of the request is ahead of this broker.",
     UnsupportedCompressionType 76 "UNSUPPORTED_COMPRESSION_TYPE" no "This request version does not support the compression codec.",
     StaleBrokerEpoch 77 "STALE_BROKER_EPOCH" no "The broker epoch is stale, because the broker has registered again.",
-    OffsetNotAvailable 78 "OFFSET_NOT_AVAILABLE" yes "The new leader's high watermark has not caught up yet, so the offset is not available.",
+    OffsetNotAvailable 78 "OFFSET_NOT_AVAILABLE" yes "The new leader's high watermark has not \
+        caught up yet, so the offset is not available.",
     MemberIdRequired 79 "MEMBER_ID_REQUIRED" no "Join again with the member id of this response.",
     PreferredLeaderNotAvailable 80 "PREFERRED_LEADER_NOT_AVAILABLE" yes "The preferred leader is not available.",
     GroupMaxSizeReached 81 "GROUP_MAX_SIZE_REACHED" no "The group is full.",
@@ -192,7 +195,8 @@ error_codes! {
     StreamsTopologyFenced 132 "STREAMS_TOPOLOGY_FENCED" no "The topology's epoch is outdated.",
     ShareSessionLimitReached 133 "SHARE_SESSION_LIMIT_REACHED" yes "There are too many share sessions.",
     GroupDeletionFailed 134 "GROUP_DELETION_FAILED" no "The group was not deleted; its result says why.",
-    StreamsTopologyDescriptionUpdateFailed 135 "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED" no "The topology's description was not updated.",
+    StreamsTopologyDescriptionUpdateFailed 135 "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED" no
+        "The topology's description was not updated.",
     ControllerIdNotRegistered 136 "CONTROLLER_ID_NOT_REGISTERED" no "No controller is registered with this id.",
 }
 

@@ -219,7 +219,8 @@ impl Directory {
     /// A write met a full disk.
     pub(crate) fn met_full_disk(&self) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
-            tracing::error!(path = %self.path.display(), "disk full: appends are refused until you free some space, enlarge the disk, or lower the retention of the largest topics");
+            tracing::error!(path = %self.path.display(), "disk full: appends are refused until you \
+                free some space, enlarge the disk, or lower the retention of the largest topics");
             self.events.directory(self.id, DirectoryEvent::DiskFull);
             self.queue.post(Box::new(ballast::heal));
         }
@@ -241,7 +242,9 @@ impl Directory {
         // Every append may meet it.
         if last == MonoMillis::ZERO || now.since(last) >= RETRY_AFTER {
             said_at.store(now.as_millis().max(1), Ordering::Relaxed);
-            tracing::warn!(path = %self.path.display(), %error, "out of file descriptors or memory, so a disk operation will be retried; check the node's limits on open files and memory");
+            tracing::warn!(path = %self.path.display(), %error, "out of file descriptors or \
+                memory, so a disk operation will be retried; check the node's limits on open files \
+                and memory");
         }
     }
 

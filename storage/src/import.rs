@@ -81,7 +81,8 @@ pub struct ImportedLog {
 pub enum ImportError {
     /// A segment has messages with magic 0 or 1.
     #[error(
-        "{0} holds messages in a format from before Kafka 0.11, which ottla does not read. Delete those records in Kafka, or copy them to a new topic"
+        "{0} holds messages in a format from before Kafka 0.11, which ottla does not read. Delete \
+         those records in Kafka, or copy them to a new topic"
     )]
     OldFormat(PathBuf),
     /// A batch that Kafka had synced fails a check.

@@ -233,7 +233,9 @@ impl Journal {
         let inner = self.lock();
         let torn = inner.file.stat()?.len.saturating_sub(inner.len);
         if torn > 0 {
-            tracing::warn!(path = %self.dir.join(FILE_NAME).display(), bytes = torn, "removing an incomplete write (a torn tail) from the end of the partition journal, which is normal after a crash");
+            tracing::warn!(path = %self.dir.join(FILE_NAME).display(), bytes = torn, "removing an \
+                incomplete write (a torn tail) from the end of the partition journal, which is \
+                normal after a crash");
             inner.file.set_len(inner.len)?;
             inner.file.sync()?;
         }

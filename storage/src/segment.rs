@@ -257,8 +257,9 @@ impl Segment {
     /// Marks the segment as one that must be salvaged, and reports that once.
     pub(crate) fn suspect(&self, why: &dyn std::fmt::Display) {
         if self.home.owner.is_some() && !self.is_suspect.swap(true, Ordering::AcqRel) {
-            tracing::warn!(path = %self.path(FileKind::Log).display(), %why, "a segment failed a check and may be corrupt, so the broker will salvage its intact records; see `ottla log \
-                 repair`, and check the disk");
+            tracing::warn!(path = %self.path(FileKind::Log).display(), %why, "a segment failed a \
+                check and may be corrupt, so the broker will salvage its intact records; see \
+                `ottla log repair`, and check the disk");
             self.home.report_damage();
         }
     }

@@ -7,7 +7,7 @@
 //! - What the manual promises is shown by tests that exist.
 //! - A setting that is called used is read somewhere, and one that is called unused is not.
 //! - Packages hold what a build needs and nothing else.
-//! - No left-over markers, no bytes outside ASCII in sources.
+//! - No left-over markers, no bytes outside ASCII, and no code that rustfmt has given up on.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
@@ -523,6 +523,24 @@ fn packages_hold_what_a_build_needs() {
         .map(str::to_owned)
         .collect();
     assert_none("files that no build needs are packaged", &strays);
+}
+
+/// rustfmt silently skips a statement with a string that does not fit, and such a statement shows as a long line.
+#[test]
+fn no_line_of_code_is_wider_than_140_columns() {
+    let mut found = Vec::new();
+    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests", "benches"]) {
+        let is_generated = path.starts_with("src/wire/messages/");
+        if is_generated {
+            continue;
+        }
+        let wide = code_lines(&text).filter(|(_, line)| line.len() > 140);
+        found.extend(wide.map(|(number, _)| format!("{path}:{number}")));
+    }
+    assert_none(
+        "continue the string after a backslash, and format again",
+        &found,
+    );
 }
 
 #[test]

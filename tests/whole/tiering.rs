@@ -406,7 +406,9 @@ fn settings_that_fit_no_request_are_refused() {
         (&endpoint, "r", "k\u{1}k", "control character"),
     ] {
         let settings = format!(
-            "-c remote.storage.url=s3://b -c remote.storage.endpoint={endpoint} -c remote.storage.region={region}x -c remote.storage.access.key={key} -c remote.storage.secret.key=s"
+            "-c remote.storage.url=s3://b -c remote.storage.endpoint={endpoint} -c \
+             remote.storage.region={region}x -c remote.storage.access.key={key} -c \
+             remote.storage.secret.key=s"
         );
         lab.try_run(
             &format!("cluster restore --list --from s3://b {settings}"),

@@ -32,9 +32,11 @@ body{font:14px/1.45 system-ui,sans-serif;color:var(--text);background:var(--page
 h1{font-size:1.4em}h2{font-size:1.05em;margin:1.6em 0 .3em}pre{overflow:auto}svg{width:100%;height:auto;display:block}
 svg text{font:11px system-ui,sans-serif;fill:var(--text)}.axis{stroke:var(--faint)}
 .valid{color:#2a8f3c}.INVALID{color:#d33}.met{color:#b70}
-.down{fill:#d33}.paused{fill:#e9a23b}.cut{fill:#8a5cd6}.disk{fill:#8b5a2b}.calls{fill:#d66fb0}.clock{fill:#3a9bb0}.scenario{fill:light-dark(#c3ccd9,#46536b);stroke:var(--page)}svg .name{font-size:10px}.gap{fill:#d33}
+.down{fill:#d33}.paused{fill:#e9a23b}.cut{fill:#8a5cd6}.disk{fill:#8b5a2b}.calls{fill:#d66fb0}.clock{fill:#3a9bb0}
+.scenario{fill:light-dark(#c3ccd9,#46536b);stroke:var(--page)}svg .name{font-size:10px}.gap{fill:#d33}
 .ok{fill:#3aa655}.info{fill:#e9a23b}.fail{fill:#d33}.none{fill:#d33}
-.n1{fill:#4e79a7}.n2{fill:#f28e2b}.n3{fill:#59a14f}.n4{fill:#b07aa1}.n5{fill:#9c755f}.n6{fill:#76b7b2}.n7{fill:#edc948}.n8{fill:#ff9da7}.n9{fill:#bab0ac}
+.n1{fill:#4e79a7}.n2{fill:#f28e2b}.n3{fill:#59a14f}.n4{fill:#b07aa1}.n5{fill:#9c755f}
+.n6{fill:#76b7b2}.n7{fill:#edc948}.n8{fill:#ff9da7}.n9{fill:#bab0ac}
 .p50{stroke:#4e79a7;fill:#4e79a7}.p99{stroke:#f28e2b;fill:#f28e2b}.max{stroke:#d33;fill:#d33}.line{fill:none;stroke-width:1.5}
 p{margin:.2em 0 .4em}p svg{display:inline;width:.8em;height:.8em;margin:0 .3em 0 1em}p svg:first-child{margin-left:0}
 </style>
@@ -187,7 +189,8 @@ impl Page<'_> {
                 let width = (to - from).max(0.8);
                 let _ = write!(
                     drawing.marks,
-                    "<rect class=\"{}\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{width:.1}\" height=\"{:.1}\"><title>{}: {:.1} s, from {:.1} s on</title></rect>",
+                    "<rect class=\"{}\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{width:.1}\" \
+                     height=\"{:.1}\"><title>{}: {:.1} s, from {:.1} s on</title></rect>",
                     bar.class,
                     drawing.height + lane * 0.1,
                     lane * 0.8,

@@ -17,7 +17,8 @@ const EXAMPLE: &str = "\
 {:index 6, :time 4000000, :type :invoke, :process 2, :f :poll, :value [[:poll]]}
 {:index 7, :time 4100000, :type :ok, :process 2, :f :poll, :value [[:poll {6 [[11 40] [12 41]], 7 [[3 9]]}]]}
 {:index 8, :time 4200000, :type :invoke, :process 3, :f :txn, :value [[:poll] [:send 6 42] [:send 7 10]]}
-{:index 9, :time 4300000, :type :ok, :process 3, :f :txn, :value [[:poll {6 [[12 41]]}] [:send 6 [14 42]] [:send 7 [4 10]]], :rebalance-log [{:keys [6]}]}
+{:index 9, :time 4300000, :type :ok, :process 3, :f :txn, :value [[:poll {6 [[12 41]]}] [:send 6 [14 42]] [:send 7 [4 10]]], \
+:rebalance-log [{:keys [6]}]}
 {:index 10, :time 4400000, :type :invoke, :process 0, :f :txn, :value [[:send 6 43]]}
 {:index 11, :time 4500000, :type :fail, :process 0, :f :txn, :value [[:send 6 [16 43]]], :error [:aborted], :end-process? true}
 {:index 12, :time 4600000, :type :invoke, :process 2, :f :crash, :value nil}
@@ -65,7 +66,11 @@ fn json_lines_hold_the_same_operations() {
     let operations = read(EXAMPLE, Format::Edn).unwrap();
     let json = write(&operations, Format::JsonLines);
     assert_eq!(read(&json, Format::JsonLines).unwrap(), operations);
-    let line = r#"{"index":9,"time":4300000,"type":"ok","process":3,"f":"txn","value":[["poll",{"6":[[12,41]]}],["send",6,[14,42]],["send",7,[4,10]]],"rebalance-log":[{"keys":[6]}]}"#;
+    let line = concat!(
+        r#"{"index":9,"time":4300000,"type":"ok","process":3,"f":"txn","#,
+        r#""value":[["poll",{"6":[[12,41]]}],["send",6,[14,42]],["send",7,[4,10]]],"#,
+        r#""rebalance-log":[{"keys":[6]}]}"#
+    );
     assert_eq!(json.lines().nth(9), Some(line));
     let error = r#""error":":timeout"}"#;
     assert!(

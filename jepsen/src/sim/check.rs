@@ -303,7 +303,11 @@ impl Oracle {
         old_start: u64,
         view: &View,
     ) -> bool {
-        let is_anew = matches!(view, View::Led(led) if led.state.epoch_start == led.log.log_start() && raw(led.log.log_start()) > old_start);
+        let View::Led(led) = view else {
+            return false;
+        };
+        let start = led.log.log_start();
+        let is_anew = led.state.epoch_start == start && raw(start) > old_start;
         is_anew && scene.truth.is_tiered(key.topic) && self.has_lost(key)
     }
 

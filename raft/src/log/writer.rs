@@ -308,7 +308,8 @@ impl Writer {
     fn check_files(&self) -> io::Result<()> {
         if matches!(super::LogStore::is_begun(&*self.fs, &self.dir), Ok(false)) {
             return Err(io::Error::other(format!(
-                "the quorum's log in {} was removed while the node was running: start the node again, and it copies the log from the other voters",
+                "the quorum's log in {} was removed while the node was running: start the node \
+                 again, and it copies the log from the other voters",
                 self.dir.display()
             )));
         }

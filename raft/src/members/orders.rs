@@ -74,7 +74,8 @@ pub enum OrderError {
     Behind(NodeId),
     /// Too few of the remaining voters answer.
     #[error(
-        "the voters that answer would not be a majority after this change: start or remove the voters that are down, or add another voter first"
+        "the voters that answer would not be a majority after this change: start or remove the \
+         voters that are down, or add another voter first"
     )]
     CostsMajority,
     /// No other voter can lead.

@@ -30,7 +30,13 @@ pub(crate) async fn handle(
         }
         Some(_) => {
             error_code = ErrorCode::ClusterAuthorizationFailed;
-            Code::Unavailable.because(format!("{} needs ClusterAction on the cluster to pass calls of the schema registry on.", origin.principal)).into()
+            Code::Unavailable
+                .because(format!(
+                    "{} needs ClusterAction on the cluster to pass calls of the schema registry \
+                     on.",
+                    origin.principal
+                ))
+                .into()
         }
     };
     CallRegistryResponse {

@@ -44,7 +44,11 @@ async fn producer(
     let Some(id) = &request.transactional_id else {
         // There is nothing to continue: the producer begins anew.
         let id = cx.broker.next_producer_id().await.map_err(|error| {
-            tracing::warn!(error = error.message, "could not get producer ids from the controller, so the producer has to retry; see `ottla quorum status`");
+            tracing::warn!(
+                error = error.message,
+                "could not get producer ids from the controller, so the producer has to retry; see \
+                 `ottla quorum status`"
+            );
             retriable(error.code)
         })?;
         return Ok(Producer { id, epoch: 0 });

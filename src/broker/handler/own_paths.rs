@@ -85,7 +85,8 @@ fn check_cordon(cx: &Context, change: &Change) -> Result<(), String> {
     // The controller refuses a cordon as a default for all brokers.
     if cordon::has_paths(value) && !change.name.is_empty() {
         return Err(format!(
-            "Unexpected broker id, expected {own}, but received {}: send paths for {CORDONED_LOG_DIRS} to the broker that has them, while it runs.",
+            "Unexpected broker id, expected {own}, but received {}: send paths for \
+             {CORDONED_LOG_DIRS} to the broker that has them, while it runs.",
             change.name
         ));
     }

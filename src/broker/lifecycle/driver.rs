@@ -240,7 +240,8 @@ impl Driver {
         let is_stale = self.broker.contact.is_stale();
         if is_stale && !self.was_stale {
             let own = self.broker.metadata.load().version();
-            tracing::warn!(%own, "this broker receives no metadata, so it refuses writes and asks to be fenced; check that the other nodes can reach its quorum port");
+            tracing::warn!(%own, "this broker receives no metadata, so it refuses writes and asks \
+                to be fenced; check that the other nodes can reach its quorum port");
         } else if self.was_stale && !is_stale {
             tracing::info!("this broker receives metadata again");
         }
@@ -254,7 +255,11 @@ impl Driver {
     fn directory_lost(&self) -> Called {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {
-            return fatal("every data directory has failed; the earlier log lines give the causes. Repair or replace the disks, and restart the node".to_owned());
+            return fatal(
+                "every data directory has failed; the earlier log lines give the causes. Repair or \
+                 replace the disks, and restart the node"
+                    .to_owned(),
+            );
         }
         let of_quorum = |dir: &&Arc<LogDir>| dir.path() == self.broker.config.metadata_dir;
         let of_quorum = directories.iter().find(of_quorum);
@@ -320,7 +325,8 @@ impl Driver {
         if partitions > 0 {
             tracing::warn!(
                 partitions,
-                "this broker stops without having handed all partitions over, so records that it acknowledged with acks=1 and that its followers lack will be lost"
+                "this broker stops without having handed all partitions over, so records that it \
+                 acknowledged with acks=1 and that its followers lack will be lost"
             );
         }
     }

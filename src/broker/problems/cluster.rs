@@ -40,7 +40,11 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         let message = format!("broker {} is sidelined, because {reason}", it.id);
         let problem = Problem::new(Code::BrokerSidelined, message).affecting("broker", [it.id]);
         Some(if still_leads(image, it.id) {
-            problem.with_cure("check the sidelined broker's network, processor, memory and disk, and do not restart it yet: it still leads partitions, and may have the only copy of records that it acknowledged with acks=1")
+            problem.with_cure(
+                "check the sidelined broker's network, processor, memory and disk, and do not \
+                 restart it yet: it still leads partitions, and may have the only copy of records \
+                 that it acknowledged with acks=1",
+            )
         } else {
             problem
         })
@@ -74,8 +78,12 @@ fn of_difference(difference: &Difference<'_>) -> Problem {
     });
     let used = match difference.used.as_deref() {
         None => String::new(),
-        Some("") => "; until they agree, partitions on nodes of both kinds lose no records and keep growing, unless their topic has a policy of its own".to_owned(),
-        Some(_) if difference.is_by_partition() => "; until they agree, each partition keeps as much as any node with one of its replicas would".to_owned(),
+        Some("") => "; until they agree, partitions on nodes of both kinds lose no records and \
+            keep growing, unless their topic has a policy of its own"
+            .to_owned(),
+        Some(_) if difference.is_by_partition() => "; until they agree, each partition keeps as \
+            much as any node with one of its replicas would"
+            .to_owned(),
         Some(value) => format!("; until they agree, all use {value}"),
     };
     let message = format!(

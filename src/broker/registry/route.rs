@@ -77,18 +77,27 @@ async fn attempt(
         };
     };
     if topic.partition_count() != 1 || image.is_tiered(topic.id()) {
-        return Err(Code::NotPermitted.because("The topic _schemas is tiered or has several partitions, so it cannot hold a registry: delete it if no other program needs it."));
+        return Err(Code::NotPermitted.because(
+            "The topic _schemas is tiered or has several partitions, so it cannot hold a registry: \
+             delete it if no other program needs it.",
+        ));
     }
     match leader(broker, &image) {
         None => Err(unavailable("the topic _schemas has no leader")),
         Some(to) if to == broker.id => here(broker, origin, call).await,
-        Some(to) => forward(broker, to, origin, request).await.map_err(|reason| {
-            let reason = format!("broker {to}, which leads _schemas, did not answer ({reason})");
-            match call.change() {
-                Some(_) => Code::Unconfirmed.because(format!("The change may or may not have been made, because {reason}: check, and try again.")),
-                None => unavailable(&reason),
-            }
-        }),
+        Some(to) => forward(broker, to, origin, request)
+            .await
+            .map_err(|reason| {
+                let reason =
+                    format!("broker {to}, which leads _schemas, did not answer ({reason})");
+                match call.change() {
+                    Some(_) => Code::Unconfirmed.because(format!(
+                        "The change may or may not have been made, because {reason}: check, and \
+                         try again."
+                    )),
+                    None => unavailable(&reason),
+                }
+            }),
     }
 }
 
@@ -200,7 +209,8 @@ fn awaited_from_mirror(broker: &Broker, image: &MetadataImage) -> Option<String>
             && selects.is_none_or(|selects| selects(&it.options, TOPIC))
     })?;
     Some(format!(
-        "The schema registry is read-only, because the mirror {name} selects _schemas: make the change at the source, promote the mirror, or exclude that topic."
+        "The schema registry is read-only, because the mirror {name} selects _schemas: make the \
+         change at the source, promote the mirror, or exclude that topic."
     ))
 }
 

@@ -135,7 +135,12 @@ impl Attempt<'_> {
         {
             self.has_repaired = true;
             let offsets = ranges::shown(&(need.offsets.start..end));
-            tracing::info!(topic = &**self.replica.topic(), partition = key.partition.get(), %offsets, "repaired a damaged range from the object store");
+            tracing::info!(
+                topic = &**self.replica.topic(),
+                partition = key.partition.get(),
+                %offsets,
+                "repaired a damaged range from the object store"
+            );
             need.offsets.start = end;
         }
         beyond
@@ -156,7 +161,12 @@ impl Attempt<'_> {
         {
             self.has_repaired = true;
             let offsets = ranges::shown(&(start..end));
-            tracing::info!(topic = &**self.replica.topic(), partition = key.partition.get(), %offsets, "repaired a damaged range from a backup");
+            tracing::info!(
+                topic = &**self.replica.topic(),
+                partition = key.partition.get(),
+                %offsets,
+                "repaired a damaged range from a backup"
+            );
             need.offsets.start = end;
         }
         need.offsets
@@ -176,7 +186,12 @@ impl Attempt<'_> {
             }
             self.has_repaired = true;
             let offsets = ranges::shown(&(need.offsets.start..end));
-            tracing::info!(topic = &**self.replica.topic(), partition = key.partition.get(), %offsets, "repaired a damaged range from the mirror's source");
+            tracing::info!(
+                topic = &**self.replica.topic(),
+                partition = key.partition.get(),
+                %offsets,
+                "repaired a damaged range from the mirror's source"
+            );
             need.offsets.start = end;
         };
         self.source_obstacle = Some(obstacle);

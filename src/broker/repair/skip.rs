@@ -24,7 +24,8 @@ pub(crate) enum SkipError {
     #[error("broker {donor} has offset {offset}, so it is not lost: wait for the repair to finish")]
     Repairable { donor: BrokerId, offset: Offset },
     #[error(
-        "broker {donor} may have offsets {offsets} and has not answered ({reason}): bring that broker back, or use --force to skip them anyway"
+        "broker {donor} may have offsets {offsets} and has not answered ({reason}): bring that \
+         broker back, or use --force to skip them anyway"
     )]
     Unanswered {
         donor: BrokerId,

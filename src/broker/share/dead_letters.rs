@@ -88,7 +88,9 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                         group,
                         topic,
                         reason,
-                        "a share group cannot write its dead letters, so it keeps their records. The partition stops its deliveries once it keeps share.partition.max.record.locks records"
+                        "a share group cannot write its dead letters, so it keeps their records. \
+                         The partition stops its deliveries once it keeps \
+                         share.partition.max.record.locks records"
                     );
                 }
                 tokio::time::sleep(backoff.fail()).await;
@@ -248,7 +250,8 @@ pub(super) fn configured_topic(
         let mut deletions = image.deletions().named(&config.topic.as_str().into());
         if deletions.any(|it| it.topic.is_some() && *it.name == *config.topic) {
             return Err(format!(
-                "topic {name} does not exist, because it was deleted. Run `ottla topic restore {name}`, which also brings back its earlier letters"
+                "topic {name} does not exist, because it was deleted. Run \
+                 `ottla topic restore {name}`, which also brings back its earlier letters"
             ));
         }
         return Err(format!(

@@ -245,7 +245,8 @@ impl Driver {
             .affecting("partition", [format!("{topic}-{partition}")]);
         self.reporter.raise(problem);
         if self.failure_count == PAUSE_STEPS {
-            tracing::warn!(group, topic, partition, %code, "share groups: no records are delivered until the group's coordinator stores its progress");
+            tracing::warn!(group, topic, partition, %code, "share groups: no records are delivered \
+                until the group's coordinator stores its progress");
         }
         tokio::time::sleep(PAUSE * self.failure_count.min(PAUSE_STEPS)).await;
         !self.cx.broker.purgatory.is_closed()

@@ -79,7 +79,8 @@ impl Damage {
                 Code::RecordsLost,
                 "records are lost in",
                 lost.collect(),
-                "no replica has them, so consumers stop there and writes may be refused until you skip them with `ottla log repair --skip-lost`",
+                "no replica has them, so consumers stop there and writes may be refused until you \
+                 skip them with `ottla log repair --skip-lost`",
             ),
             (
                 Code::ReplicaConflict,

@@ -47,7 +47,8 @@ pub(super) async fn warn_of_foreign_ids(
     for (topic, mirror) in &mirrors {
         if mirror.is_some() && mirrors.get(TOPIC).is_some_and(|it| it != mirror) {
             say(&format!(
-                "warning: the mirror of {topic} does not copy _schemas, so its records may be decoded with the wrong schemas; --registry names the source's registry"
+                "warning: the mirror of {topic} does not copy _schemas, so its records may be \
+                 decoded with the wrong schemas; --registry names the source's registry"
             ));
         }
     }

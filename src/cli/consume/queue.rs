@@ -174,7 +174,12 @@ impl Worker<'_> {
                     };
                 }
                 Err(error) if may_pass(&error) => {
-                    patience.failed(self.client.timeout(), &message(&error)).context("the queue is unavailable (`ottla cluster health` shows the state of the nodes)")?;
+                    patience
+                        .failed(self.client.timeout(), &message(&error))
+                        .context(
+                            "the queue is unavailable (`ottla cluster health` shows the state of \
+                             the nodes)",
+                        )?;
                     sleep(RETRY_BACKOFF).await;
                     self.refresh().await?;
                 }

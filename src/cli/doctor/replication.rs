@@ -61,7 +61,8 @@ pub(super) fn minimums<'a>(
     }
     let cure = "add replicas with `ottla topic alter TOPIC --replication-factor N`, or lower the minimum with \
                 `ottla topic alter TOPIC --set min.insync.replicas=N`";
-    let problem = "these topics have fewer replicas than min.insync.replicas, so records are acknowledged with fewer copies than it promises";
+    let problem = "these topics have fewer replicas than min.insync.replicas, so records are \
+        acknowledged with fewer copies than it promises";
     find(notes, problem, &unmet, cure);
     let problem = "min.insync.replicas equals the replication factor of these topics, so they reject writes whenever a broker restarts";
     find(notes, problem, &tight, cure);
@@ -71,7 +72,10 @@ pub(super) fn default_factor(factor: usize, brokers: usize, notes: &mut Notes) {
     if factor > brokers {
         notes.find(
             Check::Replication,
-            format!("default.replication.factor is {factor}, but the number of brokers is {brokers}, so creating a topic with the default fails"),
+            format!(
+                "default.replication.factor is {factor}, but the number of brokers is {brokers}, \
+                 so creating a topic with the default fails"
+            ),
             "add brokers, or lower default.replication.factor and restart the node",
         );
     }

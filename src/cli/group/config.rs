@@ -157,7 +157,8 @@ async fn advise(client: &mut Client, group: &str, settings: &[NewValue<'_>]) {
     let is_enabled = found.is_ok_and(|values| values.iter().any(|(_, value)| value == "true"));
     if !is_enabled || !topic.starts_with("dlq.") {
         say(&format!(
-            "warning: {topic} may not accept dead letters; by default, the topic must exist, start with `dlq.` and have {TAKES_DEAD_LETTERS}=true"
+            "warning: {topic} may not accept dead letters; by default, the topic must exist, start \
+             with `dlq.` and have {TAKES_DEAD_LETTERS}=true"
         ));
     }
 }

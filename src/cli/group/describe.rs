@@ -120,7 +120,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
         if let Some(count @ 1..) = one.counts.and_then(|it| it.incomplete_letters) {
             say(&format!(
-                "warning: group {}: the record's value is missing from {count} of its dead letters, because the record was too large or had been deleted",
+                "warning: group {}: the record's value is missing from {count} of its dead \
+                 letters, because the record was too large or had been deleted",
                 one.group.name
             ));
         }

@@ -108,7 +108,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     if report.deleted > 0 {
         report.warnings.insert(format!(
-            "retention or a trim deleted {} of the records of {topic} before this command had read them, so dead letters of group {group} may be lost",
+            "retention or a trim deleted {} of the records of {topic} before this command had read \
+             them, so dead letters of group {group} may be lost",
             report.deleted
         ));
     }
@@ -131,7 +132,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     if options.execute && report.deleted > 0 && !embedded::is_inside_node() {
         bail!(
-            "deleted letters cannot be sent back, and the next run will not report them again; to keep letters longer, raise the retention of {topic}"
+            "deleted letters cannot be sent back, and the next run will not report them again; to \
+             keep letters longer, raise the retention of {topic}"
         );
     }
     Ok(())
@@ -157,7 +159,8 @@ async fn dead_letter_topic(client: &mut Client, options: &Options) -> Result<Str
     };
     if topic.is_empty() {
         bail!(
-            "group {group} has no dead-letter topic, so its dead records were only counted; set {DEAD_LETTER_TOPIC} to keep future ones, or name a former topic with --from"
+            "group {group} has no dead-letter topic, so its dead records were only counted; set \
+             {DEAD_LETTER_TOPIC} to keep future ones, or name a former topic with --from"
         );
     }
     if options.to.as_ref() == Some(&topic) {
@@ -243,7 +246,8 @@ impl Redrive<'_> {
                     )
                 };
                 bail!(
-                    "the letter at offset {offset} of {}-{} cannot be sent back: {}; remove the cause and run the command again, or {alternative}",
+                    "the letter at offset {offset} of {}-{} cannot be sent back: {}; remove the \
+                     cause and run the command again, or {alternative}",
                     place.0,
                     place.1,
                     message(&error)
@@ -315,7 +319,9 @@ impl Redrive<'_> {
         let original = match self.logs.record_at(&letter.origin, letter.offset).await {
             Err(error) if letter.has_copy && logs::is_denial(&error) => {
                 self.report.warnings.insert(format!(
-                    "you may not read topic {}, so the letters of releases that copied no headers are sent back without them", letter.origin.0
+                    "you may not read topic {}, so the letters of releases that copied no headers \
+                     are sent back without them",
+                    letter.origin.0
                 ));
                 None
             }
@@ -333,7 +339,8 @@ impl Redrive<'_> {
                 .is_some_and(|it| letter.is_older_than(it, has_deaths))
         {
             bail!(
-                "the record at its offset is newer than the letter, so the topic may have been recreated (if producers set future timestamps, add --ignore-timestamps)"
+                "the record at its offset is newer than the letter, so the topic may have been \
+                 recreated (if producers set future timestamps, add --ignore-timestamps)"
             );
         }
         Ok(original.or_else(|| letter.has_copy.then_some(letter.record)))

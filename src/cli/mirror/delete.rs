@@ -28,7 +28,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let topics = unpromoted(find(&mut client, name).await?);
     if !topics.is_empty() && !options.delete_topics {
         bail!(
-            "mirror {name} still has topics that are not promoted ({}): keep them with `ottla mirror promote {name}`, or add --delete-topics",
+            "mirror {name} still has topics that are not promoted ({}): keep them with \
+             `ottla mirror promote {name}`, or add --delete-topics",
             listed(&topics)
         );
     }
@@ -70,7 +71,8 @@ async fn check_unprotected(client: &mut Client, topics: &[String]) -> Result<()>
         .collect();
     if let Some(first) = protected.first() {
         bail!(
-            "nothing was deleted, because delete.protection is set on {}: lift it in this cluster first, as in `ottla topic alter {first} --set delete.protection=false`",
+            "nothing was deleted, because delete.protection is set on {}: lift it in this cluster \
+             first, as in `ottla topic alter {first} --set delete.protection=false`",
             listed(&protected)
         );
     }

@@ -83,7 +83,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         )
         .await?;
         crate::say(&format!(
-            "note: the mirror is paused; finish the failover with `ottla mirror promote {name} --force` once the other topics have recovered"
+            "note: the mirror is paused; finish the failover with \
+             `ottla mirror promote {name} --force` once the other topics have recovered"
         ));
     }
     print(

@@ -110,7 +110,8 @@ impl Outcome<'_> {
         if !kept.is_empty() {
             writeln!(
                 out,
-                "\nThese local topics {are} deleted, and copied again if the source has them. For at least 7 days, `ottla topic restore TOPIC --id ID --as NAME` brings one back:"
+                "\nThese local topics {are} deleted, and copied again if the source has them. For \
+                 at least 7 days, `ottla topic restore TOPIC --id ID --as NAME` brings one back:"
             )?;
             let mut table = Table::new(&["TOPIC", "ID", "REASON"]);
             for (name, it) in kept
@@ -133,7 +134,8 @@ impl Outcome<'_> {
         )?;
         write_ranges(
             out,
-            "The forced promotion aborted transactions among these records, which this cluster may have committed. After the reversal, only read_uncommitted consumers get them:",
+            "The forced promotion aborted transactions among these records, which this cluster may \
+             have committed. After the reversal, only read_uncommitted consumers get them:",
             topics.iter().map(|it| (&it.name, &it.aborted)),
         )?;
         write_ranges(

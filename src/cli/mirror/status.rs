@@ -175,7 +175,8 @@ impl Report for Status<'_> {
             )?;
             write_ranges(
                 out,
-                "The source has these records, but the copy has lost them. If the mirror cannot fetch them again, delete the local topic for a new copy:",
+                "The source has these records, but the copy has lost them. If the mirror cannot \
+                 fetch them again, delete the local topic for a new copy:",
                 topics
                     .iter()
                     .flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, &it.missing))),

@@ -31,7 +31,8 @@ const AT_SOURCE: &str = "at the mirror's source (--source-admin-config sets the 
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Stop the clients first. You can repeat the command after an interruption. After `ottla mirror promote --force`, it only makes the returned source follow."
+    after_help = "Stop the clients first. You can repeat the command after an interruption. After \
+        `ottla mirror promote --force`, it only makes the returned source follow."
 )]
 pub(crate) struct Options {
     /// A Kafka client properties file with which this command logs in at the source; it may also set bootstrap.servers
@@ -179,7 +180,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if let Some(reversal) = &switch.reversal {
         ensure!(
             is_promoted || reversal.cuts().is_empty(),
-            "the source has late writes in topics that were promoted earlier, which `ottla mirror status` lists: delete those topics here and copy them again, or accept the loss with `ottla mirror promote` before you switch"
+            "the source has late writes in topics that were promoted earlier, which \
+             `ottla mirror status` lists: delete those topics here and copy them again, or accept \
+             the loss with `ottla mirror promote` before you switch"
         );
         let mut left: BTreeSet<_> = forward.topics.iter().map(|it| it.name.clone()).collect();
         for topic in &reversal.receipt.topics {
@@ -188,7 +191,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let left = Vec::from_iter(left);
         ensure!(
             left.is_empty(),
-            "the mirror has topics that it no longer selects, which would stay writable in both clusters ({}): select them with `ottla mirror alter`, or delete them here",
+            "the mirror has topics that it no longer selects, which would stay writable in both \
+             clusters ({}): select them with `ottla mirror alter`, or delete them here",
             listed(&left)
         );
     }
@@ -261,7 +265,8 @@ impl Options {
             .context("a switch needs both clusters")?;
         ensure!(
             id == mirror.source_cluster_id,
-            "the source's address leads this command to the cluster {id}, but the mirror copies {}: set bootstrap.servers in --source-admin-config",
+            "the source's address leads this command to the cluster {id}, but the mirror copies \
+             {}: set bootstrap.servers in --source-admin-config",
             mirror.source_cluster_id
         );
         Ok(client)

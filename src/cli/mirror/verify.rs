@@ -59,7 +59,16 @@ pub(super) async fn run(options: Options) -> Result<()> {
         notes: synced.notes,
     };
     for topic in &topics {
-        report.missing.extend(topic.late_writes.iter().map(|it| format!("{}-{}: the source has the offsets {} to {}, which were not copied before the promotion", topic.name, it.partition, it.start, it.end - 1)));
+        report.missing.extend(topic.late_writes.iter().map(|it| {
+            format!(
+                "{}-{}: the source has the offsets {} to {}, which were not copied before the \
+                 promotion",
+                topic.name,
+                it.partition,
+                it.start,
+                it.end - 1
+            )
+        }));
         // A partition that was added after the promotion has nothing to compare.
         for one in topic
             .partitions
@@ -148,7 +157,8 @@ impl Verification<'_> {
         }
         ensure!(
             different == 0,
-            "the copy differs from the source in {different} of its records, first at offset {}: save what you need, and delete the local topic to copy it again",
+            "the copy differs from the source in {different} of its records, first at offset {}: \
+             save what you need, and delete the local topic to copy it again",
             first.unwrap_or_default()
         );
         ensure!(

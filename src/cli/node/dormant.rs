@@ -70,7 +70,8 @@ pub(super) fn notes(config: &NodeConfig, earlier: &[String]) -> Vec<String> {
     let is_unscheduled = config.remote.url.is_some()
         && !config.remote.backup.is_enabled
         && given().any(|name| name.starts_with("backup.") && name != "backup.enable");
-    let unscheduled = "no backups are scheduled without backup.enable=true, so the backup settings apply only to the backups of `ottla backup now`";
+    let unscheduled = "no backups are scheduled without backup.enable=true, so the backup settings \
+        apply only to the backups of `ottla backup now`";
     notes
         .chain(is_unscheduled.then(|| unscheduled.to_owned()))
         .collect()

@@ -105,7 +105,8 @@ async fn elect_all(
     let mut open: Vec<_> = partitions.iter_mut().filter(|one| one.is_open()).collect();
     if open.is_empty() {
         bail!(
-            "there is nothing to elect: {NOTHING_TO_ELECT}; to prefer another leader, change the order of the replicas with `ottla reassign`"
+            "there is nothing to elect: {NOTHING_TO_ELECT}; to prefer another leader, change the \
+             order of the replicas with `ottla reassign`"
         );
     }
     for one in &mut open {

@@ -234,12 +234,20 @@ impl Decoder {
                 || LIKELY_DATE_TIMES.iter().any(|it| it.contains(ms))
         }) {
             self.warn(Doubt::TimestampUnit, || {
-                format!("line {line}: the timestamp {ms} is sent as milliseconds since 1970, but seems to have another unit or to be a date; write a date as \"2026-12-25T00:00:00Z\"")
+                format!(
+                    "line {line}: the timestamp {ms} is sent as milliseconds since 1970, but seems \
+                     to have another unit or to be a date; write a date as \
+                     \"2026-12-25T00:00:00Z\""
+                )
             });
         }
         if !self.doubts.contains(&Doubt::ReplacedBytes) && has_replaced_bytes(&given) {
             self.warn(Doubt::ReplacedBytes, || {
-                format!("line {line}: the record contains U+FFFD, which tools print in place of binary data, so it may be damaged; `ottla consume --json` exports binary data intact")
+                format!(
+                    "line {line}: the record contains U+FFFD, which tools print in place of binary \
+                     data, so it may be damaged; `ottla consume --json` exports binary data \
+                     intact"
+                )
             });
         }
         if self.decoding.has_key_separator || self.decoding.is_empty_null {
@@ -274,7 +282,12 @@ impl Decoder {
                     "the record has `{side}_decoded` without the stored bytes; add --{side}-schema to encode it"
                 );
             }
-            self.warn(Doubt::DecodedFields, || format!("line {line}: the stored bytes are sent, so changes to decoded fields have no effect; add --{side}-schema to encode `{side}_decoded` instead"));
+            self.warn(Doubt::DecodedFields, || {
+                format!(
+                    "line {line}: the stored bytes are sent, so changes to decoded fields have no \
+                     effect; add --{side}-schema to encode `{side}_decoded` instead"
+                )
+            });
         }
         match &self.decoding.schemas {
             Some(schemas) => schemas.encode(given, Some(fields)),

@@ -217,8 +217,9 @@ fn records<R: Read>(
         let read = limited.read_until(delimiter, &mut line)?;
         if limited.limit() == 0 {
             bail!(
-                "a line is too large for a record: the limit is {MIB_MAX} MiB. Put each record on a line of its own (`jq -c '.[]'` splits a JSON \
-                 array), or name the delimiter with -D"
+                "a line is too large for a record: the limit is {MIB_MAX} MiB. Put each record on \
+                 a line of its own (`jq -c '.[]'` splits a JSON array), or name the delimiter with \
+                 -D"
             );
         }
         size += read;

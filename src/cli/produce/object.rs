@@ -14,7 +14,9 @@ impl<'a> Raw<'a> {
     pub(super) fn parse(text: &'a [u8], line: usize) -> Result<Self> {
         let Ok(text) = std::str::from_utf8(text) else {
             bail!(
-                "line {line}: the text is not UTF-8; save the file as UTF-8, or give binary data in `value_base64`. If `kcat -J` printed binary records such as Avro, export them with `ottla consume --json` instead"
+                "line {line}: the text is not UTF-8; save the file as UTF-8, or give binary data \
+                 in `value_base64`. If `kcat -J` printed binary records such as Avro, export them \
+                 with `ottla consume --json` instead"
             );
         };
         match serde_json::from_str::<IgnoredAny>(text) {

@@ -118,7 +118,8 @@ impl Transaction {
 pub(super) fn check_fenced(code: ErrorCode) -> Result<()> {
     match code {
         ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => Err(anyhow!(
-            "it took longer than --transaction-timeout, an operator has aborted it, or another producer has taken the transactional id ({})",
+            "it took longer than --transaction-timeout, an operator has aborted it, or another \
+             producer has taken the transactional id ({})",
             code.name()
         )),
         _ => Ok(()),

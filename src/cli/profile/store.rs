@@ -65,7 +65,8 @@ impl Store {
     pub(super) fn file(&self, name: &str) -> Result<PathBuf> {
         if !is_name(name) {
             bail!(
-                "{name:?} is not a valid profile name: start with a letter or digit, and use up to {NAME_BYTES_MAX} letters, digits, dots, dashes and underscores"
+                "{name:?} is not a valid profile name: start with a letter or digit, and use up to \
+                 {NAME_BYTES_MAX} letters, digits, dots, dashes and underscores"
             );
         }
         Ok(self.directory.join(format!("{name}{ENDING}")))

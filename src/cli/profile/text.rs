@@ -65,7 +65,8 @@ pub(super) fn key(name: &str) -> Result<&'static str> {
         "brokers" | "bootstrap-server" | "bootstrap-servers" => "bootstrap",
         "schema-registry-url" => "registry",
         "basic-auth-user-info" | "bearer-auth-token" | "registry-password" => bail!(
-            "a profile does not hold secrets itself: use registry-password-file or registry-token-file, or put this key into the file of command-config"
+            "a profile does not hold secrets itself: use registry-password-file or \
+             registry-token-file, or put this key into the file of command-config"
         ),
         "password" | "pass" | "token" => bail!(
             "a profile does not hold secrets itself: use password-file or token-file, or run `ottla profile set --save-password`"

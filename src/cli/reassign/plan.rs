@@ -135,7 +135,8 @@ pub(crate) async fn without(
     let mut layout = Layout::ask(client, &[]).await?;
     let Some(broker) = layout.brokers.get_mut(&id) else {
         bail!(
-            "there is no broker {id}: `ottla broker list` shows them. To take out a node that is only a controller, run `ottla quorum remove {id}` and stop it"
+            "there is no broker {id}: `ottla broker list` shows them. To take out a node that is \
+             only a controller, run `ottla quorum remove {id}` and stop it"
         );
     };
     let has_begun = std::mem::replace(&mut broker.is_decommissioned, true);

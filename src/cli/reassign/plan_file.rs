@@ -108,7 +108,8 @@ impl PlanFile {
         let unknown = plan.unknown_keys();
         if !unknown.is_empty() {
             say(&format!(
-                "warning: unknown keys in {name} are ignored: {}. A plan has version, cluster_id and partitions, and a partition has topic, partition, replicas and log_dirs",
+                "warning: unknown keys in {name} are ignored: {}. A plan has version, cluster_id \
+                 and partitions, and a partition has topic, partition, replicas and log_dirs",
                 listed(&unknown)
             ));
         }
@@ -247,7 +248,8 @@ mod tests {
 
     #[test]
     fn a_plan_may_have_comments_and_quoted_numbers() {
-        let text = "```json\n# Monday\n{\"version\":\"1\", // always\n\"partitions\":[/* one */{\"topic\":\"orders\",\"partition\":3.0,\"replicas\":[\"2\",1,]},]}\n```";
+        let text = "```json\n# Monday\n{\"version\":\"1\", // always\n\"partitions\":[/* one \
+            */{\"topic\":\"orders\",\"partition\":3.0,\"replicas\":[\"2\",1,]},]}\n```";
         assert_eq!(PlanFile::parse(text.as_bytes()).unwrap(), plan());
         for (right, wrong) in [
             ("3.0", "3.5"),

@@ -10,7 +10,8 @@ use crate::value::{age_ms, span};
 
 const NO_STORE: &str = "the cluster has no object store: start all brokers with remote.storage.url";
 
-pub(crate) const LACKS_SECRETS: &str = "the newest backup leaves out users and passwords: start all brokers with backup.passphrase to include them";
+pub(crate) const LACKS_SECRETS: &str = "the newest backup leaves out users and passwords: start \
+    all brokers with backup.passphrase to include them";
 
 /// Whether the cluster has a store, or a broker is trying to use one.
 pub(crate) fn is_configured(status: &RemoteStatus) -> bool {
@@ -18,7 +19,8 @@ pub(crate) fn is_configured(status: &RemoteStatus) -> bool {
 }
 
 fn no_store(status: &RemoteStatus) -> String {
-    let starting = "the cluster has no prefix in its object store yet: wait until all nodes run, and run `ottla cluster upgrade` if an older release created the cluster";
+    let starting = "the cluster has no prefix in its object store yet: wait until all nodes run, \
+        and run `ottla cluster upgrade` if an older release created the cluster";
     if status.configured {
         starting
     } else {
@@ -66,7 +68,11 @@ pub(crate) fn of_store(status: &RemoteStatus) -> Vec<String> {
             .map(|it| format!("broker {it} does not answer")),
     );
     if status.sweeps_held {
-        found.push("nothing has been deleted from the store since the quorum was recovered: check `ottla remote sweep --dry-run`, then run `ottla remote sweep`".to_owned());
+        found.push(
+            "nothing has been deleted from the store since the quorum was recovered: check \
+             `ottla remote sweep --dry-run`, then run `ottla remote sweep`"
+                .to_owned(),
+        );
     }
     found
 }

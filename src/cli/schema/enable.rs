@@ -109,7 +109,9 @@ impl Report for Enabled {
         } else if self.left_alone {
             writeln!(
                 out,
-                "it is read-only, because {TOPIC} belongs to an outside registry and is left alone; to replace that registry, stop it and run `ottla schema enable --take-over`"
+                "it is read-only, because {TOPIC} belongs to an outside registry and is left \
+                 alone; to replace that registry, stop it and run \
+                 `ottla schema enable --take-over`"
             )?;
         }
         Ok(())

@@ -132,7 +132,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
 fn forbidden(topic: &str) -> String {
     format!(
-        "the settings of topic {topic} forbid trimming (POLICY_VIOLATION): its cleanup.policy must include `delete`, and neither a mirror nor a restore may be filling it"
+        "the settings of topic {topic} forbid trimming (POLICY_VIOLATION): its cleanup.policy must \
+         include `delete`, and neither a mirror nor a restore may be filling it"
     )
 }
 

@@ -126,7 +126,12 @@ async fn abort_hanging(
         let found = producers
             .into_iter()
             .find(|one| one.start_offset == Some(start));
-        found.with_context(|| format!("no open transaction begins at {transaction}; `ottla producer list {topic}` shows the start offsets of the open ones"))
+        found.with_context(|| {
+            format!(
+                "no open transaction begins at {transaction}; `ottla producer list {topic}` shows \
+                 the start offsets of the open ones"
+            )
+        })
     };
     let open = find(client).await?;
     if let Some(Some(id)) = owners(client, &[open]).await?.pop() {

@@ -36,7 +36,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     if let Ok(Some(names)) = last_administrators(&mut client, &options.names, &users).await {
         say(&format!(
-            "warning: after the deletion of {names}, no user with a password can manage users and ACLs. The first administrator is not created again: you will need a user in super.users, or --secret-file."
+            "warning: after the deletion of {names}, no user with a password can manage users and \
+             ACLs. The first administrator is not created again: you will need a user in \
+             super.users, or --secret-file."
         ));
     }
     if !options.yes {

@@ -23,7 +23,9 @@ pub(crate) use renewal::Renewal;
 
 /// A secret is part of one metadata record. A trust store with all public authorities takes less than half of this.
 const BYTES_MAX: usize = 512 << 10;
-const PLACES: &str = "${broker:...} can only be the whole value of a SASL password, a client secret, sasl.oauthbearer.token, ssl.keystore.key, ssl.keystore.certificate.chain or ssl.key.password";
+const PLACES: &str = "${broker:...} can only be the whole value of a SASL password, a client \
+    secret, sasl.oauthbearer.token, ssl.keystore.key, ssl.keystore.certificate.chain or \
+    ssl.key.password";
 
 /// Every secret begins with one of these texts. A node finds the replaced ones in its files by them.
 pub const BEGINNINGS: [&str; 2] = [r#"{"tls":null,"logins":["#, r#"{"tls":{"identity_pem":"#];
@@ -330,7 +332,8 @@ fn unreadable() -> String {
 fn check_size(json: &str) -> Result<(), String> {
     if json.len() > BYTES_MAX {
         return Err(format!(
-            "the credentials for the source take {} bytes, and the limit is {BYTES_MAX}: use a trust store with only the source's authorities",
+            "the credentials for the source take {} bytes, and the limit is {BYTES_MAX}: use a \
+             trust store with only the source's authorities",
             json.len()
         ));
     }

@@ -93,7 +93,8 @@ pub enum FeatureErrorKind {
     LosesSecurity,
     /// The same for the settings of share groups.
     #[error(
-        "Share groups would stop working, and their settings would be deleted: remove the groups and their settings first, or ask for an unsafe downgrade."
+        "Share groups would stop working, and their settings would be deleted: remove the groups \
+         and their settings first, or ask for an unsafe downgrade."
     )]
     LosesShareGroups,
     /// The same for subscriptions to clients' metrics.
@@ -106,7 +107,8 @@ pub enum FeatureErrorKind {
     },
     /// The same for deleted topics that are kept.
     #[error(
-        "{count} deleted topics are kept or still being restored, and would be lost: restore or purge them first, or ask for an unsafe downgrade."
+        "{count} deleted topics are kept or still being restored, and would be lost: restore or \
+         purge them first, or ask for an unsafe downgrade."
     )]
     LosesKeptTopics {
         /// How many there are.
@@ -114,7 +116,9 @@ pub enum FeatureErrorKind {
     },
     /// A release that works at the lower level would not reach this node, or would give it a vote.
     #[error(
-        "Node {node} has joined, has only one role or was removed from the voters, which an older release does not support: decommission it, or start it with both roles and --peers and undo its removal with `ottla quorum add`."
+        "Node {node} has joined, has only one role or was removed from the voters, which an older \
+         release does not support: decommission it, or start it with both roles and --peers and \
+         undo its removal with `ottla quorum add`."
     )]
     HasNodeRecord {
         /// The first such node.
@@ -165,7 +169,8 @@ pub enum FeatureErrorKind {
     },
     /// Below the level of checkups, each node would delete by its own value.
     #[error(
-        "The nodes differ in {setting}, and the one that keeps the least would delete data: give them the same value first, or ask for an unsafe downgrade."
+        "The nodes differ in {setting}, and the one that keeps the least would delete data: give \
+         them the same value first, or ask for an unsafe downgrade."
     )]
     SettingsDiffer {
         /// The first such setting.
@@ -173,7 +178,8 @@ pub enum FeatureErrorKind {
     },
     /// Older releases would ignore what protects these topics.
     #[error(
-        "A topic is being restored from a backup, has backup.exclude set, or is behind its object store: finish the restore, remove the setting, and check `ottla remote status`."
+        "A topic is being restored from a backup, has backup.exclude set, or is behind its object \
+         store: finish the restore, remove the setting, and check `ottla remote status`."
     )]
     NeedsStamps,
     /// Older releases would apply their own retention to the topic's uploaded records.
@@ -186,12 +192,15 @@ pub enum FeatureErrorKind {
     HasMirrorLogin,
     /// Older releases would reject every change to the settings of such a group.
     #[error(
-        "Share groups would lose their retry delays and assignment modes: unset share.retry.delay.ms, share.retry.delay.max.ms and share.assignment.mode first, or ask for an unsafe downgrade."
+        "Share groups would lose their retry delays and assignment modes: unset \
+         share.retry.delay.ms, share.retry.delay.max.ms and share.assignment.mode first, or ask \
+         for an unsafe downgrade."
     )]
     LosesRetryDelays,
     /// Clients may depend on the schema registry.
     #[error(
-        "The schema registry would stop, and topics would no longer validate schema ids: ask for an unsafe downgrade, which keeps the schemas in _schemas."
+        "The schema registry would stop, and topics would no longer validate schema ids: ask for \
+         an unsafe downgrade, which keeps the schemas in _schemas."
     )]
     LosesRegistry,
     /// Older releases would not complete the handover.

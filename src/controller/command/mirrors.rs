@@ -31,8 +31,15 @@ pub struct Mirrored(pub String);
 impl std::fmt::Display for Mirrored {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0.as_str() {
-            ottla_metadata::mirror::NO_MIRROR => f.write_str("The topic is being restored from a backup. Wait until that has finished, or delete the topic."),
-            mirror => write!(f, "The mirror {mirror} copies this topic's partitions and settings. Change them at the source, or run `ottla mirror promote` first."),
+            ottla_metadata::mirror::NO_MIRROR => f.write_str(
+                "The topic is being restored from a backup. Wait until that has finished, or \
+                 delete the topic.",
+            ),
+            mirror => write!(
+                f,
+                "The mirror {mirror} copies this topic's partitions and settings. Change them at \
+                 the source, or run `ottla mirror promote` first."
+            ),
         }
     }
 }

@@ -40,7 +40,8 @@ pub enum NodeError {
     Feature(u16),
     /// A broker wants to be only a controller.
     #[error(
-        "node {0} still has replicas, so it cannot be only a controller: start it with both roles, move them away with `ottla reassign plan`, and purge the deleted topics that it keeps"
+        "node {0} still has replicas, so it cannot be only a controller: start it with both roles, \
+         move them away with `ottla reassign plan`, and purge the deleted topics that it keeps"
     )]
     HasReplicas(BrokerId),
     /// The highest id is in use.

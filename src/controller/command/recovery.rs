@@ -84,7 +84,8 @@ pub enum ElectReplicaError {
     NotReplica(i32),
     /// The replica cannot lead at present.
     #[error(
-        "the replica on broker {0} cannot lead, because the broker is down or its log is offline: start the broker or choose another replica"
+        "the replica on broker {0} cannot lead, because the broker is down or its log is offline: \
+         start the broker or choose another replica"
     )]
     NotAvailable(BrokerId),
     /// The partition has had an election since the operator looked at it.

@@ -279,7 +279,8 @@ fn check_default_policy(
         {
             let name = topic.name();
             return Err(AlterConfigsError::Conflict(format!(
-                "The tiered topic {name} inherits {DEFAULT_CLEANUP_POLICY} and cannot be compacted. Run `ottla topic alter {name} --set {CLEANUP_POLICY}=delete` first."
+                "The tiered topic {name} inherits {DEFAULT_CLEANUP_POLICY} and cannot be \
+                 compacted. Run `ottla topic alter {name} --set {CLEANUP_POLICY}=delete` first."
             )));
         }
     }

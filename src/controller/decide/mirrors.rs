@@ -143,7 +143,8 @@ impl Plan<'_> {
         if !self.settings.delete_topics {
             return Err(refused(
                 topic.name(),
-                "the mirror has to delete the local topic, but delete.topic.enable is false: change that setting, or leave the topic out with --exclude",
+                "the mirror has to delete the local topic, but delete.topic.enable is false: \
+                 change that setting, or leave the topic out with --exclude",
             ));
         }
         let topic = DeletedTopic {

@@ -282,7 +282,8 @@ impl Consequences {
             tracing::info!(%topic, %id, "{message}");
         }
         if let Some(broker) = self.restored {
-            tracing::warn!(%broker, "a broker has started from an older copy of its data, so partitions without another replica may lack acknowledged records");
+            tracing::warn!(%broker, "a broker has started from an older copy of its data, so \
+                partitions without another replica may lack acknowledged records");
         }
         let already_said = Self {
             restored: self.restored,
@@ -356,7 +357,8 @@ impl Consequences {
                 self.text(Why::Sick)
             }
             Why::Directory | Why::Replica => {
-                "a broker reported that a data directory or a replica has failed or recovered; `ottla cluster health` names those that are faulty"
+                "a broker reported that a data directory or a replica has failed or recovered; \
+                 `ottla cluster health` names those that are faulty"
             }
             Why::Room => "a disk is full, or has room again",
             Why::Preferred => "automatic balancing, such as the election of preferred leaders",

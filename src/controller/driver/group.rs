@@ -117,7 +117,8 @@ impl<'a> Group<'a> {
         }
         let mut next = self.so_far.clone();
         if let Err(rejection) = next.apply_records(&decision.records) {
-            tracing::error!(%rejection, ?command, "a decision does not apply to the metadata, so the controller rejected the command: please report this as a bug");
+            tracing::error!(%rejection, ?command, "a decision does not apply to the metadata, so \
+                the controller rejected the command: please report this as a bug");
             self.decisions
                 .push(Decided::Last(Err(ControllerError::Internal)));
             self.consequences.push(Consequences::default());

@@ -23,7 +23,8 @@ pub enum AckError {
     Malformed(&'static str),
     /// `INVALID_RECORD_STATE`.
     #[error(
-        "The member does not hold the record at offset {0}. Its lock has expired, it was already acknowledged, or it was never lent to this member."
+        "The member does not hold the record at offset {0}. Its lock has expired, it was already \
+         acknowledged, or it was never lent to this member."
     )]
     NotHeld(i64),
     /// `INVALID_RECORD_STATE`.

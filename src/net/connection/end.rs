@@ -56,11 +56,17 @@ impl End {
             Self::Frame(FrameError::TooLarge { size, .. }) => match &size.to_be_bytes() {
                 [0x16, 0x03, ..] => "the client speaks TLS, and this listener does not".to_owned(),
                 b"GET " | b"HEAD" | b"POST" | b"PUT " | b"OPTI" | b"PRI " => {
-                    "the client sent an HTTP request to a Kafka port; the console, metrics and health checks are on the port of --http".to_owned()
+                    "the client sent an HTTP request to a Kafka port; the console, metrics and \
+                     health checks are on the port of --http"
+                        .to_owned()
                 }
-                _ => format!("the request is too large ({self}); raise socket.request.max.bytes if this is a Kafka client"),
+                _ => format!(
+                    "the request is too large ({self}); raise socket.request.max.bytes if this is a Kafka client"
+                ),
             },
-            Self::Closed(CloseReason::Header(HeaderError::UnsupportedVersion { api, version })) if *version < api.advertised().min => {
+            Self::Closed(CloseReason::Header(HeaderError::UnsupportedVersion { api, version }))
+                if *version < api.advertised().min =>
+            {
                 format!("{self}; upgrade the client to one for Kafka 2.1 or later")
             }
             _ => self.to_string(),

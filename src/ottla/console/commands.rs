@@ -89,7 +89,8 @@ const ALLOWED: &[Allowed] = &[
     changes("topic purge", 1, "id").with(&["--yes"]),
     changes("topic trim", 1, "").with(&["--all", "--yes"]),
     reads("find", 1, "key key-hex text field partition offset resume max-messages isolation decode"),
-    changes("produce", 1, "partition key-schema key-schema-id key-message value-schema value-schema-id value-message").with(&["--delivery-timeout=5s"]),
+    changes("produce", 1, "partition key-schema key-schema-id key-message value-schema \
+        value-schema-id value-message").with(&["--delivery-timeout=5s"]),
     // None of these may be a change: an outside registry is called with the operator's login, not with the user's.
     reads("schema list", 1, ""),
     reads("schema show", 1, "version id"),

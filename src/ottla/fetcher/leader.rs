@@ -238,7 +238,8 @@ impl Leader {
         if !pipeline.is_settled() {
             return Err(PeerError::Timeout { after }.into());
         }
-        tracing::info!(leader = %self.id, "a replication connection has been silent for {} ms, so this broker replaces it", after.as_millis());
+        tracing::info!(leader = %self.id, "a replication connection has been silent for {} ms, so \
+            this broker replaces it", after.as_millis());
         Ok(())
     }
 

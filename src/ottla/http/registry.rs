@@ -98,7 +98,11 @@ impl RegistryRoutes {
             broker.config.registry.anonymous
         };
         if access == AnonymousAccess::None {
-            return Err(Code::Denied.because("This cluster has no logins, so its schema registry's HTTP API serves only the node's own machine: set schema.registry.anonymous=read or write to open it to everyone who can reach it."));
+            return Err(Code::Denied.because(
+                "This cluster has no logins, so its schema registry's HTTP API serves only the \
+                 node's own machine: set schema.registry.anonymous=read or write to open it to \
+                 everyone who can reach it.",
+            ));
         }
         let identity = guard
             .identify(&request.headers, &guard.for_data(client))
@@ -128,7 +132,14 @@ impl RegistryRoutes {
         if matches!(*method, Method::POST | Method::PUT) {
             _room = self.bodies.acquire().await;
             let read = Limited::new(body, BODY_BYTES_MAX).collect().await;
-            rest.body = read.map_err(|error| Code::TooLarge.because(format!("Cannot read the request, which may have at most {BODY_BYTES_MAX} bytes: {error}.")))?.to_bytes();
+            rest.body = read
+                .map_err(|error| {
+                    Code::TooLarge.because(format!(
+                        "Cannot read the request, which may have at most {BODY_BYTES_MAX} bytes: \
+                         {error}."
+                    ))
+                })?
+                .to_bytes();
         }
         let origin = Origin {
             principal: identity.principal,

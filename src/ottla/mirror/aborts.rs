@@ -81,7 +81,12 @@ pub(super) async fn finish(local: &Local, mirror: &str, age: Duration) -> Result
         for transaction in &promotion.aborted {
             let aborted = abort(&mut client, name, transaction).await;
             if aborted.is_err() {
-                result = aborted.with_context(|| format!("the topic {name} becomes writable once its open transactions are aborted, which the mirror keeps trying"));
+                result = aborted.with_context(|| {
+                    format!(
+                        "the topic {name} becomes writable once its open transactions are aborted, \
+                         which the mirror keeps trying"
+                    )
+                });
                 continue 'topics;
             }
         }

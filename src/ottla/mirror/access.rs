@@ -57,7 +57,11 @@ impl Access {
             history.inherited_acls.retain(|it| chosen.contains(it));
             mirror.acls = chosen.into_iter().collect();
             if status.acls > 0 && !here.has_authorizer {
-                status.notes.push("the copied ACLs have no effect, because this cluster has no authorizer: set authorizer.class.name".to_owned());
+                status.notes.push(
+                    "the copied ACLs have no effect, because this cluster has no authorizer: set \
+                     authorizer.class.name"
+                        .to_owned(),
+                );
             }
         }
         if let Some(source) = &self.quotas {

@@ -90,7 +90,8 @@ impl Reach<'_> {
             && (!is_about_topics || self.history.inherited_acls.binary_search(acl).is_ok())
         {
             note(
-                "reaches beyond the mirrored topics, and stays because this cluster already had it: remove it with `ottla acl remove` if nobody needs it",
+                "reaches beyond the mirrored topics, and stays because this cluster already had \
+                 it: remove it with `ottla acl remove` if nobody needs it",
             );
             return vec![acl.clone()];
         }
@@ -228,7 +229,11 @@ impl Reach<'_> {
                     ResourceType::Group | ResourceType::TransactionalId
                 ) || acl.operation == Operation::IdempotentWrite)
             {
-                notes.push(format!("the source has removed the ACL \"{acl}\", which stays because its user has a promoted topic: keep it with `ottla acl add`, or remove it with `ottla acl remove`"));
+                notes.push(format!(
+                    "the source has removed the ACL \"{acl}\", which stays because its user has a \
+                     promoted topic: keep it with `ottla acl add`, or remove it with \
+                     `ottla acl remove`"
+                ));
                 remains.push(acl.clone());
             }
         }
@@ -240,7 +245,12 @@ impl Reach<'_> {
                 && !self.owns(it)
                 && literals(it, &self.followed).next().is_some()
         };
-        notes.extend(self.existing.iter().filter(is_local_right).map(|acl| format!("the ACL \"{acl}\" grants a right on a mirrored topic that the source does not grant: remove it here if it was revoked there")));
+        notes.extend(self.existing.iter().filter(is_local_right).map(|acl| {
+            format!(
+                "the ACL \"{acl}\" grants a right on a mirrored topic that the source does not \
+                 grant: remove it here if it was revoked there"
+            )
+        }));
         chosen
     }
 }

@@ -83,7 +83,11 @@ impl Gaps {
             list.push(format!("{}: {reason}", names.join(", ")));
         }
         if sync.synced_at_ms.is_none() {
-            gaps.passing.push("the mirror has not completed a sync of topics, settings, groups, ACLs and quotas since it was changed or its broker started".to_owned());
+            gaps.passing.push(
+                "the mirror has not completed a sync of topics, settings, groups, ACLs and quotas \
+                 since it was changed or its broker started"
+                    .to_owned(),
+            );
         }
         gaps
     }
@@ -104,8 +108,10 @@ impl Gaps {
     }
 }
 
-const HOLE: &str = "this cluster has lost these records, and has not fetched them again yet: if this persists, delete the local topic to copy it again";
-const MISSING_START: &str = "the copy starts later than the source's log, so the mirror will copy the topic again: delete the local topic to begin at once";
+const HOLE: &str = "this cluster has lost these records, and has not fetched them again yet: if \
+    this persists, delete the local topic to copy it again";
+const MISSING_START: &str = "the copy starts later than the source's log, so the mirror will copy \
+    the topic again: delete the local topic to begin at once";
 
 /// The offsets that the source has before the start of the copy.
 pub(super) fn missing_start(status: &PartitionStatus) -> Option<&OffsetRange> {

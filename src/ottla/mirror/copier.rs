@@ -266,9 +266,14 @@ pub(super) fn leader_of<'m>(
 /// Why a partition waits after the source has answered with this error.
 pub(super) fn refusal(code: ErrorCode) -> String {
     match code {
-        ErrorCode::TopicAuthorizationFailed => "the source does not allow the mirror's user to read the topic: grant it Read".to_owned(),
+        ErrorCode::TopicAuthorizationFailed => {
+            "the source does not allow the mirror's user to read the topic: grant it Read"
+                .to_owned()
+        }
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
-            "the source does not know the topic: if it was deleted there, delete it here too, or keep this copy with `ottla mirror promote --force --topic`".to_owned()
+            "the source does not know the topic: if it was deleted there, delete it here too, or \
+             keep this copy with `ottla mirror promote --force --topic`"
+                .to_owned()
         }
         code => format!("the source answered: {}", Said(code)),
     }

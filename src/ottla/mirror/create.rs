@@ -138,7 +138,10 @@ pub(super) async fn create(
     // The command line of an earlier release prints only the notes.
     let kept = listed(creation.plan.kept.keys());
     if !kept.is_empty() {
-        outcome.notes.push(format!("the reversal deletes these local topics, which `ottla topic deleted` then lists as restorable: {kept}"));
+        outcome.notes.push(format!(
+            "the reversal deletes these local topics, which `ottla topic deleted` then lists as \
+             restorable: {kept}"
+        ));
     }
     outcome.topics = creation.receipts();
     Ok(outcome)
@@ -171,7 +174,10 @@ impl Creation<'_> {
                 .await?;
             self.plan.finish(local, self.sync.name).await
         };
-        finished.await.context("the topics are read-only and no record is lost, but the reversal is not finished: run `ottla mirror resume`")?;
+        finished.await.context(
+            "the topics are read-only and no record is lost, but the reversal is not finished: run \
+             `ottla mirror resume`",
+        )?;
         outcome.notes.extend(notes);
         Ok(outcome)
     }

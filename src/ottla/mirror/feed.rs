@@ -177,7 +177,10 @@ impl Task {
             .map(|(_, log)| lane.progress.borrow().before_fetch(log));
         let log = match led.zip(verdict) {
             Some(((_, log), Ok(None))) if log.last_epoch > Some(route.leader_epoch) => {
-                lane.wait(format!("the source's leader epoch is older than the records here; if this persists, only this copy has them: {WAYS_OUT}"));
+                lane.wait(format!(
+                    "the source's leader epoch is older than the records here; if this persists, \
+                     only this copy has them: {WAYS_OUT}"
+                ));
                 return None;
             }
             Some(((_, log), Ok(None))) => log,

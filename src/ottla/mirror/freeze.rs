@@ -53,7 +53,13 @@ pub(super) fn ending(
                 it.producers.as_ref()?,
             ))
         });
-        let (epoch, end, producers) = known.ok_or_else(|| NotYet(format!("{}-{index} lacks a leader or in-sync replicas in this cluster: run `ottla cluster health`", topic.name())))?;
+        let (epoch, end, producers) = known.ok_or_else(|| {
+            NotYet(format!(
+                "{}-{index} lacks a leader or in-sync replicas in this cluster: run \
+                 `ottla cluster health`",
+                topic.name()
+            ))
+        })?;
         end_offsets.push(end);
         aborted.extend(&producers.open);
         highest_id = highest_id.max(producers.highest_id);

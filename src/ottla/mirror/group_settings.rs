@@ -70,8 +70,12 @@ impl Syncer<'_> {
             })
             .await
         {
-            Ok(answer) if answer.decode()?.error_code.is_error() => self.status.notes.push("the settings of groups that do not exist yet are not copied: grant the mirror's user DescribeConfigs on the cluster".to_owned()),
-Ok(answer) => names.extend(
+            Ok(answer) if answer.decode()?.error_code.is_error() => self.status.notes.push(
+                "the settings of groups that do not exist yet are not copied: grant the mirror's \
+                 user DescribeConfigs on the cluster"
+                    .to_owned(),
+            ),
+            Ok(answer) => names.extend(
                 answer
                     .decode()?
                     .config_resources
@@ -120,7 +124,11 @@ None => self.status.notes.push(format!("group {group}: {}={value} is not copied,
             }
         }
         if !hidden.is_empty() {
-            self.status.notes.push(format!("the settings of the groups {} are not copied, because the source does not describe them: grant the mirror's user DescribeConfigs on the groups", listed(&hidden)));
+            self.status.notes.push(format!(
+                "the settings of the groups {} are not copied, because the source does not \
+                 describe them: grant the mirror's user DescribeConfigs on the groups",
+                listed(&hidden)
+            ));
         }
         settings.extend(
             copied

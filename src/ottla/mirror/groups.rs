@@ -288,10 +288,19 @@ impl Groups {
             memory.renewed_at = Some(Instant::now());
         }
         if !ahead.is_empty() {
-            status.notes.push(format!("consumers of these groups have read further in this cluster than at the source, and keep their offsets: {}; if that was only a trial, move them back with `ottla group reset-offsets`", ahead.join(", ")));
+            status.notes.push(format!(
+                "consumers of these groups have read further in this cluster than at the source, \
+                 and keep their offsets: {}; if that was only a trial, move them back with \
+                 `ottla group reset-offsets`",
+                ahead.join(", ")
+            ));
         }
         if occasion != Occasion::Sync && !moved.is_empty() {
-            status.problems.push(format!("these groups have members in this cluster, which must stop so that their offsets can be copied: {}", moved.join(", ")));
+            status.problems.push(format!(
+                "these groups have members in this cluster, which must stop so that their offsets \
+                 can be copied: {}",
+                moved.join(", ")
+            ));
         } else if !moved.is_empty() {
             status.notes.push(format!(
                 "these groups have members in this cluster, so their offsets are not copied: {}",

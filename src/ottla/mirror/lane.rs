@@ -293,7 +293,8 @@ impl Lane {
             }
             (Ok(()), Step::StartAt(start)) if start > log.end && log.end > Offset::ZERO => {
                 self.missed.set(Some((log.end.get(), start.get() - 1)));
-                tracing::warn!(%topic, partition, from = %log.end, before = %start, "the source has deleted records before the mirror could copy them");
+                tracing::warn!(%topic, partition, from = %log.end, before = %start, "the source \
+                    has deleted records before the mirror could copy them");
             }
             (Err(NotTaken::Disk(cause)), _) => {
                 self.disk_fault.replace(Some(cause.clone()));

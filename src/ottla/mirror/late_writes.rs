@@ -96,7 +96,11 @@ impl Syncer<'_> {
             .collect();
         written.dedup();
         if !written.is_empty() {
-            self.status.problems.push(format!("the source has records in {}, which the mirror had not copied at the promotion: move the producers, and copy the records if you need them", listed(written)));
+            self.status.problems.push(format!(
+                "the source has records in {}, which the mirror had not copied at the promotion: \
+                 move the producers, and copy the records if you need them",
+                listed(written)
+            ));
         }
         Ok(())
     }
@@ -118,7 +122,11 @@ impl Syncer<'_> {
             });
         let promoted: BTreeMap<_, _> = promoted.collect();
         if !reversed.is_empty() {
-            self.status.notes.push(format!("late writes are no longer reported for {}, because the source has been reversed or has recovered its quorum", listed(reversed)));
+            self.status.notes.push(format!(
+                "late writes are no longer reported for {}, because the source has been reversed \
+                 or has recovered its quorum",
+                listed(reversed)
+            ));
         }
         found.retain(|name, _| promoted.contains_key(name));
         let names: Vec<_> = promoted.keys().cloned().collect();

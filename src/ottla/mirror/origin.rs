@@ -19,7 +19,9 @@ use crate::metadata::mirror::{MirrorChange, MirrorState, Phase, Stop};
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 
-pub(super) const NEW_SOURCE: &str = "the source was recovered, restored or created anew, so the mirror has stopped: keep this copy with `ottla mirror promote --force`, or follow the source with `ottla mirror resume --accept-source`";
+pub(super) const NEW_SOURCE: &str = "the source was recovered, restored or created anew, so the \
+    mirror has stopped: keep this copy with `ottla mirror promote --force`, or follow the source \
+    with `ottla mirror resume --accept-source`";
 
 /// `None` if the source is Kafka or an older ottla, or if the mirror's user may not describe the cluster.
 pub(super) async fn incarnation(source: &mut Source) -> Result<Option<String>> {

@@ -18,7 +18,8 @@ use crate::replica::mirrored::Step;
 pub(super) const WAYS_OUT: &str = "delete the local topic to copy it again, or keep this copy with `ottla mirror promote --force --topic`";
 
 /// What an operator can do about a partition that the source's cleaner has overtaken.
-pub(super) const COPY_AGAIN: &str = "raise delete.retention.ms at the source above the time that a copy takes, and delete the local topic to copy it again";
+pub(super) const COPY_AGAIN: &str = "raise delete.retention.ms at the source above the time that a \
+    copy takes, and delete the local topic to copy it again";
 
 /// A copy that has not been complete for this long is catching up.
 const CAUGHT_UP_FOR: Duration = Duration::from_mins(1);
@@ -231,8 +232,9 @@ impl Progress {
         }
         if may_lack_deletes && log.start < log.end && !self.rules.allows_missed_deletes {
             return Err(format!(
-                "the source has compacted records after offset {} while the mirror was more than delete.retention.ms behind, so deleted keys \
-                 could stay here: {COPY_AGAIN}, or accept those keys with `ottla mirror alter --allow-missed-deletes`",
+                "the source has compacted records after offset {} while the mirror was more than \
+                 delete.retention.ms behind, so deleted keys could stay here: {COPY_AGAIN}, or \
+                 accept those keys with `ottla mirror alter --allow-missed-deletes`",
                 log.end
             ));
         }
@@ -293,7 +295,8 @@ impl Progress {
 /// The reason to stop at a batch that the log cannot take.
 pub(super) fn unusable(offset: Offset, cause: &str) -> String {
     format!(
-        "the source's batch at or after offset {offset} cannot be copied ({cause}): repair or delete it at the source, and run `ottla mirror resume`"
+        "the source's batch at or after offset {offset} cannot be copied ({cause}): repair or \
+         delete it at the source, and run `ottla mirror resume`"
     )
 }
 

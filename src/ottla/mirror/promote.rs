@@ -69,11 +69,12 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     );
     let mut sync = Syncer::new(local, name, mirror)?;
     sync.is_dry_run = dry_run;
-    let metadata = sync
-        .source
-        .metadata(None)
-        .await
-        .map_err(|error| anyhow!("{error}. Try again once it answers. If it is gone for good, --force promotes without the records that were not copied"))?;
+    let metadata = sync.source.metadata(None).await.map_err(|error| {
+        anyhow!(
+            "{error}. Try again once it answers. If it is gone for good, --force promotes without \
+             the records that were not copied"
+        )
+    })?;
     if !dry_run {
         // An earlier attempt may have been interrupted.
         attempt.set_phase(&Phase::Following).await?;
@@ -121,7 +122,11 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
 async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -> Result<Receipt> {
     let attempt = Attempt::new(local, name, topics)?;
     if attempt.is_repeat()? {
-        let notes = vec!["the topics were already promoted; the log of the broker that did it lists what a forced promotion left behind".to_owned()];
+        let notes = vec![
+            "the topics were already promoted; the log of the broker that did it lists what a \
+             forced promotion left behind"
+                .to_owned(),
+        ];
         return attempt
             .finish(
                 topics,
@@ -441,7 +446,11 @@ async fn copy_offsets(sync: &mut Syncer<'_>, bounds: &Bounds) -> Result<()> {
     groups.copy(sync, bounds, occasion).await?;
     let reading = groups.reading(bounds);
     if !reading.is_empty() {
-        sync.status.notes.push(format!("these groups still have members at the source, so records that they consume there from now on will be read again here: {}", listed(reading)));
+        sync.status.notes.push(format!(
+            "these groups still have members at the source, so records that they consume there \
+             from now on will be read again here: {}",
+            listed(reading)
+        ));
     }
     sync.check()
 }

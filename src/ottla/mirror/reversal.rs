@@ -148,12 +148,18 @@ impl Plan {
                 }
                 None if source.is_none() => alone.push(name),
                 None => bail!(
-                    "topic {name}: the source has no mirror that copied the local topic, so the two may have nothing in common: delete the one that you do not need, or leave the name out with --exclude of `mirror create` or `mirror alter`"
+                    "topic {name}: the source has no mirror that copied the local topic, so the \
+                     two may have nothing in common: delete the one that you do not need, or leave \
+                     the name out with --exclude of `mirror create` or `mirror alter`"
                 ),
             }
         }
         if !alone.is_empty() {
-            sync.status.notes.push(format!("only this cluster has these topics, which stay writable, because nothing shows that the source has deleted them: {}", alone.join(", ")));
+            sync.status.notes.push(format!(
+                "only this cluster has these topics, which stay writable, because nothing shows \
+                 that the source has deleted them: {}",
+                alone.join(", ")
+            ));
         }
         let logs = plan.read_logs(sync, &pairs).await?;
         for pair in &pairs {
@@ -311,10 +317,17 @@ impl Plan {
         };
         let state = first_state(sync.name, source, promotion.at_ms, reversal);
         match pair.obstacle(sync.local, logs, &self.shared_ends, &state) {
-Some(obstacle @ (Obstacle::Compacted | Obstacle::MissedDeletes)) if image.feature_level() < FAILOVER_SINCE => sync.status.notes.push(format!("topic {name} may stop, because {obstacle}: save what you need, and delete the local topic to copy it again")),
-Some(obstacle) => return self.keep(&image, own, obstacle),
-None => {}
-}
+            Some(obstacle @ (Obstacle::Compacted | Obstacle::MissedDeletes))
+                if image.feature_level() < FAILOVER_SINCE =>
+            {
+                sync.status.notes.push(format!(
+                    "topic {name} may stop, because {obstacle}: save what you need, and delete the \
+                     local topic to copy it again"
+                ));
+            }
+            Some(obstacle) => return self.keep(&image, own, obstacle),
+            None => {}
+        }
         self.states.insert(name, state);
         Ok(())
     }
@@ -328,7 +341,9 @@ None => {}
         let name = own.name().to_string();
         ensure!(
             image.feature_level() >= FAILOVER_SINCE,
-            "topic {name} cannot be reversed in place, because {obstacle}: run `ottla cluster upgrade`, so that the reversal can keep it restorable, or save what you need and delete the local topic"
+            "topic {name} cannot be reversed in place, because {obstacle}: run \
+             `ottla cluster upgrade`, so that the reversal can keep it restorable, or save what \
+             you need and delete the local topic"
         );
         self.receipts
             .entry(name.clone())

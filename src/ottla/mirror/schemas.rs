@@ -15,7 +15,12 @@ const LISTED_MAX: usize = 100;
 /// Notes if the records arrive without their schemas.
 pub(super) fn note_if_left_out(sync: &mut Syncer<'_>, source: &Metadata) {
     if source.topics.contains_key(TOPIC) && !sync.selection.has_topic(TOPIC) {
-        sync.status.notes.push("the mirror leaves out the source's schema registry (the topic _schemas): decode the copied records with that registry, because their ids can mean other schemas in this cluster".to_owned());
+        sync.status.notes.push(
+            "the mirror leaves out the source's schema registry (the topic _schemas): decode the \
+             copied records with that registry, because their ids can mean other schemas in this \
+             cluster"
+                .to_owned(),
+        );
     }
 }
 
@@ -54,7 +59,10 @@ async fn only_here(local: &mut Client, source: Option<&mut Client>) -> Result<Ve
         .collect();
     if !notes.is_empty() {
         let count = own.missing_in(&other).count();
-        notes.push(format!("the source lacks {count} of this cluster's schema versions, and cannot decode records with their ids: see \"After a failover\" in docs/schemas.md"));
+        notes.push(format!(
+            "the source lacks {count} of this cluster's schema versions, and cannot decode records \
+             with their ids: see \"After a failover\" in docs/schemas.md"
+        ));
     }
     Ok(notes)
 }

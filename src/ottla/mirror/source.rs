@@ -78,7 +78,8 @@ impl Source {
             .map_err(explained)?;
         ensure!(
             id == self.cluster_id,
-            "the source's address leads to the cluster {id}, but the mirror copies the cluster {}: correct the address with `ottla mirror alter --source`",
+            "the source's address leads to the cluster {id}, but the mirror copies the cluster {}: \
+             correct the address with `ottla mirror alter --source`",
             self.cluster_id
         );
         Ok(metadata)
@@ -167,8 +168,15 @@ impl Source {
                 });
                 let settings = match result.error_code {
                     ErrorCode::None => Ok(settings.collect()),
-                    ErrorCode::TopicAuthorizationFailed => Err("the source does not allow the mirror's user to see the settings: grant it DescribeConfigs on the topic".to_owned()),
-                    code => Err(format!("the source does not describe the settings: {}", Said(code))),
+                    ErrorCode::TopicAuthorizationFailed => Err(
+                        "the source does not allow the mirror's user to see the settings: grant it \
+                         DescribeConfigs on the topic"
+                            .to_owned(),
+                    ),
+                    code => Err(format!(
+                        "the source does not describe the settings: {}",
+                        Said(code)
+                    )),
                 };
                 described.insert(result.resource_name.into_owned(), settings);
             }
@@ -222,7 +230,10 @@ impl Source {
             })
         });
         let acls: Option<_> = acls.collect();
-        acls.map(Some).context("the source has a kind of ACL that ottla does not know: use --no-acls, and add the ACLs with `ottla acl add`")
+        acls.map(Some).context(
+            "the source has a kind of ACL that ottla does not know: use --no-acls, and add the \
+             ACLs with `ottla acl add`",
+        )
     }
 
     async fn quotas(&mut self, unknown: &mut Vec<String>) -> Result<Vec<Quota>> {
@@ -282,7 +293,8 @@ pub(super) fn explained(error: ClientError) -> anyhow::Error {
     const FILE: &str = "in the file that you give to --source-config";
     match error {
         ClientError::Connect { address, cause, .. } => anyhow!(
-            "cannot connect to the source at {address} ({cause}): every broker of this cluster must reach the addresses that the source advertises"
+            "cannot connect to the source at {address} ({cause}): every broker of this cluster \
+             must reach the addresses that the source advertises"
         ),
         ClientError::Timeout {
             address,

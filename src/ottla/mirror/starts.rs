@@ -90,7 +90,11 @@ impl Syncer<'_> {
             .filter(|it| !retained.contains(it))
             .collect();
         if !expired.is_empty() {
-            self.status.notes.push(format!("the source still has records before the start of {}, which are older than its retention.ms", named(expired.iter())));
+            self.status.notes.push(format!(
+                "the source still has records before the start of {}, which are older than its \
+                 retention.ms",
+                named(expired.iter())
+            ));
         }
         let lacking = retained
             .iter()

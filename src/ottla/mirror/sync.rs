@@ -388,7 +388,9 @@ impl<'a> Syncer<'a> {
             });
         ensure!(
             is_known,
-            "the source has none of the mirrored topics any more, so it may be a new cluster with the old id: the ACLs and quotas stay as they are until you delete or promote the topics"
+            "the source has none of the mirrored topics any more, so it may be a new cluster with \
+             the old id: the ACLs and quotas stay as they are until you delete or promote the \
+             topics"
         );
         self.store_access(
             &access,
@@ -470,7 +472,11 @@ impl<'a> Syncer<'a> {
                 "the mirror's user sees no group at the source, which may be hiding them: grant \
                  the user Describe on the cluster and on the groups, or use --no-groups"
             );
-            self.status.notes.push("the mirror's user lacks Describe on the source cluster, so groups that it may not describe are left out unnoticed".to_owned());
+            self.status.notes.push(
+                "the mirror's user lacks Describe on the source cluster, so groups that it may not \
+                 describe are left out unnoticed"
+                    .to_owned(),
+            );
         }
         self.confirm_origin().await?;
         Ok(Some(groups))

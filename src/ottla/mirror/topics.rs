@@ -58,11 +58,18 @@ pub(super) fn compare_sets(
     let forgotten =
         at_source(&|it| selection.has_topic(it) && mirror.promoted.binary_search(it).is_ok());
     if !forgotten.is_empty() {
-        status.problems.push(format!("the topic {forgotten} was promoted and then deleted here, but the source still has it: copy it again with `ottla mirror resume {name} --topic {forgotten}`, or leave it out with --exclude"));
+        status.problems.push(format!(
+            "the topic {forgotten} was promoted and then deleted here, but the source still has \
+             it: copy it again with `ottla mirror resume {name} --topic {forgotten}`, or leave it \
+             out with --exclude"
+        ));
     }
     let overlooked = at_source(&|it| selection.overlooks(it) && !KAFKA_OWN.contains(&it.as_str()));
     if !overlooked.is_empty() {
-        status.notes.push(format!("these topics are left out, because their names begin with __: {overlooked}; --pattern '.*' selects them too"));
+        status.notes.push(format!(
+            "these topics are left out, because their names begin with __: {overlooked}; --pattern \
+             '.*' selects them too"
+        ));
     }
     let gone = own.iter().filter(|(name, (_, state))| {
         state.promotion().is_none()
@@ -71,7 +78,11 @@ pub(super) fn compare_sets(
     });
     let gone: Vec<_> = gone.map(|(name, _)| *name).collect();
     if !gone.is_empty() {
-        status.problems.push(format!("the source has deleted the topic {}, or hides it from the mirror's user: delete it here too, or keep this copy with `ottla mirror promote --force --topic`", gone.join(", ")));
+        status.problems.push(format!(
+            "the source has deleted the topic {}, or hides it from the mirror's user: delete it \
+             here too, or keep this copy with `ottla mirror promote --force --topic`",
+            gone.join(", ")
+        ));
     }
 }
 
@@ -161,7 +172,11 @@ impl Comparison<'_> {
             .filter(|it| !it.partitions.is_empty());
         let found = found.ok_or("the source does not list its partitions yet")?;
         if found.id.is_nil() {
-            return Err("the source gives it no id, so the mirror could not tell it from a new topic of the same name: set inter.broker.protocol.version to 2.8 or later there".to_owned());
+            return Err(
+                "the source gives it no id, so the mirror could not tell it from a new topic of \
+                 the same name: set inter.broker.protocol.version to 2.8 or later there"
+                    .to_owned(),
+            );
         }
         let mut topic = SourceTopic {
             name: name.to_owned(),
@@ -194,16 +209,32 @@ impl Comparison<'_> {
         match self.image.mirrors().topic(local.id()) {
             _ if topic.first_state.is_some() => Ok(Some(topic)),
             Some(state) if state.mirror == self.mirror => {
-                let old = self.image.topic_overrides(local.id()).cloned().unwrap_or_default();
+                let old = self
+                    .image
+                    .topic_overrides(local.id())
+                    .cloned()
+                    .unwrap_or_default();
                 let is_current = state.phase == Phase::Following && is_same_topic(state, found);
                 if is_current && found.partitions.len() < local.partition_count() {
-                    return Err(format!("the source has fewer partitions than this copy: {WAYS_OUT}"));
+                    return Err(format!(
+                        "the source has fewer partitions than this copy: {WAYS_OUT}"
+                    ));
                 }
-                let differs = found.partitions.len() > local.partition_count() || topic.is_near_epochs_of(local) || topic.settings_over(&old) != old;
+                let differs = found.partitions.len() > local.partition_count()
+                    || topic.is_near_epochs_of(local)
+                    || topic.settings_over(&old) != old;
                 Ok((is_current && differs).then_some(topic))
             }
-            Some(state) if state.is_read_only() => Err(format!("the mirror {} already copies a topic of that name: leave it out with --exclude", state.mirror)),
-            _ => Err("a local topic of that name already exists: delete it, or leave it out with --exclude; if the source is a promoted mirror of it, create the mirror with --reverse".to_owned()),
+            Some(state) if state.is_read_only() => Err(format!(
+                "the mirror {} already copies a topic of that name: leave it out with --exclude",
+                state.mirror
+            )),
+            _ => Err(
+                "a local topic of that name already exists: delete it, or leave it out with \
+                 --exclude; if the source is a promoted mirror of it, create the mirror with \
+                 --reverse"
+                    .to_owned(),
+            ),
         }
     }
 }

@@ -112,7 +112,8 @@ metrics! {
             = "Accepted connections.";
         Refused: counter [listener] ottla_connections_refused_total
             = "Connections rejected because of a limit on the number or rate of connections.";
-        Unauthenticated: counter [listener] ottla_authentications_failed_total kafka_server_socket_server_metrics_failed_authentication_total
+        Unauthenticated: counter [listener] ottla_authentications_failed_total
+            kafka_server_socket_server_metrics_failed_authentication_total
             = "Connections closed because the TLS handshake or authentication failed or timed out.";
         CertificateExpiry: gauge [listener] ottla_certificate_expiry_timestamp_seconds
             = "When the certificate of a TLS listener, or another one in its chain, expires (Unix time).";
@@ -161,7 +162,8 @@ metrics! {
         FollowerLag: gauge [follower] ottla_follower_lag_records
             = "A follower's lag in records, summed over the partitions that this node leads.";
         MaxLag: gauge [clientId] kafka_server_replicafetchermanager_maxlag
-            = "The largest lag of any follower in any one partition, in records. The leader reports it, whereas in Kafka the follower does.";
+            = "The largest lag of any follower in any one partition, in records. The leader \
+               reports it, whereas in Kafka the follower does.";
         IsrShrinks: counter [] ottla_isr_shrinks_total kafka_server_replicamanager_isrshrinks_total
             = "Replicas removed from an ISR. The controller counts them, whereas in Kafka the leader does.";
         IsrExpansions: counter [] ottla_isr_expansions_total kafka_server_replicamanager_isrexpands_total
@@ -210,7 +212,8 @@ metrics! {
             = "Voters of the quorum.";
         QuorumEnd: gauge [] ottla_quorum_end_offset kafka_server_raft_metrics_log_end_offset kafka_server_raftmetrics_log_end_offset
             = "The end offset of this node's metadata log.";
-        QuorumCommitted: gauge [] ottla_quorum_high_watermark kafka_server_raft_metrics_high_watermark kafka_server_raftmetrics_high_watermark
+        QuorumCommitted: gauge [] ottla_quorum_high_watermark kafka_server_raft_metrics_high_watermark
+            kafka_server_raftmetrics_high_watermark
             = "The high watermark of the metadata log, as known to this node.";
         QuorumLag: gauge [member] ottla_quorum_lag_entries
             = "Metadata log entries that a quorum member has not yet acknowledged. Only the controller reports this.";
@@ -361,7 +364,8 @@ metrics! {
         MirrorSynced: gauge [mirror] ottla_mirror_last_sync_timestamp_seconds
             = "When the last sync without a problem began (Unix time). Only the broker that runs the sync reports this.";
         MirrorLateRecords: gauge [mirror] ottla_mirror_late_records
-            = "Records that the source has beyond the offsets at which its topics were promoted. Only the broker that runs the sync reports this.";
+            = "Records that the source has beyond the offsets at which its topics were promoted. \
+               Only the broker that runs the sync reports this.";
     }
     "Metrics that clients push" {
         PushingClients: gauge [] ottla_telemetry_clients
@@ -404,7 +408,8 @@ metrics! {
             = "1 if the leader is the preferred (first) replica.";
         ReplicaCount: gauge [topic partition] ottla_partition_replicas kafka_topic_partition_replicas kafka_cluster_partition_replicascount
             = "Assigned replicas.";
-        IsrCount: gauge [topic partition] ottla_partition_in_sync_replicas kafka_topic_partition_in_sync_replica kafka_cluster_partition_insyncreplicascount
+        IsrCount: gauge [topic partition] ottla_partition_in_sync_replicas kafka_topic_partition_in_sync_replica
+            kafka_cluster_partition_insyncreplicascount
             = "Replicas in the ISR.";
         IsUnderReplicated: gauge [topic partition] kafka_topic_partition_under_replicated_partition kafka_cluster_partition_underreplicated
             = "1 if the partition has fewer in-sync replicas than its replication factor.";
@@ -427,7 +432,8 @@ metrics! {
         MirrorPartitionLag: gauge [mirror topic partition] ottla_mirror_partition_lag_records
             = "The source's high watermark, as last seen, minus the local one. Only the leader reports this.";
         MirrorPartitionLagTime: gauge [mirror topic partition] ottla_mirror_partition_lag_seconds
-            = "Time since the source last had no record that is missing here, or 0 while the partition keeps up. Only the leader reports this.";
+            = "Time since the source last had no record that is missing here, or 0 while the \
+               partition keeps up. Only the leader reports this.";
         MirrorPartitionStopped: gauge [mirror topic partition] ottla_mirror_partition_stopped
             = "1 if the mirror has stopped copying the partition and needs an operator. Only the leader reports this.";
     }
@@ -435,7 +441,8 @@ metrics! {
         Committed: gauge [group topic partition] ottla_group_partition_offset kafka_consumergroup_current_offset
             = "The committed offset, or the start offset of a share group.";
         Lag: gauge [group topic partition] ottla_group_partition_lag_records kafka_consumergroup_lag
-            = "The high watermark minus the committed offset, or 0 if the difference is negative. For a share group, its waiting and lent records.";
+            = "The high watermark minus the committed offset, or 0 if the difference is negative. \
+               For a share group, its waiting and lent records.";
         LagTime: gauge [group topic partition] ottla_group_partition_lag_seconds
             = "Age of the record at the committed offset, or 0 if that record does not exist yet.";
         CommittedSum: gauge [group topic] kafka_consumergroup_current_offset_sum

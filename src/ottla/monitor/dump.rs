@@ -128,8 +128,11 @@ fn replicas(monitor: &Monitor) -> String {
     let mut replicas = broker.replicas.all();
     replicas.sort_by_key(|replica| (replica.topic().clone(), replica.key().partition));
     lines(replicas.iter().map(|replica| {
-        let (key, dir) = (Replicas::log_key(replica.key()), broker.replicas.home_of(replica));
-        let (extent, journal) = (broker.replicas.extent(replica, &broker.metadata.load()), dir.filter(|dir| broker.replicas.answers(dir)).and_then(|dir| dir.log(key)));
+        let key = Replicas::log_key(replica.key());
+let dir = broker.replicas.home_of(replica);
+let extent = broker.replicas.extent(replica, &broker.metadata.load());
+let answering = dir.filter(|dir| broker.replicas.answers(dir));
+let journal = answering.and_then(|dir| dir.log(key));
         json!({
             "topic": &**replica.topic(),
             "partition": key.partition,

@@ -37,7 +37,10 @@ pub(super) fn resolve(live: &LiveConfig, quotas: &QuotasImage) -> ConnectionRule
 
 fn addresses(host: &str) -> impl Iterator<Item = IpAddr> {
     let found = (host, 0).to_socket_addrs();
-    let found = found.inspect_err(|error| tracing::warn!(host, %error, "an entry of max.connections.per.ip.overrides has no effect, because its host name does not resolve"));
+    let found = found.inspect_err(|error| {
+        tracing::warn!(host, %error, "an entry of max.connections.per.ip.overrides has no effect, \
+            because its host name does not resolve");
+    });
     found
         .into_iter()
         .flatten()

@@ -289,7 +289,9 @@ impl ClusterIdentity for DiskIdentity {
         tracing::info!(
             cluster = %cluster_id(cluster),
             dir = %std::path::absolute(dir).as_deref().unwrap_or(dir).display(),
-            "creating a new cluster, because the data directory holds none. If you expected existing topics, stop the node, and check --data (log.dirs) and that its disk is mounted"
+            "creating a new cluster, because the data directory holds none. If you expected \
+             existing topics, stop the node, and check --data (log.dirs) and that its disk is \
+             mounted"
         );
         cluster
     }

@@ -117,7 +117,8 @@ fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>,
             });
         }
         Some(_) if image.users().is_empty() => tracing::warn!(
-            "the first administrator was deleted and is not created again: remove its password from this node's settings, or create a user with `ottla user create --secret-file`"
+            "the first administrator was deleted and is not created again: remove its password \
+             from this node's settings, or create a user with `ottla user create --secret-file`"
         ),
         _ => {}
     }

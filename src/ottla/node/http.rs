@@ -39,8 +39,9 @@ impl Http {
                 tracing::info!("schema registry at {}://{}", server.scheme, server.address);
             }
             Self::Unbound(reason) => {
-                tracing::warn!(%reason, "the web console, metrics and health checks are unavailable, because the default HTTP port could not be \
-                     opened: choose a port with --http");
+                tracing::warn!(%reason, "the web console, metrics and health checks are \
+                    unavailable, because the default HTTP port could not be opened: choose a port \
+                    with --http");
             }
         }
     }

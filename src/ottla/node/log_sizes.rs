@@ -45,7 +45,10 @@ pub(super) async fn run(
         let (quorum, image) = (raft.metrics(), metadata.image());
         let is_needed = quorum.leader == Some(quorum.node) && spreads_replicas(&settings, &image);
         let measured = if is_needed {
-            let warn = |error: &MeasureError| tracing::warn!(%error, "replicas are not balanced for now, because a broker did not report the sizes of its logs");
+            let warn = |error: &MeasureError| {
+                tracing::warn!(%error, "replicas are not balanced for now, because a broker did \
+                    not report the sizes of its logs");
+            };
             measure(&image, &settings.inter_broker_listener, &*peers)
                 .await
                 .inspect_err(warn)

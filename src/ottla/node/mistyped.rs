@@ -38,7 +38,9 @@ pub(super) fn check(config: &NodeConfig, fs: &dyn Fs) -> Result<(), Box<ConfigEr
             return Err(Box::new(ConfigError::Conflict {
                 key: "log.dirs",
                 reason: format!(
-                    "the data directory \"{}\" does not exist, and the node does not create it, because {reason}. Correct the path, or create the directory yourself if you want it",
+                    "the data directory \"{}\" does not exist, and the node does not create it, \
+                     because {reason}. Correct the path, or create the directory yourself if you \
+                     want it",
                     dir.display()
                 ),
             }));

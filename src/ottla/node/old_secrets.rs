@@ -51,7 +51,8 @@ impl OldSecrets {
                     );
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot search {} for the replaced credentials of mirrors, and will try again", self.dir.display());
+                    tracing::warn!(%error, "cannot search {} for the replaced credentials of \
+                        mirrors, and will try again", self.dir.display());
                     sleep(RETRY_AFTER).await;
                     mirror_writes.mark_changed();
                 }

@@ -21,13 +21,18 @@ pub(super) fn pauses(image: &MetadataImage) -> Vec<Record> {
 
 /// Says what each mirror of the new cluster does at the start. `flag` is the command's way to pause it.
 pub(super) fn warnings(image: &MetadataImage, flag: &str) -> impl Iterator<Item = String> {
-    image.mirrors().iter().filter_map(move |(name, it)| match it.state {
-        MirrorState::Running => Some(format!(
-            "the mirror {name} connects to its source as soon as the cluster starts. It then deletes the records that the source has deleted. To prevent that, add {flag}."
-        )),
-        MirrorState::Paused => Some(format!(
-            "the mirror {name} starts paused. After `ottla mirror resume {name}`, it copies the source's settings and deletes the records that the source has deleted."
-        )),
-        MirrorState::Promoted => None,
-    })
+    image
+        .mirrors()
+        .iter()
+        .filter_map(move |(name, it)| match it.state {
+            MirrorState::Running => Some(format!(
+                "the mirror {name} connects to its source as soon as the cluster starts. It then \
+                 deletes the records that the source has deleted. To prevent that, add {flag}."
+            )),
+            MirrorState::Paused => Some(format!(
+                "the mirror {name} starts paused. After `ottla mirror resume {name}`, it copies \
+                 the source's settings and deletes the records that the source has deleted."
+            )),
+            MirrorState::Promoted => None,
+        })
 }

@@ -136,7 +136,10 @@ fn brokers(request: &RestoreRequest) -> Result<Vec<i32>> {
         let are_brokers = config.membership.join.is_empty()
             && config.roles.is_broker
             && config.roles.is_controller;
-        nodes = peers.filter(|_| are_brokers).context("this node's settings do not say which brokers the new cluster has: list their ids in --nodes")?;
+        nodes = peers.filter(|_| are_brokers).context(
+            "this node's settings do not say which brokers the new cluster has: list their ids in \
+             --nodes",
+        )?;
         if nodes.is_empty() {
             nodes.insert(node);
         }
@@ -154,7 +157,8 @@ fn brokers(request: &RestoreRequest) -> Result<Vec<i32>> {
 
 /// The secret facts, or `None` if the old cluster had some that are not restored.
 fn secrets(request: &RestoreRequest, backup: &Backup) -> Result<Option<Vec<Record>>> {
-    const WAY_OUT: &str = "set backup.passphrase as on the old cluster, including any white space, or add --without-secrets to restore everything except users and passwords";
+    const WAY_OUT: &str = "set backup.passphrase as on the old cluster, including any white space, \
+        or add --without-secrets to restore everything except users and passwords";
     if !backup.has_secrets() {
         return Ok((!backup.lacks_secrets).then(Vec::new));
     }
@@ -180,7 +184,8 @@ fn check_own_store(config: &NodeConfig, image: &MetadataImage, chosen: &Chosen) 
     if let Some(url) = &config.remote.url {
         ensure!(
             !format!("{url}/").starts_with(&format!("{old}/")),
-            "remote.storage.url lies in the old cluster's directory {old}, to which the new cluster must not write: use the URL above it, or another one"
+            "remote.storage.url lies in the old cluster's directory {old}, to which the new \
+             cluster must not write: use the URL above it, or another one"
         );
     } else if config.roles.is_broker
         && let Some(topic) = image
@@ -189,7 +194,9 @@ fn check_own_store(config: &NodeConfig, image: &MetadataImage, chosen: &Chosen) 
             .find(|it| image.is_tiered(it.id()))
     {
         bail!(
-            "the topic {} is tiered, so the new cluster needs an object store: set remote.storage.url here and for `ottla node start`. The old cluster's value will do, because each cluster has its own directory there",
+            "the topic {} is tiered, so the new cluster needs an object store: set \
+             remote.storage.url here and for `ottla node start`. The old cluster's value will do, \
+             because each cluster has its own directory there",
             topic.name()
         );
     }

@@ -97,8 +97,15 @@ impl Target {
             .enumerate()
             .filter(|(at, dir)| self.dirs[..*at].iter().all(|it| it.device != dir.device));
         let available: u64 = disks.map(|(_, dir)| dir.available).sum();
-        (available < needed)
-            .then(|| Finding::new("the segments to copy".to_owned(), &format!("they need {needed} bytes, but only {available} are free. Free some space, or choose another --data")))
+        (available < needed).then(|| {
+            Finding::new(
+                "the segments to copy".to_owned(),
+                &format!(
+                    "they need {needed} bytes, but only {available} are free. Free some space, or \
+                     choose another --data"
+                ),
+            )
+        })
     }
 
     /// Locks and marks the directories. They take the `ids` by which the metadata place the replicas, and otherwise new ones.
@@ -253,7 +260,9 @@ fn check_empty(dir: &Path) -> Result<()> {
     };
     ensure!(
         LogDir::peek(&StdFs, dir).is_none() || is_marked(dir),
-        "{name} is not empty: it holds a finished import or restore, or a node's data, perhaps with records that exist nowhere else. Start the node on it, or give --data a new directory"
+        "{name} is not empty: it holds a finished import or restore, or a node's data, perhaps \
+         with records that exist nowhere else. Start the node on it, or give --data a new \
+         directory"
     );
     ensure!(
         is_marked(dir)

@@ -145,7 +145,13 @@ impl Joining {
                     }) => {
                         connections.roster().hear_of(voters);
                         admission.send_replace(Admission::Granted(sent, version));
-                        failure = (!is_called).then(|| Failure::Unanswered("the leader has accepted it, but sends no metadata. The leader's log gives the reason".to_owned()));
+                        failure = (!is_called).then(|| {
+                            Failure::Unanswered(
+                                "the leader has accepted it, but sends no metadata. The leader's \
+                                 log gives the reason"
+                                    .to_owned(),
+                            )
+                        });
                     }
                     Ok(Ruling {
                         outcome: Outcome::Duplicate(reason),
@@ -349,8 +355,11 @@ async fn apply(
 }
 
 fn no_leader() -> Failure {
-    Failure::Unanswered("the quorum has no leader. Start a majority of its voters. If they run, but one of them has moved, restart them with \
-         --peers that name their present addresses".to_owned())
+    Failure::Unanswered(
+        "the quorum has no leader. Start a majority of its voters. If they run, but one of them \
+         has moved, restart them with --peers that name their present addresses"
+            .to_owned(),
+    )
 }
 
 fn decided(ruling: Ruling) -> Result<Ruling, Failure> {

@@ -53,7 +53,8 @@ pub(super) async fn check(agent: &Agent) -> Result<()> {
         return Ok(());
     }
     Err(local(format!(
-        "this broker and broker {other} differ in {}: give all brokers the same backup settings, because any of them may have to make the backups",
+        "this broker and broker {other} differ in {}: give all brokers the same backup settings, \
+         because any of them may have to make the backups",
         differing.join(", ")
     )))
 }

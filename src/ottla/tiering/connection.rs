@@ -209,7 +209,9 @@ pub(super) fn unless_full(result: Result<()>) -> Result<()> {
 fn explained(error: Error) -> Error {
     match error {
         Error::Missing(_) => local(format!(
-            "{error}, so this is not the store that the cluster uses: give all brokers the same remote.storage.url, and make sure that a file:// directory is mounted and shared between them. If the store itself was lost, see docs/backup.md"
+            "{error}, so this is not the store that the cluster uses: give all brokers the same \
+             remote.storage.url, and make sure that a file:// directory is mounted and shared \
+             between them. If the store itself was lost, see docs/backup.md"
         )),
         error => error,
     }

@@ -94,7 +94,9 @@ impl Agent {
                     Ok(false) => {
                         self.identity.shared_with.take();
                         return Err(local(format!(
-                            "broker {id} does not see what this broker writes to {}, so one of them has a copy of the store. Uploads have stopped: give all brokers the same remote.storage.url and endpoint",
+                            "broker {id} does not see what this broker writes to {}, so one of \
+                             them has a copy of the store. Uploads have stopped: give all brokers \
+                             the same remote.storage.url and endpoint",
                             connection.cloud.url()
                         )));
                     }
@@ -105,7 +107,9 @@ impl Agent {
         }
         if proved.is_none() && (2 * count <= others().count() || (count == 1 && !ids.is_empty())) {
             return Err(super::connection::unless_starting(
-                "uploads wait until enough other brokers have confirmed that they see this broker's object store: start the other brokers, and check their remote.storage settings",
+                "uploads wait until enough other brokers have confirmed that they see this \
+                 broker's object store: start the other brokers, and check their remote.storage \
+                 settings",
             ));
         }
         self.identity.shared_with.replace(Some(live));

@@ -93,7 +93,8 @@ pub(super) async fn find(agent: &Agent) -> Result<()> {
     }
     let found = Some(sentences(&[with_topics, with_id].concat())).filter(|it| !it.is_empty());
     Err(local(format!(
-        "the recovered cluster does not know its prefix below {} (candidates: {}). Run `ottla remote attach PREFIX`, or `ottla remote attach --new` if it had stored nothing",
+        "the recovered cluster does not know its prefix below {} (candidates: {}). Run \
+         `ottla remote attach PREFIX`, or `ottla remote attach --new` if it had stored nothing",
         top.url(),
         found.as_deref().unwrap_or("none")
     )))

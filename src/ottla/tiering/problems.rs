@@ -143,7 +143,17 @@ pub(super) fn entries(agent: &Agent, status: &RemoteStatus) -> Vec<Problem> {
             ))
         });
     if overtaken.clone().next().is_some() {
-        found.push(of_store(Code::StoreAhead, &format!("these partitions refuse writes, because the object store has records at their next offsets: {}", sentences(&overtaken.clone().collect::<Vec<_>>()))).affecting("partition", overtaken));
+        found.push(
+            of_store(
+                Code::StoreAhead,
+                &format!(
+                    "these partitions refuse writes, because the object store has records at their \
+                     next offsets: {}",
+                    sentences(&overtaken.clone().collect::<Vec<_>>())
+                ),
+            )
+            .affecting("partition", overtaken),
+        );
     }
     let delays = agent.scheduler.delays.borrow();
     found

@@ -63,7 +63,11 @@ impl Lanes {
                 .get()
                 .filter(|_| status.notes.len() < NOTES_MAX)
             {
-                status.notes.push(format!("an open transaction at offset {offset} holds up the uploads of {}: see `ottla txn list`", agent.name_of(*key)));
+                status.notes.push(format!(
+                    "an open transaction at offset {offset} holds up the uploads of {}: see \
+                     `ottla txn list`",
+                    agent.name_of(*key)
+                ));
             }
             for (bytes, since) in lane.waiting.borrow().values() {
                 status.waiting_segments += 1;

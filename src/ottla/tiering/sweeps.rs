@@ -141,7 +141,13 @@ pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
     let report = report(agent, &swept, kind == Kind::DryRun, delays);
     if kind != Kind::DryRun {
         cloud.remove_unfinished(store_of(agent).fence).await;
-        tracing::info!(objects = swept.deleted.objects, bytes = swept.deleted.bytes, backups = ?swept.deleted_backups, refused = swept.refusal, "swept the object store");
+        tracing::info!(
+            objects = swept.deleted.objects,
+            bytes = swept.deleted.bytes,
+            backups = ?swept.deleted_backups,
+            refused = swept.refusal,
+            "swept the object store"
+        );
         agent.scheduler.delays.replace(report.delays.clone());
         agent.scheduler.last_sweep.replace(Some(report.clone()));
         agent
@@ -316,13 +322,22 @@ pub(super) fn problems(agent: &Agent, swept: &Swept) -> Vec<String> {
         }
     };
     let missing = swept.missing.iter().map(|(directory, count)| {
-        format!("{} lack {count} of their objects in {directory}: run `ottla backup verify`, and see \"Lost objects\" in docs/backup.md", owner(directory))
+        format!(
+            "{} lack {count} of their objects in {directory}: run `ottla backup verify`, and see \
+             \"Lost objects\" in docs/backup.md",
+            owner(directory)
+        )
     });
     let skipped = swept
         .skipped
         .iter()
         .map(|(directory, error)| format!("{} were not swept: {error}", owner(directory)));
-    let unreadable = swept.unreadable.iter().map(|(id, error)| format!("nothing was deleted, because backup {id} cannot be read: {error}; once that object is gone, `ottla remote sweep` gives the backup up"));
+    let unreadable = swept.unreadable.iter().map(|(id, error)| {
+        format!(
+            "nothing was deleted, because backup {id} cannot be read: {error}; once that object is \
+             gone, `ottla remote sweep` gives the backup up"
+        )
+    });
     unreadable
         .chain(missing)
         .chain(skipped)

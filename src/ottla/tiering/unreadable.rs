@@ -131,9 +131,16 @@ impl Unreadable {
         all.retain(|_, it| it.is_retained(agent));
         let problems = all.values().take(SHOWN_MAX).map(|it| {
             let cure = format!(
-"put an intact copy of the object back; otherwise save the partition's earlier records, delete them together with the lost ones by running `ottla topic trim {} -p {} --to-offset {}`, and run `ottla backup now`",
-it.key().map(|key| agent.topic_name(key.topic)).unwrap_or_default(), it.partition, it.last_offset + 1);
-let mut problem = Problem::new(Code::ObjectUnreadable, &it.message).with_cure(cure);
+                "put an intact copy of the object back; otherwise save the partition's earlier \
+                 records, delete them together with the lost ones by running \
+                 `ottla topic trim {} -p {} --to-offset {}`, and run `ottla backup now`",
+                it.key()
+                    .map(|key| agent.topic_name(key.topic))
+                    .unwrap_or_default(),
+                it.partition,
+                it.last_offset + 1
+            );
+            let mut problem = Problem::new(Code::ObjectUnreadable, &it.message).with_cure(cure);
             problem.since_ms = it.since_ms;
             problem.affecting("partition", it.key().map(|key| agent.name_of(key)))
         });

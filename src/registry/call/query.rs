@@ -82,7 +82,10 @@ impl Query {
         let mut body = "[".to_owned();
         for item in items {
             if body.len() > LIST_BYTES_MAX {
-                return Err(Code::TooLarge.because(format!("The answer would have more than {LIST_BYTES_MAX} bytes: ask for pages with the parameters offset and limit.")));
+                return Err(Code::TooLarge.because(format!(
+                    "The answer would have more than {LIST_BYTES_MAX} bytes: ask for pages with \
+                     the parameters offset and limit."
+                )));
             }
             body += if body.len() > 1 { "," } else { "" };
             body += &item.to_string();

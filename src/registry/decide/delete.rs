@@ -42,8 +42,18 @@ impl Case<'_> {
         let version = self.find(which, true)?;
         let (subject, number) = (self.subject(), version.number);
         match (is_permanent, version.is_deleted) {
-            (true, false) => return Err(Code::VersionNotDeleted.because(format!("Version {number} of the subject '{subject}' must be deleted softly before it is deleted permanently."))),
-            (false, true) => return Err(Code::VersionDeleted.because(format!("Version {number} of the subject '{subject}' was soft deleted. Set permanent=true to delete it permanently."))),
+            (true, false) => {
+                return Err(Code::VersionNotDeleted.because(format!(
+                    "Version {number} of the subject '{subject}' must be deleted softly before it \
+                     is deleted permanently."
+                )));
+            }
+            (false, true) => {
+                return Err(Code::VersionDeleted.because(format!(
+                    "Version {number} of the subject '{subject}' was soft deleted. Set \
+                     permanent=true to delete it permanently."
+                )));
+            }
             _ => {}
         }
         let mut entries = self.remove(&[version], is_permanent)?;
@@ -88,7 +98,11 @@ impl Case<'_> {
                 .find(|it| stays(it) && (is_permanent || !it.is_deleted))
             {
                 let how = if is_permanent { " permanently" } else { "" };
-                return Err(Code::Referenced.because(format!("Schema {} has a reference to version {number} of the subject '{subject}': delete that schema{how} first.", it.schema.id)));
+                return Err(Code::Referenced.because(format!(
+                    "Schema {} has a reference to version {number} of the subject '{subject}': \
+                     delete that schema{how} first.",
+                    it.schema.id
+                )));
             }
             if is_permanent {
                 entries.push(Entry::Version(subject.to_owned(), number, None));

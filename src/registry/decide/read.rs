@@ -16,7 +16,12 @@ use crate::state::Version;
 const SCHEMAS_LISTED: usize = 1000;
 
 fn heading(version: &Version) -> Value {
-    let mut object = json!({ "subject": &*version.subject, "version": version.number, "id": version.schema.id, "guid": version.schema.guid.to_string() });
+    let mut object = json!({
+        "subject": &*version.subject,
+        "version": version.number,
+        "id": version.schema.id,
+        "guid": version.schema.guid.to_string(),
+    });
     if version.is_deleted {
         object["deleted"] = true.into();
     }
@@ -116,7 +121,14 @@ impl<'a> Case<'a> {
         let found = self
             .uses(id)?
             .find(|it| !is_ambiguous || Some(&*it.subject) == self.query().text("subject"));
-        let schema = &found.ok_or_else(|| Code::Incompatible.because(format!("The topic _schemas has different schemas with the id {id}: name the subject, or delete the wrong version permanently.")))?.schema;
+        let schema = &found
+            .ok_or_else(|| {
+                Code::Incompatible.because(format!(
+                    "The topic _schemas has different schemas with the id {id}: name the subject, \
+                     or delete the wrong version permanently."
+                ))
+            })?
+            .schema;
         let mut object = json!({ "guid": schema.guid.to_string() });
         if self.query().flag("fetchMaxId") {
             object["maxId"] = self.used_up.into();

@@ -180,7 +180,12 @@ impl Case<'_> {
             return Ok(());
         }
         // Tools and people search for the beginning of Confluent's message.
-        Err(Code::Incompatible.because(format!("Schema being registered is incompatible with an earlier schema for subject \"{subject}\" at the level {}: {}", self.level(), reasons.join("; "))))
+        Err(Code::Incompatible.because(format!(
+            "Schema being registered is incompatible with an earlier schema for subject \
+             \"{subject}\" at the level {}: {}",
+            self.level(),
+            reasons.join("; ")
+        )))
     }
 
     /// The GUID of a content, and its id if some subject has it.
@@ -222,7 +227,12 @@ impl Case<'_> {
     /// Takes the caller's id and version without a check of compatibility, unless another schema has or had them (G2).
     fn import(&self, offer: &Offer, new: &Candidate<'_>, number: i32) -> Result<Registration> {
         let (subject, content) = (self.subject(), &new.parsed()?.content);
-        let id = offer.id.ok_or_else(|| not_permitted(format!("Subject {subject} is in import mode: give the schema's id, or set the mode READWRITE.")))?;
+        let id = offer.id.ok_or_else(|| {
+            not_permitted(format!(
+                "Subject {subject} is in import mode: give the schema's id, or set the mode \
+                 READWRITE."
+            ))
+        })?;
         if self
             .registry
             .version(subject, number)

@@ -53,14 +53,23 @@ impl<'a> Closure<'a> {
         {
             let subject = in_default_context(subject).unwrap_or(subject);
             if !(self.sees)(subject) {
-                return Err(Code::Denied.because(format!("The reference '{name}' needs an ACL that allows Describe on the subject {subject}.")));
+                return Err(Code::Denied.because(format!(
+                    "The reference '{name}' needs an ACL that allows Describe on the subject \
+                     {subject}."
+                )));
             }
             let found = self
                 .registry
                 .version(subject, *version)
                 .map(|it| &it.schema.content)
                 .filter(|it| it.format == content.format);
-            let found = found.ok_or_else(|| invalid(&format!("the reference '{name}' needs version {version} of the subject {subject}, but there is no such {} schema: register it first", content.format)))?;
+            let found = found.ok_or_else(|| {
+                invalid(&format!(
+                    "the reference '{name}' needs version {version} of the subject {subject}, but \
+                     there is no such {} schema: register it first",
+                    content.format
+                ))
+            })?;
             if self.names.contains(&name.as_str()) {
                 continue;
             }

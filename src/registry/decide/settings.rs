@@ -148,7 +148,12 @@ impl<'a> Case<'a> {
         let found = UNSUPPORTED
             .into_iter()
             .find(|name| !self.config(name).is_null() && self.config(name) != "");
-        found.map_or(Ok(()), |name| Err(unsupported(&format!("the setting {name}, which another registry has stored: remove it with DELETE /config or DELETE /config/SUBJECT"))))
+        found.map_or(Ok(()), |name| {
+            Err(unsupported(&format!(
+                "the setting {name}, which another registry has stored: remove it with DELETE \
+                 /config or DELETE /config/SUBJECT"
+            )))
+        })
     }
 
     fn effective(&self, kind: Setting) -> Reply {
@@ -209,7 +214,10 @@ impl<'a> Case<'a> {
             && !self.query().flag("force")
             && has_schemas()
         {
-            return Err(Code::NotPermitted.because("The mode IMPORT is meant for an empty registry or subject: set force=true to import beside the existing schemas."));
+            return Err(Code::NotPermitted.because(
+                "The mode IMPORT is meant for an empty registry or subject: set force=true to \
+                 import beside the existing schemas.",
+            ));
         }
         let (mut value, mut echo) = (
             self.own(kind).cloned().unwrap_or_else(|| json!({})),

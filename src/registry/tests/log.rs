@@ -29,7 +29,10 @@ fn the_records_have_confluents_bytes() {
     assert_eq!(
         lines,
         [
-            r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1} {"subject":"a","version":1,"id":1,"schema":"\"int\"","deleted":false}"#,
+            concat!(
+                r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1} "#,
+                r#"{"subject":"a","version":1,"id":1,"schema":"\"int\"","deleted":false}"#
+            ),
             r#"{"keytype":"CONFIG","magic":0} {"compatibilityLevel":"FULL"}"#,
             r#"{"keytype":"MODE","subject":"b","magic":0} {"mode":"READONLY"}"#,
             r#"{"keytype":"DELETE_SUBJECT","subject":"a","magic":0} {"subject":"a","version":1}"#,

@@ -145,11 +145,21 @@ fn amazon(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
     match (access_key, secret_key) {
         // A session token from the environment belongs to other keys.
         (Some(id), Some(secret)) => {
-            let credential = AwsCredential { key_id: id.to_owned(), secret_key: secret.to_owned(), token: None };
+            let credential = AwsCredential {
+                key_id: id.to_owned(),
+                secret_key: secret.to_owned(),
+                token: None,
+            };
             builder = builder.with_credentials(Arc::new(StaticCredentialProvider::new(credential)));
         }
         (None, None) => {}
-        _ => return Err("remote.storage.access.key and remote.storage.secret.key must be set together, and so must those of restore.source".into()),
+        _ => {
+            return Err(
+                "remote.storage.access.key and remote.storage.secret.key must be set together, and \
+                 so must those of restore.source"
+                    .into(),
+            );
+        }
     }
     builder = builder.with_http_connector(Connector::new(config, bundle));
     let mut once = builder.clone().with_retry(retries(0));
@@ -210,14 +220,24 @@ fn google(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
         .with_http_connector(Connector::new(config, None));
     Clients::of(&|retry| {
         match builder.clone().with_retry(retry).build() {
-        Ok(client) => Ok(Rc::new(client)),
-        Err(error @ object_store::Error::Generic { store: OPTIONS | "Config", .. }) => Err(error.into()),
-        // A3: the parsers quote their input, and a variable that should name a file may hold the key itself.
-        Err(error) => Err(match innermost(&error).downcast_ref::<io::Error>() {
-            Some(cause) => format!("the file with Google's credentials cannot be read: {cause}").into(),
-            None => "Google's credentials are not valid: give the JSON key of a service account unchanged, without further quotes or base64. The type external_account is not supported".into(),
-        }),
-    }
+            Ok(client) => Ok(Rc::new(client)),
+            Err(
+                error @ object_store::Error::Generic {
+                    store: OPTIONS | "Config",
+                    ..
+                },
+            ) => Err(error.into()),
+            // A3: the parsers quote their input, and a variable that should name a file may hold the key itself.
+            Err(error) => Err(match innermost(&error).downcast_ref::<io::Error>() {
+                Some(cause) => {
+                    format!("the file with Google's credentials cannot be read: {cause}").into()
+                }
+                None => "Google's credentials are not valid: give the JSON key of a service \
+                         account unchanged, without further quotes or base64. The type \
+                         external_account is not supported"
+                    .into(),
+            }),
+        }
     })
 }
 

@@ -51,7 +51,9 @@ impl Cloud {
             }
             self.stop_other_sweeps(store).await?;
             return Err(Error::Local(format!(
-                "{0}/{WITNESSES} shows a sweep that this cluster has not made. If a copy of the cluster uses that directory, stop the copy and delete {0}/{WITNESSES}. If the disks were put back to an older state, run `ottla quorum recover`",
+                "{0}/{WITNESSES} shows a sweep that this cluster has not made. If a copy of the \
+                 cluster uses that directory, stop the copy and delete {0}/{WITNESSES}. If the \
+                 disks were put back to an older state, run `ottla quorum recover`",
                 self.url
             )));
         }

@@ -174,7 +174,10 @@ fn proxies(options: &ClientOptions) -> Built<Vec<Proxy>> {
     ];
     let mut proxies = Vec::new();
     for proxy in all.into_iter().flatten() {
-        let proxy = proxy.map_err(|_| "the proxy in the environment is not a valid URL: percent-encode special characters in its password")?;
+        let proxy = proxy.map_err(|_| {
+            "the proxy in the environment is not a valid URL: percent-encode special characters in \
+             its password"
+        })?;
         proxies.push(proxy.no_proxy(excluded.clone()));
     }
     Ok(proxies)

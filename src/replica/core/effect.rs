@@ -236,7 +236,9 @@ pub enum Refusal {
     #[error("the offset is out of the partition's range")]
     OffsetOutOfRange,
     #[error(
-        "the topic is a read-only mirror: write to its source, or make it writable with `ottla mirror promote`. If it is being restored from a backup, wait until that has finished"
+        "the topic is a read-only mirror: write to its source, or make it writable with \
+         `ottla mirror promote`. If it is being restored from a backup, wait until that has \
+         finished"
     )]
     Mirrored,
 }

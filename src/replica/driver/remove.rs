@@ -61,7 +61,8 @@ impl Driver {
     fn stop_for(&mut self, now: MonoMillis, breach: Breach) {
         if let Some(replica) = self.replica.upgrade() {
             let (topic, partition) = (replica.topic(), replica.key().partition.get());
-            tracing::error!(%topic, partition, %breach, "a log breaks an invariant, so its replica stops and keeps its files; see docs/disks.md");
+            tracing::error!(%topic, partition, %breach, "a log breaks an invariant, so its replica \
+                stops and keeps its files; see docs/disks.md");
             self.directories.breaches().insert(replica.key(), breach);
         }
         self.end(now, Event::Offline, Disposal::Keep);
@@ -203,7 +204,9 @@ impl Driver {
             && let Some(replica) = self.replica.upgrade()
         {
             let (topic, partition) = (replica.topic(), replica.key().partition.get());
-            tracing::error!(%topic, partition, %from, "the leader lacks records that this replica knows to be committed, so this replica keeps them and stops following; choose a history with `ottla partition elect`");
+            tracing::error!(%topic, partition, %from, "the leader lacks records that this replica \
+                knows to be committed, so this replica keeps them and stops following; choose a \
+                history with `ottla partition elect`");
         }
     }
 

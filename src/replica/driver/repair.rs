@@ -193,7 +193,8 @@ impl Driver {
             && self.begin_repair(Repair::StartEarlier(start))
             && let Some(replica) = self.replica.upgrade()
         {
-            tracing::warn!(topic = %replica.topic(), partition = %replica.key().partition, %start, %end, "this replica has deleted records that its leader retains, so it copies them again");
+            tracing::warn!(topic = %replica.topic(), partition = %replica.key().partition, %start, %end, "this \
+                replica has deleted records that its leader retains, so it copies them again");
         }
     }
 
@@ -269,7 +270,9 @@ impl Driver {
             None if !is_done => {
                 self.damage.no_salvage_before = now.saturating_add(SALVAGE_PAUSE);
                 if let Some(replica) = self.replica.upgrade() {
-                    tracing::warn!(topic = %replica.topic(), partition = %replica.key().partition, "a damaged segment cannot be salvaged now; the disk needs room for a copy of it");
+                    tracing::warn!(topic = %replica.topic(), partition = %replica.key().partition, "a \
+                        damaged segment cannot be salvaged now; the disk needs room for a copy of \
+                        it");
                 }
             }
             None => {}

@@ -228,8 +228,18 @@ impl<'a> Parser<'a> {
             .iter()
             .find_map(|keyword| value.get(keyword))
         {
-            let target = self.index.resolve(place, string(reference, "$ref")?)
-                .ok_or_else(|| Fault(reference, format!("{reference} is not in the schema or its references; URLs and files are never fetched")))?;
+            let target = self
+                .index
+                .resolve(place, string(reference, "$ref")?)
+                .ok_or_else(|| {
+                    Fault(
+                        reference,
+                        format!(
+                            "{reference} is not in the schema or its references; URLs and files \
+                             are never fetched"
+                        ),
+                    )
+                })?;
             let rule = Rule::Same(self.enqueue(target)?);
             if !self.recent[place.document] {
                 return Ok(rule);

@@ -57,7 +57,12 @@ impl ServerTls {
             }
         }
         if conditions.is_between_nodes {
-            accepts(&old, &new).map_err(|error| problem(format!("would be refused by the other nodes ({error}): add its authority to every trust store first")))?;
+            accepts(&old, &new).map_err(|error| {
+                problem(format!(
+                    "would be refused by the other nodes ({error}): add its authority to every \
+                     trust store first"
+                ))
+            })?;
             accepts(&new, &old).map_err(|error| {
                 SetupError::content(
                     "the new trust store",

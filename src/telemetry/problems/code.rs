@@ -61,7 +61,8 @@ codes! {
         PartitionLeaderless "partition-leaderless"
             "start the nodes that are down, or compare the replicas and choose one with `ottla partition elect`";
         PartitionUnderReplicated "partition-under-replicated"
-            "start or repair the nodes that are down or sidelined, and wait for their replicas; `ottla topic describe --under-replicated` lists them";
+            "start or repair the nodes that are down or sidelined, and wait for their replicas; \
+             `ottla topic describe --under-replicated` lists them";
         MoveUnfinished "move-unfinished"
             "wait for the move, which `ottla reassign status` shows, or end it with `ottla reassign cancel`";
         DiskFull "disk-full"
@@ -79,7 +80,8 @@ codes! {
         InvariantBroken "invariant-broken"
             "copy the partition's directory and read \"A replica has stopped\" in docs/disks.md before you restart the broker";
         BrokerSidelined "broker-sidelined"
-            "check the sidelined broker's processor, memory, disk and network; it returns by itself after a stable period, or at once after a restart";
+            "check the sidelined broker's processor, memory, disk and network; it returns by \
+             itself after a stable period, or at once after a restart";
         MetadataStale "metadata-stale"
             "open the node's quorum port to the other nodes, and check the disk of its quorum log; it returns by itself";
         MetadataForked "metadata-forked"
@@ -101,7 +103,8 @@ codes! {
         JobFailed "job-failed"
             "check the node's limits on threads, memory and open files, and restart it if the problem stays";
         CoordinatorUnavailable "coordinator-unavailable"
-            "wait, because the coordinator loads the partition as soon as it can be read; if `ottla cluster health` reports lost records, restore or skip them";
+            "wait, because the coordinator loads the partition as soon as it can be read; if \
+             `ottla cluster health` reports lost records, restore or skip them";
         TransactionStuck "transaction-stuck"
             "give the partition a leader and enough in-sync replicas; the transaction then completes by itself";
         QueueStalled "queue-stalled"
@@ -115,7 +118,9 @@ codes! {
         MirrorStopped "mirror-stopped"
             "follow the advice that `ottla mirror status` gives for each stopped partition";
         MirrorLateWrites "mirror-late-writes"
-            "save the records that `ottla mirror status` lists; after a failover, keep the mirror and run `ottla mirror switch` against the active cluster; after a migration, move the remaining producers and delete the mirror";
+            "save the records that `ottla mirror status` lists; after a failover, keep the mirror \
+             and run `ottla mirror switch` against the active cluster; after a migration, move the \
+             remaining producers and delete the mirror";
         StoreUnavailable "store-unavailable"
             "check remote.storage.url, the endpoint and the keys on this broker; see `ottla remote status`";
         TieringFailed "tiering-failed"
@@ -159,7 +164,8 @@ codes! {
         QuorumDiskSlow "quorum-disk-slow"
             "check the disk of the quorum's log, and the kernel's log";
         MirrorIncomplete "mirror-incomplete"
-            "see `ottla mirror status`; the mirror fetches lost records again, and `ottla mirror resume` accepts the loss of those that the source has deleted";
+            "see `ottla mirror status`; the mirror fetches lost records again, and \
+             `ottla mirror resume` accepts the loss of those that the source has deleted";
         SchemasNotServed "schemas-not-served"
             "follow \"When schemas are not served\" in docs/schemas.md";
     }

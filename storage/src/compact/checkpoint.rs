@@ -127,8 +127,9 @@ fn read(directory: &Directory) -> io::Result<BTreeMap<LogName, Offset>> {
         Err(error) => return Err(error),
     };
     Ok(offsets.unwrap_or_else(|error| {
-        tracing::warn!(path = %path.display(), %error, "the cleaner's checkpoint is damaged, so how far logs were cleaned is not known; compaction starts again from the \
-             beginning of each log");
+        tracing::warn!(path = %path.display(), %error, "the cleaner's checkpoint is damaged, so \
+            how far logs were cleaned is not known; compaction starts again from the beginning of \
+            each log");
         BTreeMap::new()
     }))
 }

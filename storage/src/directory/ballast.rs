@@ -92,11 +92,13 @@ pub(super) fn heal(directory: &Arc<Directory>) {
 fn give_up(directory: &Directory) {
     match directory.fs.remove(&directory.path.join(FILE_NAME)) {
         Ok(()) => {
-            tracing::warn!(path = %directory.path.display(), "deleted the reserve file .ballast, so that deletions and internal writes can continue on the full disk");
+            tracing::warn!(path = %directory.path.display(), "deleted the reserve file .ballast, \
+                so that deletions and internal writes can continue on the full disk");
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => {
-            tracing::warn!(path = %directory.path.display(), %error, "could not delete the reserve file .ballast to free space on the full disk");
+            tracing::warn!(path = %directory.path.display(), %error, "could not delete the reserve \
+                file .ballast to free space on the full disk");
         }
     }
 }

@@ -58,7 +58,9 @@ impl Health {
         };
         let failure = Arc::new(failure);
         if self.failure.set(Arc::clone(&failure)).is_ok() {
-            tracing::error!(path = %self.path.display(), error = %failure.source, "a data directory goes offline with all its replicas after an I/O error: repair or replace the disk, and restart the node");
+            tracing::error!(path = %self.path.display(), error = %failure.source, "a data \
+                directory goes offline with all its replicas after an I/O error: repair or replace \
+                the disk, and restart the node");
             if let Some(id) = self.id.get() {
                 self.events.directory(*id, DirectoryEvent::Offline);
             }

@@ -453,7 +453,8 @@ impl PartitionLog {
         let position = u32::try_from(self.active.size).unwrap_or(u32::MAX);
         if let Err(error) = self.active.index.observe(header, position) {
             // The segment was rolled in time, so this is a bug; the index is a cache, so the log goes on (S8).
-            tracing::error!(log = %self.shared.key, %error, "could not update the index of the active segment; no records are affected, but please report this as a bug");
+            tracing::error!(log = %self.shared.key, %error, "could not update the index of the \
+                active segment; no records are affected, but please report this as a bug");
         }
         if self.active.first_timestamp.is_none() && header.max_timestamp() > WallMillis::NONE {
             self.active.first_timestamp = Some(header.max_timestamp());

@@ -298,7 +298,8 @@ fn replay(
             if !header.attributes().is_control() {
                 producers.replay_data(header);
             } else if let Err(error) = Transactions::replay_into(aborted, producers, &batch) {
-                tracing::error!(dir = %visible.segment.home().dir.display(), %error, "cannot read a transaction marker, so its transaction stays open");
+                tracing::error!(dir = %visible.segment.home().dir.display(), %error, "cannot read \
+                    a transaction marker, so its transaction stays open");
             }
         }
     }

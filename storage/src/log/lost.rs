@@ -24,7 +24,8 @@ impl PartitionLog {
             .take_while(|offset| *offset < hole.end);
         for producer in self.transactions.open_before(hole) {
             if let Some(offset) = free.find(|offset| !markers.contains_key(offset)) {
-                tracing::error!(log = %self.shared.key, producer = producer.get(), %offset, "aborting a transaction whose outcome may have been among the lost records");
+                tracing::error!(log = %self.shared.key, producer = producer.get(), %offset, "aborting \
+                    a transaction whose outcome may have been among the lost records");
                 markers.insert(offset, producer);
             }
         }

@@ -254,7 +254,8 @@ fn is_expired(limits: &RetentionConfig, view: &LogView, at: usize, now: WallMill
         Err(error) => {
             if let Some(segment) = view.segments.get(at) {
                 let dir = segment.home().dir.display();
-                tracing::warn!(%dir, base = %segment.base(), %error, "could not determine the age of a segment, so retention keeps it for now");
+                tracing::warn!(%dir, base = %segment.base(), %error, "could not determine the age \
+                    of a segment, so retention keeps it for now");
             }
             false
         }

@@ -110,7 +110,8 @@ impl PartitionLog {
     ) {
         if let Err(error) = growing.index.close() {
             // Only batches shown out of order could do this; the index is a cache, so the log goes on.
-            tracing::error!(log = %self.shared.key, %error, "could not finish the index of a segment; no records are affected, but please report this as a bug");
+            tracing::error!(log = %self.shared.key, %error, "could not finish the index of a \
+                segment; no records are affected, but please report this as a bug");
         }
         segment.seal(growing.size, &growing.index);
         let sealed = Sealed {

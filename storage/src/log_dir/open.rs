@@ -314,7 +314,8 @@ fn load(
         if !tried.insert(suspect) {
             return Err(error);
         }
-        tracing::warn!(%key, "a log is not as it was closed, because a segment has changed or is corrupt; scanning it to recover the intact records");
+        tracing::warn!(%key, "a log is not as it was closed, because a segment has changed or is \
+            corrupt; scanning it to recover the intact records");
         state = recover(directory, catalog, (key, config), suspect.as_slice())?;
     }
 }

@@ -44,7 +44,9 @@ pub(super) fn reconcile(
             tracing::error!(path = %path.display(), "the partition journal is damaged: it is rebuilt from the logs, which are scanned");
         } else {
             // A power failure can keep a later page of the journal and lose an earlier one.
-            tracing::warn!(path = %path.display(), "the partition journal has unreadable records, after a power failure or a fault of the disk: it is rebuilt from the logs, which are scanned");
+            tracing::warn!(path = %path.display(), "the partition journal has unreadable records, \
+                after a power failure or a fault of the disk: it is rebuilt from the logs, which \
+                are scanned");
         }
         // The damage stays in the file until the rewrite at the end, so that a crash before it leaves the same work.
         false
@@ -150,7 +152,8 @@ fn take_up(
             .or(Some(LogKey { log, partition })),
         Err(OpenError::DamagedMetadata(_)) if is_unknown => {
             // Nothing says whose log this is. Left in place, it would keep the partition from making a new one.
-            tracing::error!(dir = %dir.display(), "setting aside a log whose partition.metadata is damaged and that the journal does not know");
+            tracing::error!(dir = %dir.display(), "setting aside a log whose partition.metadata is \
+                damaged and that the journal does not know");
             let log = LogId::new(uuid::Uuid::nil());
             remove::set_aside(directory, &dir, topic, LogKey { log, partition })?;
             return directory.fs.sync_dir(&directory.path);
@@ -159,9 +162,10 @@ fn take_up(
     };
     let Some(key) = key else {
         // The topic id is on disk before the first byte of a log, so this directory has probably never held one.
-        tracing::warn!(dir = %dir.display(), "ignoring a directory that is named like a partition, but is not in the partition journal and has no readable \
-             partition.metadata. A crash during a partition's creation can leave one behind; you can delete it if it holds no \
-             records");
+        tracing::warn!(dir = %dir.display(), "ignoring a directory that is named like a partition, \
+            but is not in the partition journal and has no readable partition.metadata. A crash \
+            during a partition's creation can leave one behind; you can delete it if it holds no \
+            records");
         return Ok(());
     };
     let files = directory.fs.list(&dir)?;
@@ -182,7 +186,9 @@ fn take_up(
     if first > Offset::ZERO && directory.journal.was_there() && !was_retained() {
         // An intact journal hears of a log, durably, before anything is flushed or removed. So this log lost its beginning in a
         // power failure. Taken up as it is, it would claim that the beginning was deleted.
-        tracing::error!(dir = %dir.display(), start = %first, "setting a log aside, because its first segments are missing; a power failure probably lost them before they were synced");
+        tracing::error!(dir = %dir.display(), start = %first, "setting a log aside, because its \
+            first segments are missing; a power failure probably lost them before they were \
+            synced");
         remove::set_aside(directory, &dir, topic, key)?;
         return directory.fs.sync_dir(&directory.path);
     }

@@ -57,7 +57,8 @@ impl LogDir {
         if keys.is_empty() {
             return Ok(());
         }
-        tracing::info!(path = %self.directory.path.display(), logs = keys.len(), "scanning after an unclean stop (a crash, kill or power failure) to recover the logs");
+        tracing::info!(path = %self.directory.path.display(), logs = keys.len(), "scanning after \
+            an unclean stop (a crash, kill or power failure) to recover the logs");
         let pending: Arc<Pending> = Arc::new(Mutex::new(keys.into()));
         if self.tuning.threads == 0 {
             work_off(

@@ -36,7 +36,9 @@ pub enum StartError {
     },
     /// Apache Kafka has its logs there.
     #[error(
-        "{path} holds data of Apache Kafka ({found}), on which ottla does not start: give --data an empty directory. To bring the data along, first run `ottla import kafka {path} --data NEW_DIR`"
+        "{path} holds data of Apache Kafka ({found}), on which ottla does not start: give --data \
+         an empty directory. To bring the data along, first run \
+         `ottla import kafka {path} --data NEW_DIR`"
     )]
     OfKafka {
         /// The directory.

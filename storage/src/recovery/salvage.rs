@@ -86,7 +86,12 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
     for hole in &holes {
         let lost = hole.0.start.max(state.log_start)..hole.0.end;
         if !lost.is_empty() {
-            tracing::error!(dir = %home.dir.display(), first = %lost.start, last = lost.end.get() - 1, "records are damaged or missing in this replica");
+            tracing::error!(
+                dir = %home.dir.display(),
+                first = %lost.start,
+                last = lost.end.get() - 1,
+                "records are damaged or missing in this replica"
+            );
         }
         parts.extend(placeholders(hole, &epochs));
     }

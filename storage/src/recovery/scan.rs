@@ -338,11 +338,13 @@ fn apply(
     for (at, mut scanned) in outcome.scanned.into_iter().enumerate() {
         let from = scanned.end.next_offset();
         if scanned.hides_batches {
-            tracing::warn!(dir = %home.dir.display(), %from, "truncating the log at a damaged batch; the records after it were not known to be synced, and are set aside");
+            tracing::warn!(dir = %home.dir.display(), %from, "truncating the log at a damaged \
+                batch; the records after it were not known to be synced, and are set aside");
             aside::copy_tail(home, &*scanned.file, (scanned.size, from), site.now)?;
         } else if at + 1 == count && scanned.has_tail() {
             let bytes = scanned.file_size - scanned.size;
-            tracing::warn!(dir = %home.dir.display(), %from, bytes, "truncating the log at an unfinished or damaged last batch, which was not known to be synced");
+            tracing::warn!(dir = %home.dir.display(), %from, bytes, "truncating the log at an \
+                unfinished or damaged last batch, which was not known to be synced");
         }
         scanned.file = cut(
             site,

@@ -316,7 +316,11 @@ fn a_file_of_librdkafka_logs_in_and_the_log_names_a_client_that_fails() {
     let users = r#"listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_app="right";"#;
     lab.listen("SASL_PLAINTEXT", &["sasl.enabled.mechanisms=PLAIN", users]);
     for (password, code) in [("right", 0), ("wrong", 1)] {
-        lab.write("kcat.conf", format!("security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=app\nsasl.password={password}\n"));
+        let settings = format!(
+            "security.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\n\
+             sasl.username=app\nsasl.password={password}\n"
+        );
+        lab.write("kcat.conf", settings);
         let done = lab.try_run(
             &format!(
                 "topic list --command-config {}",

@@ -160,7 +160,10 @@ fn a_topic_is_copied_by_a_pipe_and_loses_nothing() {
     let old = [
         r#""timestamp":1700000000000,"timestamp_type":"CreateTime","key":"k","value":"v","headers":[{"key":"a","value":"1"}]"#,
         r#""timestamp":1700000000001,"timestamp_type":"CreateTime","key":"k","value":null,"headers":[]"#,
-        r#""timestamp":1700000000002,"timestamp_type":"CreateTime","key":null,"value":null,"value_base64":"dv8x","headers":[{"key":"a","value":null}]"#,
+        concat!(
+            r#""timestamp":1700000000002,"timestamp_type":"CreateTime","key":null,"#,
+            r#""value":null,"value_base64":"dv8x","headers":[{"key":"a","value":null}]"#
+        ),
     ];
     let line = |(offset, rest): (usize, &&str)| {
         format!(

@@ -27,7 +27,8 @@ fn a_topic_takes_only_the_ids_of_its_subject() {
     let (mut client, mut accepted) = (lab.connect(1), Vec::new());
     let value = |id: u8| format!("\0\0\0\0{}", char::from(id));
     for (strategy, valid) in [("Topic", 1), ("Record", 2), ("TopicRecord", 3)] {
-        lab.run(&format!("topic alter t --set confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject.{strategy}NameStrategy"), "");
+        lab.run(&format!("topic alter t --set \
+            confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject.{strategy}NameStrategy"), "");
         for second in (1..=5)
             .map(value)
             .chain(["plain".to_owned(), String::new()])

@@ -208,7 +208,8 @@ fn a_certificate_for_servers_only_needs_another_way_to_authenticate_nodes() {
     lab.write("node.pem", lab.authority().sign(&for_servers).pem());
     let quorum = "listener.security.protocol.map=CONTROLLER:SSL";
     let line = format!(
-        "node start --id 1 --peers 1@127.0.0.1:1,2@127.0.0.1:2 -c {quorum} -c ssl.keystore.location={0}/node.pem -c ssl.truststore.location={0}/ca.pem",
+        "node start --id 1 --peers 1@127.0.0.1:1,2@127.0.0.1:2 -c {quorum} -c \
+         ssl.keystore.location={0}/node.pem -c ssl.truststore.location={0}/ca.pem",
         lab.path("").display()
     );
     let refused = ottla(&line.split(' ').collect::<Vec<_>>());
@@ -222,7 +223,10 @@ fn a_certificate_for_servers_only_needs_another_way_to_authenticate_nodes() {
 
 /// Makes `NAME.key` and `NAME.crt`, signed by `BY.key`.
 fn sign(lab: &Lab, name: &str, subject: &str, by: &str, extensions: &str) {
-    lab.openssl(&format!("req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={subject} -keyout {name}.key -out {name}.csr"));
+    lab.openssl(&format!(
+        "req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={subject} -keyout \
+         {name}.key -out {name}.csr"
+    ));
     lab.write("extensions", extensions);
     // Without extensions, OpenSSL before 3.2 makes version 1.
     let more = if extensions.is_empty() {

@@ -20,7 +20,10 @@ fn with_passwords() -> Lab {
         "SASL_PLAINTEXT",
         &[
             "sasl.enabled.mechanisms=PLAIN",
-            r#"listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_old="first-secret" user_new="second-secret";"#,
+            concat!(
+                "listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required ",
+                r#"user_old="first-secret" user_new="second-secret";"#
+            ),
             "super.users=User:old;User:new",
             "connections.max.reauth.ms=1000",
         ],
@@ -29,7 +32,8 @@ fn with_passwords() -> Lab {
 
 fn plain(user: &str, password: &str) -> String {
     format!(
-        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=PlainLoginModule required username=\"{user}\" password=\"{password}\";"
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=PlainLoginModule \
+         required username=\"{user}\" password=\"{password}\";"
     )
 }
 

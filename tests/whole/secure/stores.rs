@@ -35,7 +35,10 @@ fn load(lab: &Lab, file: &str, password: &str) -> Option<String> {
 fn pem_keys_open_in_the_schemes_that_java_reads() {
     let lab = Lab::alone().with_keys();
     let encrypt = |scheme: &str| {
-        lab.openssl(&format!("pkcs8 -topk8 {scheme} -provider legacy -provider default -in carol.key -out closed.key -passout pass:b\u{e4}r"));
+        lab.openssl(&format!(
+            "pkcs8 -topk8 {scheme} -provider legacy -provider default -in carol.key -out \
+             closed.key -passout pass:b\u{e4}r"
+        ));
         let parts = ["closed.key", "carol.pem"].map(|name| std::fs::read(lab.path(name)).unwrap());
         lab.write("closed.pem", parts.concat());
     };

@@ -161,10 +161,20 @@ impl Bucket {
             format!("<DeleteResult>{}</DeleteResult>", rows.collect::<String>()).into()
         } else if let Some((_, query)) = target.split_once("prefix=") {
             let prefix = query.split('&').next()?;
-            let rows = objects.iter().filter_map(|(key, bytes)| Some(match key.strip_prefix(prefix)?.split_once('/') {
-                Some((first, _)) if target.contains("delimiter") => format!("<CommonPrefixes><Prefix>{prefix}{first}/</Prefix></CommonPrefixes>"),
-                _ => format!("<Contents><Key>{key}</Key><Size>{}</Size><LastModified>2020-01-01T00:00:00Z</LastModified></Contents>", bytes.len()),
-            }));
+            let rows = objects.iter().filter_map(|(key, bytes)| {
+                Some(match key.strip_prefix(prefix)?.split_once('/') {
+                    Some((first, _)) if target.contains("delimiter") => {
+                        format!(
+                            "<CommonPrefixes><Prefix>{prefix}{first}/</Prefix></CommonPrefixes>"
+                        )
+                    }
+                    _ => format!(
+                        "<Contents><Key>{key}</Key><Size>{}</Size>\
+                         <LastModified>2020-01-01T00:00:00Z</LastModified></Contents>",
+                        bytes.len()
+                    ),
+                })
+            });
             format!(
                 "\u{feff}<ListBucketResult>{}</ListBucketResult>",
                 rows.collect::<String>()

@@ -60,7 +60,11 @@ impl Readers {
         // A partition that has lost its only replica reuses offsets that the group has committed.
         ensure!(
             ledger.endangered.contains(topic) || skipped.is_none() && position <= log.offsets.end,
-            Rule::RecordSkipped.broken(format!("the group is at {position} in {topic}-{partition} with the offsets {:?}, and has not read {skipped:?}", log.offsets))
+            Rule::RecordSkipped.broken(format!(
+                "the group is at {position} in {topic}-{partition} with the offsets {:?}, and has \
+                 not read {skipped:?}",
+                log.offsets
+            ))
         );
         ledger.judge_position(log, position)?;
         self.consumed

@@ -98,7 +98,14 @@ impl Cluster {
         } else {
             self.audit.ledger.released
         };
-        self.sim.check(start <= allowed, "T1", format_args!("node {node} drops its records below {start}, but only those below {allowed} are safe"));
+        self.sim.check(
+            start <= allowed,
+            "T1",
+            format_args!(
+                "node {node} drops its records below {start}, but only those below {allowed} are \
+                 safe"
+            ),
+        );
     }
 
     /// T4: a new leader has the uploaded records, and no others in their place.

@@ -60,7 +60,9 @@ impl Marker {
             match toggled {
                 Ok(()) => self.exists = !self.exists,
                 Err(error) => {
-                    tracing::warn!(%error, path = %self.path.display(), "cannot record whether this node's metadata conflict with the leader's, so do not restart it until they agree");
+                    tracing::warn!(%error, path = %self.path.display(), "cannot record whether \
+                        this node's metadata conflict with the leader's, so do not restart it \
+                        until they agree");
                 }
             }
         }

@@ -125,7 +125,8 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
             topic.name
         );
         // librdkafka shows its user only the error code.
-        tracing::warn!(peer = %cx.connection.peer, client_id = cx.client_id.as_deref(), topic = &*topic.name, reason, "rejected a batch for a topic that requires valid schema ids");
+        tracing::warn!(peer = %cx.connection.peer, client_id = cx.client_id.as_deref(), topic = &*topic.name, reason, "rejected \
+            a batch for a topic that requires valid schema ids");
         if code.is_retriable() {
             if earlier.is_none() {
                 outage = Some(reason);

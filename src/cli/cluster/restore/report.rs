@@ -99,7 +99,8 @@ impl Report for RestoreReport {
         if self.inherited_bytes > 0 {
             writeln!(
                 out,
-                "warning: {} of tiered records are still read from {url}. Keep that directory until `ottla backup status` shows a backup of the new cluster.",
+                "warning: {} of tiered records are still read from {url}. Keep that directory \
+                 until `ottla backup status` shows a backup of the new cluster.",
                 bytes(self.inherited_bytes)
             )?;
         }
@@ -116,7 +117,8 @@ impl Report for RestoreReport {
         } else {
             writeln!(
                 out,
-                "Node {node} is restored. Restore the other nodes with `--backup {id} --nodes {}`, and then run `ottla node start` with each node's flags.",
+                "Node {node} is restored. Restore the other nodes with `--backup {id} --nodes {}`, \
+                 and then run `ottla node start` with each node's flags.",
                 [vec![joined(&self.nodes)], self.choices.clone()]
                     .concat()
                     .join(" ")

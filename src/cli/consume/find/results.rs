@@ -449,7 +449,10 @@ mod tests {
             let is_next = |a: &[i64; 3], b: &[i64; 3]| if is_forward { a[2] <= b[2] } else { a[2] >= b[2] };
             prop_assert!(!is_in_order || found.is_sorted_by(is_next), "{found:?}");
             found.sort_unstable();
-            let all = (0..).zip(&logs).flat_map(|(partition, log)| (0..).zip(log).filter(|(_, it)| it.1).map(move |(offset, it)| [partition, offset, it.0]));
+            let all = (0..).zip(&logs).flat_map(|(partition, log)| {
+                let matching = (0..).zip(log).filter(|(_, it)| it.1);
+                matching.map(move |(offset, it)| [partition, offset, it.0])
+            });
             prop_assert_eq!(found, all.collect::<Vec<_>>());
         }
     }

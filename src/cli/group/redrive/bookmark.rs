@@ -53,7 +53,8 @@ impl Bookmark {
         let offset = self.offsets.get(place).copied().unwrap_or(0);
         if offset > end {
             bail!(
-                "{}-{} has lost letters: it ends at offset {end}, but an earlier run reached {offset}; to send all its letters again, run `{}`",
+                "{}-{} has lost letters: it ends at offset {end}, but an earlier run reached \
+                 {offset}; to send all its letters again, run `{}`",
                 place.0,
                 place.1,
                 self.how_to_move(place, 0)
@@ -71,7 +72,8 @@ impl Bookmark {
         let name = &self.name;
         if stored(client, name).await?.offsets.get(place) != self.offsets.get(place) {
             bail!(
-                "another run or retention has moved the offsets of group {name}, so the latest records may be sent twice; run the command again when no other run is active"
+                "another run or retention has moved the offsets of group {name}, so the latest \
+                 records may be sent twice; run the command again when no other run is active"
             );
         }
         let failure = || {

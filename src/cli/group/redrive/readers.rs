@@ -14,7 +14,8 @@ pub(super) async fn warning(client: &mut Client, group: &str, topics: &[String])
     match others(client, group, topics).await {
         Ok(names) if names.is_empty() => None,
         Ok(names) => Some(format!(
-            "these other groups read {} and also receive the records that are sent back: {}; with --to, you can choose a topic that only {group} reads",
+            "these other groups read {} and also receive the records that are sent back: {}; with \
+             --to, you can choose a topic that only {group} reads",
             listed(topics),
             listed(names)
         )),

@@ -46,7 +46,11 @@ pub(in crate::mirror) async fn renew(local: &Local, bounds: &Bounds) -> Option<S
         anyhow::Ok(is_all)
     };
     let is_done = matches!(timeout(RENEW_WITHIN, renewed).await, Ok(Ok(true)));
-    (!is_done).then(|| "some copied offsets could not be committed again, so they expire earlier than offsets.retention.minutes from now: start the consumers soon".to_owned())
+    (!is_done).then(|| {
+        "some copied offsets could not be committed again, so they expire earlier than \
+         offsets.retention.minutes from now: start the consumers soon"
+            .to_owned()
+    })
 }
 
 /// Moves the local offsets back that lie beyond `ends`, because a reversal puts other records there. A share group also forgets which
@@ -77,7 +81,8 @@ pub(in crate::mirror) async fn rewind(local: &Local, ends: &Offsets, is_check: b
         match is_done {
             Ok(true) => {}
             Ok(false) => bail!(NotYet(format!(
-                "the group {name} has read records that the reversal sets aside, and still has members: stop its consumers first, or wait until their sessions have expired"
+                "the group {name} has read records that the reversal sets aside, and still has \
+                 members: stop its consumers first, or wait until their sessions have expired"
             ))),
             Err(code) => bail!(
                 "the offsets of the group {name} cannot be moved back: {}",
@@ -154,7 +159,10 @@ impl Groups {
             .await?
                 != Ok(true)
             {
-                notes.push(format!("the mirror could not set the offsets of the group {name}, which may still have members here: check them with `ottla group describe`"));
+                notes.push(format!(
+                    "the mirror could not set the offsets of the group {name}, which may still \
+                     have members here: check them with `ottla group describe`"
+                ));
             }
         }
         Ok(notes)

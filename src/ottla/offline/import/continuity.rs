@@ -53,7 +53,8 @@ impl Continuity {
         let mut gaps = self.last_gap.iter().chain(&imported.first_gap);
         let gap = gaps.find(|gap| !may_have_gaps && gap.end > log.log_start)?;
         Some(format!(
-            "the offsets {} to {} are missing, although the topic is not compacted. {WAY_OUT}. If the topic was once compacted, add --allow-gaps",
+            "the offsets {} to {} are missing, although the topic is not compacted. {WAY_OUT}. If \
+             the topic was once compacted, add --allow-gaps",
             gap.start,
             gap.end.saturating_sub(1)
         ))

@@ -131,7 +131,10 @@ fn brokers(kafka: &KafkaMetadata, report: &mut ImportReport) -> Vec<Record> {
         .flat_map(|state| state.replicas.iter().copied())
         .collect();
     for id in holders.iter().filter(|id| !kafka.brokers.contains_key(id)) {
-        report.warnings.push(format!("broker {id} has replicas, but is not registered in Kafka. Move them with `ottla reassign` after the start."));
+        report.warnings.push(format!(
+            "broker {id} has replicas, but is not registered in Kafka. Move them with \
+             `ottla reassign` after the start."
+        ));
     }
     let registrations = (COUNTER_MARGIN..)
         .zip(&kafka.brokers)

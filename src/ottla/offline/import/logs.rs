@@ -249,7 +249,10 @@ impl Job {
         }
         let reached = self.log.recovery_point.max(self.log.high_watermark);
         if end < reached {
-            report.warnings.push(format!("{name} ends at offset {end}, but Kafka's checkpoints say that it had reached {reached}. Check whether files are missing."));
+            report.warnings.push(format!(
+                "{name} ends at offset {end}, but Kafka's checkpoints say that it had reached \
+                 {reached}. Check whether files are missing."
+            ));
         }
     }
 }

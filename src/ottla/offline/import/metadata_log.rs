@@ -61,14 +61,24 @@ pub(super) fn newest(source: &Source, report: &mut ImportReport) -> Result<Metad
              __cluster_metadata-0 of each controller into a directory of its own, and give all of these with --metadata on every node"
         );
     } else {
-        match own.context("no DIR holds __cluster_metadata-0").and_then(|dir| Ok((read(dir)?.end, dir))) {
+        match own
+            .context("no DIR holds __cluster_metadata-0")
+            .and_then(|dir| Ok((read(dir)?.end, dir)))
+        {
             Ok((end, own)) => ensure!(
                 end <= log.end,
                 "{} has newer metadata (epoch {}, offset {}) than any --metadata (epoch {}, offset {}). Add it with --metadata on \
                  every node, and repeat the imports that are done",
-                own.path.display(), end.0, end.1, log.end.0, log.end.1
+                own.path.display(),
+                end.0,
+                end.1,
+                log.end.0,
+                log.end.1
             ),
-            Err(error) => report.warnings.push(format!("this node's own metadata may be newer than --metadata, and was not compared: {error:#}.")),
+            Err(error) => report.warnings.push(format!(
+                "this node's own metadata may be newer than --metadata, and was not compared: \
+                 {error:#}."
+            )),
         }
         for id in controllers
             .iter()

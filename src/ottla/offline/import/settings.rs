@@ -59,8 +59,13 @@ pub(super) fn of_cluster(
     if kafka.brokers.len() > 1 && !of_kafka.is_some_and(|all| all.contains_key(MIN_INSYNC_REPLICAS))
     {
         report.warnings.push(format!(
-            "Kafka's metadata has no min.insync.replicas for the cluster, and this node's settings say {}. Only the value that is given to the import of the voter with the lowest id counts.",
-            config.values.text(MIN_INSYNC_REPLICAS).unwrap_or("nothing, which means 2 for three or more replicas and otherwise 1")
+            "Kafka's metadata has no min.insync.replicas for the cluster, and this node's settings \
+             say {}. Only the value that is given to the import of the voter with the lowest id \
+             counts.",
+            config
+                .values
+                .text(MIN_INSYNC_REPLICAS)
+                .unwrap_or("nothing, which means 2 for three or more replicas and otherwise 1")
         ));
     }
 
@@ -142,7 +147,11 @@ pub(super) fn of_topic(
         .get("remote.storage.enable")
         .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
     {
-        report.refused.push(Finding::new(owner, &"it uses tiered storage, so its older records are not in these directories. Use `ottla mirror`, or delete the topic in Kafka"));
+        report.refused.push(Finding::new(
+            owner,
+            &"it uses tiered storage, so its older records are not in these directories. Use \
+              `ottla mirror`, or delete the topic in Kafka",
+        ));
         return Vec::new();
     }
     take(values, &owner, report, &mut |values| {
@@ -226,7 +235,10 @@ pub(crate) fn warnings(config: &NodeConfig, image: &MetadataImage, file: &str) -
     }
     let has_groups = image.topics().by_name(GROUP_TOPIC).is_some();
     if config.roles.is_broker && has_groups && !is_set("offsets.retention.minutes") {
-        warnings.push(format!("the offsets of groups that have been empty for 7 days will expire. If {file} sets offsets.retention.minutes, give the node the same setting."));
+        warnings.push(format!(
+            "the offsets of groups that have been empty for 7 days will expire. If {file} sets \
+             offsets.retention.minutes, give the node the same setting."
+        ));
     }
     if image.acls().iter().next().is_some() && config.security.authorizer.is_none() {
         warnings.push(format!("the ACLs are not enforced unless you start the node with authorizer.class.name, as in {file}."));

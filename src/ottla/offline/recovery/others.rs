@@ -103,7 +103,8 @@ pub(super) fn incarnation_at(
             "nothing listens there. Start the recovered node, and give the address of its quorum listener"
         }
         Some((_, Presence::Unknown(_))) => {
-            "no node answers there. Give the quorum port (usually 9093) and not the client port, and give this command the node's security settings"
+            "no node answers there. Give the quorum port (usually 9093) and not the client port, \
+             and give this command the node's security settings"
         }
         Some((
             _,
@@ -130,7 +131,8 @@ pub(super) fn incarnation_at(
             _ if generation(incarnation)
                 <= generation(own.incarnation()).saturating_sub(own.is_unfinished().into()) =>
             {
-                "this node took part in a recovery that the other node does not know. Stop all nodes and recover again, with a current --survivor report from each"
+                "this node took part in a recovery that the other node does not know. Stop all \
+                 nodes and recover again, with a current --survivor report from each"
             }
             _ if config.peers.len() < 2 && config.membership.join.is_empty() => {
                 "without its metadata this node could not find the cluster. Give --peers or --join, here and when you start it"

@@ -107,7 +107,8 @@ pub(super) fn hold_store(
 ) -> Result<&'static str, RecoveryError> {
     if old.remote().store().is_some() || (1..STAMPS_SINCE).contains(&old.feature_level()) {
         return Ok(
-            "the object store may have records and backups that this metadata does not know. After the start, follow `ottla remote status`.",
+            "the object store may have records and backups that this metadata does not know. After \
+             the start, follow `ottla remote status`.",
         );
     }
     let level = Record::FeatureLevel {
@@ -123,7 +124,9 @@ pub(super) fn hold_store(
     ])
     .map_err(RecoveryError::Image)?;
     Ok(
-        "this metadata does not know the cluster's prefix in the object store. After the start, the cluster looks for it and tiers its topics again: see `ottla remote status`. This needs feature level 15, so install this release on every node.",
+        "this metadata does not know the cluster's prefix in the object store. After the start, \
+         the cluster looks for it and tiers its topics again: see `ottla remote status`. This \
+         needs feature level 15, so install this release on every node.",
     )
 }
 
@@ -131,11 +134,17 @@ pub(super) fn hold_store(
 pub(super) fn mirror_warnings(old: &MetadataImage, new: &MetadataImage) -> Vec<String> {
     let mut warnings: Vec<_> = mirrors::warnings(new, "--keep-records").collect();
     if old.feature_level() == 0 {
-        warnings.push("if this cluster had mirrors, they are lost. Their adopted topics become writable and no longer follow the source; see docs/recovery.md.".to_owned());
+        warnings.push(
+            "if this cluster had mirrors, they are lost. Their adopted topics become writable and \
+             no longer follow the source; see docs/recovery.md."
+                .to_owned(),
+        );
         let level = new.feature_level();
         if level < FEATURE_MAX {
             warnings.push(format!(
-                "the feature level is lost, and the cluster starts at level {level} of {FEATURE_MAX}. Mirrors, for example, need at least level {MIRRORS_SINCE}. Run `ottla cluster upgrade` after the start."
+                "the feature level is lost, and the cluster starts at level {level} of \
+                 {FEATURE_MAX}. Mirrors, for example, need at least level {MIRRORS_SINCE}. Run \
+                 `ottla cluster upgrade` after the start."
             ));
         }
     }
@@ -258,15 +267,24 @@ pub(super) fn warnings(
     let newest = request.survivors.iter().max_by_key(|other| other.metadata);
     if let Some(Inventory { node, .. }) = newest.filter(|other| other.metadata > own.metadata) {
         warnings.push(format!(
-            "node {node} has newer metadata. You lose less if you recover there, or first replace this node's directory `raft` with a copy of that node's."
+            "node {node} has newer metadata. You lose less if you recover there, or first replace \
+             this node's directory `raft` with a copy of that node's."
         ));
     }
     let is_reported = |node: &i32| request.survivors.iter().any(|other| other.node == *node);
     if !plan.awaited_nodes.iter().all(is_reported) {
-        warnings.push("some nodes that must rejoin were not given with --survivor, so their unknown logs are neither listed nor adopted.".to_owned());
+        warnings.push(
+            "some nodes that must rejoin were not given with --survivor, so their unknown logs are \
+             neither listed nor adopted."
+                .to_owned(),
+        );
     }
     match old.feature_level() {
-        0 => warnings.push("all users, ACLs, quotas and dynamic settings are lost, and the first users get their initial passwords again. Keep clients away until you have restored them.".to_owned()),
+        0 => warnings.push(
+            "all users, ACLs, quotas and dynamic settings are lost, and the first users get their \
+             initial passwords again. Keep clients away until you have restored them."
+                .to_owned(),
+        ),
         level @ 1..NODES_SINCE => warnings.push(format!(
             "the feature level rises from {level} to {NODES_SINCE} permanently. Install this \
              release on every node before you start it; see docs/upgrade.md."
@@ -292,10 +310,19 @@ pub(super) fn warnings(
             }
         }
     } else if old.topics().count() > 0 {
-        warnings.push("retention and compaction resume with the settings in this metadata. If you changed them later, recover with --keep-records before you start the node, or it may delete records that you meant to keep.".to_owned());
+        warnings.push(
+            "retention and compaction resume with the settings in this metadata. If you changed \
+             them later, recover with --keep-records before you start the node, or it may delete \
+             records that you meant to keep."
+                .to_owned(),
+        );
     }
     if plan.unknown.iter().any(|logs| logs.adopted_as.is_some()) {
-        warnings.push("an adopted topic keeps its records for ever, and may have fewer partitions and replicas than it had. Check it with `ottla topic describe` before producers use it.".to_owned());
+        warnings.push(
+            "an adopted topic keeps its records for ever, and may have fewer partitions and \
+             replicas than it had. Check it with `ottla topic describe` before producers use it."
+                .to_owned(),
+        );
     }
     for deletion in old.deletions().iter().filter(|it| it.topic.is_some()) {
         warnings.push(format!(

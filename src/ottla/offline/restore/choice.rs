@@ -105,10 +105,20 @@ pub(super) async fn choose(request: &RestoreRequest) -> Result<Chosen> {
         "{from} holds only partial backups. To restore the newest one without the partitions that it lacks, add `--backup {}`",
         listed.found.moment_ms
     );
-    listed.read().await.map(|it| Chosen { later_partial: partial, ..it }).map_err(|error| match error {
-Error::Missing(_) | Error::Damaged(_) => anyhow!("{error}. To restore another backup, choose one from --list and give it as --backup on every node"),
-error => error.into(),
-})
+    listed
+        .read()
+        .await
+        .map(|it| Chosen {
+            later_partial: partial,
+            ..it
+        })
+        .map_err(|error| match error {
+            Error::Missing(_) | Error::Damaged(_) => anyhow!(
+                "{error}. To restore another backup, choose one from --list and give it as \
+                 --backup on every node"
+            ),
+            error => error.into(),
+        })
 }
 
 /// The backups in `--from`, or else in the directories below it. Those of one directory follow each other, with the newest first.
@@ -132,7 +142,8 @@ async fn find(request: &RestoreRequest) -> Result<Vec<Listed>> {
     }
     ensure!(
         !all.is_empty(),
-        "{} holds no backup: give --from the remote.storage.url of a cluster that had backup.enable=true, or on which `ottla backup now` was run",
+        "{} holds no backup: give --from the remote.storage.url of a cluster that had \
+         backup.enable=true, or on which `ottla backup now` was run",
         top.url()
     );
     Ok(all)

@@ -154,7 +154,8 @@ impl Job<'_> {
     fn explain(&self, error: Error) -> anyhow::Error {
         match error {
             Error::Missing(_) | Error::Damaged(_) => anyhow!(
-                "{error}. Put the object back, or try another --backup. To restore everything except this partition's records, add `--skip-topic {}:{}` on every node",
+                "{error}. Put the object back, or try another --backup. To restore everything \
+                 except this partition's records, add `--skip-topic {}:{}` on every node",
                 self.options.topic,
                 self.log.partition
             ),

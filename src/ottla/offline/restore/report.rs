@@ -97,7 +97,13 @@ fn left_out(plan: &Plan<'_>, image: &MetadataImage) -> Vec<Finding> {
             &"the topic has backup.exclude=true. A partition that had no leader begins again at offset 0, so check the groups that read it",
         )
     }));
-    all.extend(plan.backup.lacks.iter().map(|it| Finding::new(it.clone(), &"the backup is partial. This partition begins again at offset 0, so reset the groups that read it")));
+    all.extend(plan.backup.lacks.iter().map(|it| {
+        Finding::new(
+            it.clone(),
+            &"the backup is partial. This partition begins again at offset 0, so reset the groups \
+              that read it",
+        )
+    }));
     if plan.secrets.is_none() {
         let cause = if plan.backup.lacks_secrets {
             "the old cluster had no backup.passphrase"
@@ -135,14 +141,19 @@ fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Resu
         .collect();
     if let Some(topic) = expired.first().and_then(|id| image.topics().by_id(*id)) {
         warnings.push(format!(
-            "{} of the topics, such as {}, hold records that are older than their retention.ms, and will delete them after the start. To prevent that, restore with --keep-records.",
-            expired.len(), topic.name()
+            "{} of the topics, such as {}, hold records that are older than their retention.ms, \
+             and will delete them after the start. To prevent that, restore with --keep-records.",
+            expired.len(),
+            topic.name()
         ));
     }
     if plan.backup.facts()?.iter().any(
         |it| matches!(it, Record::Partition { state, .. } if replication_factor(state) > count),
     ) {
-        warnings.push(format!("replication factors are reduced to {count}, the number of brokers. After you have added brokers, raise them with `ottla reassign`."));
+        warnings.push(format!(
+            "replication factors are reduced to {count}, the number of brokers. After you have \
+             added brokers, raise them with `ottla reassign`."
+        ));
     }
     if count > 1 && config.peers.is_empty() && config.membership.join.is_empty() {
         warnings.push(
@@ -171,7 +182,10 @@ fn changed_settings(
         } else {
             "the old nodes"
         };
-        warnings.push(format!("{name}={value} of {whose} becomes a dynamic default of the cluster, which wins over the nodes' files. `ottla broker config` changes it."));
+        warnings.push(format!(
+            "{name}={value} of {whose} becomes a dynamic default of the cluster, which wins over \
+             the nodes' files. `ottla broker config` changes it."
+        ));
     }
     let own = agreement::defaults(
         &Layers {
@@ -185,7 +199,10 @@ fn changed_settings(
             .get(&name)
             .filter(|new| **new != old && config.roles.is_broker)
         {
-            warnings.push(format!("the old nodes had {name}={old}, but this node has {new}. To keep the old value, set it on all brokers before their first start."));
+            warnings.push(format!(
+                "the old nodes had {name}={old}, but this node has {new}. To keep the old value, \
+                 set it on all brokers before their first start."
+            ));
         }
     }
     for record in plan

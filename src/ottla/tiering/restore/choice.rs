@@ -38,7 +38,8 @@ pub(in crate::tiering) async fn begin(
         .map(|(_, it)| (it.complete_at, it.source_id));
     let exists = || {
         local(format!(
-            "the topic {name} exists, and a restore never overwrites a topic: choose another name with --as. If you were restoring it, that restore has finished"
+            "the topic {name} exists, and a restore never overwrites a topic: choose another name \
+             with --as. If you were restoring it, that restore has finished"
         ))
     };
     if is_internal(topic) {
@@ -206,15 +207,26 @@ impl Source<'_> {
                 WallMillis::from_millis(at).saturating_add(age) < clock::wall()
             })
         {
-            warnings.push("some records are older than the topic's retention.ms, and will be deleted again: restore with --keep-records to prevent that".to_owned());
+            warnings.push(
+                "some records are older than the topic's retention.ms, and will be deleted again: \
+                 restore with --keep-records to prevent that"
+                    .to_owned(),
+            );
         }
         let brokers = image.brokers().iter().filter(|it| it.is_active()).count();
         if self.replication_factor > brokers {
             self.replication_factor = brokers;
-            warnings.push(format!("the replication factor is reduced to {brokers}, the number of live brokers: raise it later with `ottla reassign`"));
+            warnings.push(format!(
+                "the replication factor is reduced to {brokers}, the number of live brokers: raise \
+                 it later with `ottla reassign`"
+            ));
         }
         if !backup.lacks.is_empty() {
-            warnings.push(format!("backup {} is partial, so a transaction that was ending at its moment may be incomplete", backup.moment_ms));
+            warnings.push(format!(
+                "backup {} is partial, so a transaction that was ending at its moment may be \
+                 incomplete",
+                backup.moment_ms
+            ));
         }
         Ok(warnings)
     }

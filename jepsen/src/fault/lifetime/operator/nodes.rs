@@ -22,7 +22,9 @@ impl Operator<'_> {
             let mut replicas = self.nodes(self.active);
             replicas.sort_by_cached_key(|_| self.rng.next_u64());
             replicas.truncate(if topic == SCRATCH { 1 } else { 3 });
-            let log_dirs: Vec<_> = replicas.iter().map(|node| dirs[node].get(self.rng.index(4)).map_or_else(|| "any".into(), |dir| dir.to_string_lossy())).collect();
+            let mut log_dirs = Vec::new();
+for node in &replicas { let dir = dirs[node].get(self.rng.index(4));
+log_dirs.push(dir.map_or_else(|| "any".into(), |dir| dir.to_string_lossy())); }
             json!({"topic": topic, "partition": partition, "replicas": replicas, "log_dirs": log_dirs})
         });
         let plan = json!({"version": 1, "partitions": partitions}).to_string();
