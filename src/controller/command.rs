@@ -1,4 +1,4 @@
-//! What the controller can be asked for, what it answers, and every reason to refuse.
+//! What the controller can be asked for, what it answers, and every reason to refuse. Pure.
 //!
 //! Commands are intentions: they never enter the quorum's log. Errors carry the facts a reader needs;
 //! which error code of Kafka each one is stands in `broker/admin_error.rs`.

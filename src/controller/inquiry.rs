@@ -1,4 +1,4 @@
-//! Tracks the partitions that have no leader, and collects their replicas' reports for an unclean recovery.
+//! Tracks the partitions that have no leader, and collects their replicas' reports for an unclean recovery. Pure.
 //!
 //! The inquiry is pure: its caller sends the questions, passes on the answers and submits the command. It scans the first image once.
 //! After that its work depends only on the changes and on the number of partitions without a leader.

@@ -1,4 +1,4 @@
-//! Which brokers were heard of lately: what the controller knows and no image has.
+//! Which brokers were heard of lately: what the controller knows and no image has. Pure.
 //!
 //! - It begins anew with each leadership: every registered broker gets a whole session, so a change of
 //!   controllers fences nobody by itself.

@@ -1,4 +1,4 @@
-//! Access control entries, and the filters that select them. Names and numbers are Kafka's.
+//! Access control entries, and the filters that select them. Names and numbers are Kafka's. Pure.
 //!
 //! The types are part of format version 4 of the metadata: variants keep their order.
 

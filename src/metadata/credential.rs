@@ -1,4 +1,4 @@
-//! What the cluster keeps of a user's password: enough to check it, not enough to log in (RFC 5802).
+//! What the cluster keeps of a user's password: enough to check it, not enough to log in (RFC 5802). Pure.
 //!
 //! The types are part of format version 4 of the metadata: variants keep their order.
 

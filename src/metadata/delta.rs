@@ -1,4 +1,4 @@
-//! What is different between two images: what the broker side acts on.
+//! What is different between two images: what the broker side acts on. Pure.
 //!
 //! - Computed by comparing, never by remembering: it is right across any number of entries and
 //!   across a snapshot. Parts that both images share cost nothing.

@@ -1,4 +1,4 @@
-//! Every change of a partition's leader epoch (M2), and the states that an epoch encodes.
+//! Every change of a partition's leader epoch (M2), and the states that an epoch encodes. Pure.
 //!
 //! An election raises the epoch by one. A cluster that continues another history jumps over every epoch that the other history may
 //! have used. A jump that has no room returns -1, which the image rejects.

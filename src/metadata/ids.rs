@@ -1,4 +1,4 @@
-//! The numbers that the metadata gives meaning to, one type each.
+//! The numbers that the metadata gives meaning to, one type each. Pure.
 //!
 //! A value of one of these types is in its legal range; the negatives that the wire uses for "none"
 //! are `Option`s inside.

@@ -1,4 +1,4 @@
-//! The metadata at one version: an immutable value that is cheap to clone and to change.
+//! The metadata at one version: an immutable value that is cheap to clone and to change. Pure.
 //!
 //! - [`MetadataImage::apply`] is total: an entry makes the next image, or is a counted rejection that
 //!   changes nothing else. Which of the two is a function of the image and the entry (M1).

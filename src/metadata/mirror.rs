@@ -1,4 +1,4 @@
-//! What the metadata say about mirrors of other clusters (decision 0037).
+//! What the metadata say about mirrors of other clusters (decision 0037). Pure.
 //!
 //! The types are part of format version 10 of the metadata, so their fields and variants keep their order.
 

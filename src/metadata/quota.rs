@@ -1,4 +1,4 @@
-//! Whom a quota is for, and what it limits. Names are Kafka's.
+//! Whom a quota is for, and what it limits. Names are Kafka's. Pure.
 //!
 //! The types are part of format version 4 of the metadata: variants keep their order.
 

@@ -1,4 +1,4 @@
-//! Ranks the replicas of a partition by their logs, for the controller's unclean recovery and for `ottla partition elect`.
+//! Ranks the replicas of a partition by their logs, for the controller's unclean recovery and for `ottla partition elect`. Pure.
 //!
 //! - Logs are ranked by their last leader epoch, then by their end, and then intact ones come before damaged ones.
 //! - A replica outside the last members comes last if its log diverges from the best of theirs. Its later epoch was then never

@@ -1,4 +1,4 @@
-//! The facts of the metadata and the entries that carry them through the quorum's log.
+//! The facts of the metadata and the entries that carry them through the quorum's log. Pure.
 //!
 //! - A fact says what is, never what to do: a node of another version replays it identically.
 //! - An entry is a frame of 16 bytes (magic, format version, checksum, length) and an rkyv archive of

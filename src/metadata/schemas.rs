@@ -1,4 +1,4 @@
-//! What the metadata say about the schema registry: who writes its topic, and which ACLs cover a subject (decision 0050).
+//! What the metadata say about the schema registry: who writes its topic, and which ACLs cover a subject (decision 0050). Pure.
 
 use crate::acl::{Acl, ResourceType};
 use crate::{MetadataImage, Overrides};

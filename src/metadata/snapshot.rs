@@ -1,4 +1,4 @@
-//! The whole image as bytes: what a snapshot of the quorum holds.
+//! The whole image as bytes: what a snapshot of the quorum holds. Pure.
 //!
 //! - Equal images give equal bytes, and the bytes give back an equal image (M1): the digest stands
 //!   in the snapshot and is compared.

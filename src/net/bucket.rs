@@ -1,5 +1,5 @@
 //! A token bucket whose tokens are seconds of a quota: it fills by a second each second, whatever the rate is. A new rate
-//! therefore needs no new bucket.
+//! therefore needs no new bucket. Pure.
 
 use std::time::Duration;
 

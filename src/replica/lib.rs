@@ -1,4 +1,4 @@
-//! One partition on this broker: its decisions (`core`, pure), and the glue that carries them out.
+//! One partition on this broker: its decisions (`core`), and the glue that carries them out.
 //!
 //! - Every event of a partition goes through its one queue, and one writer at a time works it off
 //!   (`combining`, `driver`).

@@ -1,6 +1,6 @@
 //! Avro, Protobuf and JSON Schema: parsing, identity, compatibility, and records as JSON.
 //!
-//! This crate does no I/O. `docs/schema-compatibility.md` describes its behaviour.
+//! Pure: this crate does no I/O. `docs/schema-compatibility.md` describes its behaviour.
 
 mod avro;
 mod comparison;

@@ -1,4 +1,4 @@
-//! Whether a principal may do something to a resource: the rules of Kafka's `StandardAuthorizer`, in their order.
+//! Whether a principal may do something to a resource: the rules of Kafka's `StandardAuthorizer`, in their order. Pure.
 //!
 //! 1. Nodes and super users may do everything.
 //! 2. An ACL that denies goes before every one that allows.

@@ -1,4 +1,4 @@
-//! The messages of the mechanisms PLAIN (RFC 4616) and OAUTHBEARER (RFC 7628).
+//! The messages of the mechanisms PLAIN (RFC 4616) and OAUTHBEARER (RFC 7628). Pure.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802, RFC 7677), both sides. Nonces and salts come in as arguments.
+//! SCRAM (RFC 5802, RFC 7677), both sides. Nonces and salts come in as arguments. Pure.
 //!
 //! As in Kafka there is no channel binding, and names and passwords are taken as they are, without `SASLprep`.
 

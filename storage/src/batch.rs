@@ -1,4 +1,4 @@
-//! Record batches (magic 2), viewed in the bytes they arrived in.
+//! Record batches (magic 2), viewed in the bytes they arrived in. Pure.
 //!
 //! - A batch is never decoded into objects to be stored: its header is viewed in place, its records
 //!   are walked only where somebody must look at them.

@@ -1,4 +1,4 @@
-//! Which leader epochs wrote which part of a log: the memory that truncation is decided by.
+//! Which leader epochs wrote which part of a log: the memory that truncation is decided by. Pure.
 //!
 //! - Epochs rise strictly, and so do their start offsets.
 //! - R6: a log is cut where two histories part, and this is the history. An entry that is missing

@@ -1,4 +1,4 @@
-//! The two sparse indexes of a segment, in Kafka's layout.
+//! The two sparse indexes of a segment, in Kafka's layout. Pure.
 //!
 //! - S8: an index is a cache. It may be lost, rebuilt or refused; no answer depends on it. A lookup
 //!   may return a place that is too early, never one that is too late.

@@ -1,5 +1,5 @@
 //! The arithmetic of waiting, which all components share. It lies in this crate for the same reason as [`crate::time`]: they all
-//! depend on it.
+//! depend on it. Pure.
 
 use std::time::Duration;
 

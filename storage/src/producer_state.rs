@@ -1,4 +1,4 @@
-//! What one partition remembers of its idempotent producers, so that a retry is not a second copy.
+//! What one partition remembers of its idempotent producers, so that a retry is not a second copy. Pure.
 //!
 //! - Property 10: each (producer, epoch, sequence) stands at most once in the log, in order.
 //! - A check changes nothing. What passes it is *staged*; a group of appends is staged together, so

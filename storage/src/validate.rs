@@ -1,4 +1,4 @@
-//! What a leader checks before it takes a client's batch, in Kafka's order.
+//! What a leader checks before it takes a client's batch, in Kafka's order. Pure.
 //!
 //! - A batch is taken whole or refused whole; refused, its bytes may already have been patched and
 //!   are not to be used.

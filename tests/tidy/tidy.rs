@@ -13,6 +13,7 @@
 
 mod platform;
 mod problems;
+mod purity;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,99 +21,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ottla_config::key::Effect;
-
-/// Files that decide and never act: no runtime, no I/O, no clock, no randomness.
-const PURE: &[&str] = &[
-    "src/balance",
-    "src/config/pattern.rs",
-    "src/wire/",
-    "src/registry/",
-    "src/schema/",
-    "src/metadata/schemas.rs",
-    "src/metadata/epochs.rs",
-    "src/metadata/ids.rs",
-    "src/metadata/acl.rs",
-    "src/metadata/credential.rs",
-    "src/metadata/quota.rs",
-    "src/metadata/ranking.rs",
-    "src/metadata/record.rs",
-    "src/metadata/image",
-    "src/metadata/delta.rs",
-    "src/metadata/snapshot.rs",
-    "src/controller/command",
-    "src/controller/decide",
-    "src/controller/inquiry",
-    "src/controller/sessions",
-    "src/broker/contact/staleness.rs",
-    "src/broker/lifecycle.rs",
-    "src/broker/lifecycle/full_disks.rs",
-    "src/broker/client_metrics/",
-    "src/broker/repair/ranges.rs",
-    "src/broker/repair/search.rs",
-    "src/broker/repair/turns.rs",
-    "src/broker/scrub/schedule.rs",
-    "src/metadata/mirror.rs",
-    "src/metadata/remote.rs",
-    "src/remote/frame.rs",
-    "src/remote/name.rs",
-    "src/remote/plan",
-    "src/ottla/mirror/access.rs",
-    "src/ottla/mirror/progress",
-    "src/ottla/mirror/selection.rs",
-    "src/ottla/mirror/topics.rs",
-    "src/net/bucket.rs",
-    "src/ottla/offline/import/image.rs",
-    "src/ottla/offline/import/records.rs",
-    "src/ottla/offline/import/settings.rs",
-    "src/ottla/offline/restore/image.rs",
-    "src/ottla/offline/recovery/plan.rs",
-    "src/security/access/denials.rs",
-    "src/security/authorizer",
-    "src/security/messages.rs",
-    "src/security/scram",
-    "src/security/subject",
-    "src/security/token",
-    "src/replica/core",
-    "src/ottla/console/commands.rs",
-    "src/ottla/monitor/history.rs",
-    "src/ottla/monitor/rates.rs",
-    "src/coordinator/core",
-    "src/coordinator/group.rs",
-    "src/coordinator/group/",
-    "src/coordinator/share",
-    "src/coordinator/transaction.rs",
-    "src/coordinator/transaction/",
-    "src/ottla/fetcher/session.rs",
-    "src/ottla/fetcher/window.rs",
-    "src/ottla/quorum/bootstrap.rs",
-    "src/ottla/quorum/hello.rs",
-    "raft/src/majority.rs",
-    "src/ottla/quorum/roster.rs",
-    "raft/src/members.rs",
-    "storage/src/batch",
-    "storage/src/pace.rs",
-    "storage/src/producer_state",
-    "storage/src/epoch_cache.rs",
-    "storage/src/validate",
-    "storage/src/index",
-    "storage/src/compact/group.rs",
-    "storage/src/compact/offset_map.rs",
-    "storage/src/compact/range.rs",
-    "storage/src/compact/rules.rs",
-    "storage/src/compact/throttle.rs",
-    "storage/src/compact/transactions.rs",
-];
-
-const IMPURE_WORDS: &[&str] = &[
-    "async fn",
-    "tokio::",
-    "std::fs",
-    "std::net",
-    "std::thread",
-    "Instant::now",
-    "SystemTime::now",
-    "rand::",
-];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -344,31 +252,6 @@ fn only_one_module_computes_leader_epochs() {
         found.extend(banned.iter().map(|words| format!("{path}: {words}")));
     }
     assert_none("use src/metadata/epochs.rs instead", &found);
-}
-
-#[test]
-fn pure_files_do_no_io_and_read_no_clock() {
-    let sources = sources(&["src", "storage/src", "raft/src"]);
-    let gone = PURE
-        .iter()
-        .filter(|prefix| !sources.keys().any(|path| path.starts_with(**prefix)));
-    let mut found: Vec<_> = gone
-        .map(|prefix| format!("{prefix}: no such file"))
-        .collect();
-    for (path, text) in sources {
-        if !PURE.iter().any(|prefix| path.starts_with(prefix)) || is_test_file(&path) {
-            continue;
-        }
-        for (line_number, line) in code_lines(&production_part(&text)) {
-            for word in IMPURE_WORDS.iter().filter(|word| line.contains(**word)) {
-                // That file joins its thread at once, and needs it only for its larger stack.
-                if !(path == "src/schema/avro/read.rs" && word.contains("thread")) {
-                    found.push(format!("{path}:{line_number}: {word}"));
-                }
-            }
-        }
-    }
-    assert_none("impure words in pure files", &found);
 }
 
 #[test]

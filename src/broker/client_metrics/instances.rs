@@ -1,4 +1,4 @@
-//! The client instances that a node knows, and Kafka's rules for when each may ask and push.
+//! The client instances that a node knows, and Kafka's rules for when each may ask and push. Pure.
 //!
 //! - There are at most [`COUNT_MAX`] of them, and their series count for at most [`SIZE_MAX`] bytes.
 //! - An instance has only series that a subscription asks of it now.

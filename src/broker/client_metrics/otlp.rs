@@ -1,4 +1,4 @@
-//! The payload of a push: `MetricsData` of the OpenTelemetry protocol, version 1, with the fields that are read here.
+//! The payload of a push: `MetricsData` of the OpenTelemetry protocol, version 1, with the fields that are read here. Pure.
 //!
 //! - Gauges and sums are read. Histograms and summaries, which neither the Java client nor librdkafka sends, are skipped.
 //! - No message holds one of its own kind, and the payload is bounded: so is what it decodes to.

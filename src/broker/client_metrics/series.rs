@@ -1,4 +1,4 @@
-//! The series of one client instance: the values of its last push, and the sums of its deltas.
+//! The series of one client instance: the values of its last push, and the sums of its deltas. Pure.
 //!
 //! - They are bounded in number and in bytes. A series counts for what it takes in memory or on a page, roughly.
 //! - Every value is finite.

@@ -1,4 +1,5 @@
 //! What the subscriptions together ask of one client. Every node comes to the same terms, so a client can change nodes without asking again.
+//! Pure.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};

@@ -1,4 +1,4 @@
-//! Runs a broker's life: its calls to the controller, its clock, and what the rest of the node hears of it.
+//! Runs a broker's life: its calls to the controller, its clock, and what the rest of the node hears of it. Not pure.
 
 use std::io::ErrorKind;
 use std::pin::Pin;

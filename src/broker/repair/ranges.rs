@@ -1,4 +1,4 @@
-//! Arithmetic on sets of offsets. A set is a list of ranges in ascending order that do not overlap.
+//! Arithmetic on sets of offsets. A set is a list of ranges in ascending order that do not overlap. Pure.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Decides which replica (a *donor*) to ask for which part of a hole, and what their answers mean.
+//! Decides which replica (a *donor*) to ask for which part of a hole, and what their answers mean. Pure.
 //!
 //! - The search moves from the start of the hole to its end. At each position it asks the donors in order until one has the
 //!   batches, so donors with holes of their own can each supply a part.

@@ -1,4 +1,4 @@
-//! Decides when each damaged replica is tried next.
+//! Decides when each damaged replica is tried next. Pure.
 //!
 //! A replica has at most one attempt at a time. The pause after an attempt that repaired nothing doubles, until the replica's
 //! holes change.

@@ -1,4 +1,4 @@
-//! Decides when a scheduled pass starts and how fast it reads.
+//! Decides when a scheduled pass starts and how fast it reads. Pure.
 
 use std::time::Duration;
 

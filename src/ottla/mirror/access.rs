@@ -1,4 +1,4 @@
-//! Decides which of the source's ACLs and quotas a mirror copies. It changes only those that it has created or taken over.
+//! Decides which of the source's ACLs and quotas a mirror copies. It changes only those that it has created or taken over. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 

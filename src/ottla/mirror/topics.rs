@@ -1,4 +1,4 @@
-//! Decides which local topics have to be created or changed so that they match the source's.
+//! Decides which local topics have to be created or changed so that they match the source's. Pure.
 
 use std::collections::BTreeMap;
 

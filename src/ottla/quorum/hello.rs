@@ -1,4 +1,4 @@
-//! `Hello`: what two nodes tell each other before there is a quorum that both belong to.
+//! `Hello`: what two nodes tell each other before there is a quorum that both belong to. Pure.
 //!
 //! Kafka's framing, fields in Kafka's encoding, integers big endian; docs/formats/hello.md. A question is the asker's own
 //! `Hello` or its id, and the answer is the other's `Hello`.

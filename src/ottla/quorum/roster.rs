@@ -1,4 +1,4 @@
-//! Tells the nodes of this cluster from the nodes of a copy of it.
+//! Tells the nodes of this cluster from the nodes of a copy of it. Pure.
 //!
 //! A restored backup has the same cluster id, node ids and directory ids as the original, and its metadata holds the original's
 //! addresses. Only its own address and `--peers` differ, so this file compares what both ends expect before a connection carries any call.

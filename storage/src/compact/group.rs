@@ -1,4 +1,4 @@
-//! Which neighbouring segments become one.
+//! Which neighbouring segments become one. Pure.
 //!
 //! - A group's offsets have 31 bits at most, and its copy has no more of them. Its bytes may be a few more than its originals',
 //!   where a batch was compressed anew: a compacted log's segments are kept small enough for that.

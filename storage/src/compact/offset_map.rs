@@ -1,4 +1,4 @@
-//! Which offset is the last one of each key: hashes of keys in a table of a fixed size.
+//! Which offset is the last one of each key: hashes of keys in a table of a fixed size. Pure.
 //!
 //! - Memory is bounded: 24 bytes an entry, and no more entries than the load factor allows. A full map refuses new keys
 //!   and goes on to take later offsets of the ones it has.

@@ -1,4 +1,4 @@
-//! Which part of a log may be cleaned, and whether it pays.
+//! Which part of a log may be cleaned, and whether it pays. Pure.
 //!
 //! - The clean part ends at the first dirty offset; the dirty part goes on from there, segment by segment, to the first
 //!   segment that must not be touched: one that reaches beyond what is stable, that is too young, or the active one.

@@ -1,4 +1,4 @@
-//! Which records stay, batch by batch.
+//! Which records stay, batch by batch. Pure.
 //!
 //! - Of the records of a key the one with the highest offset stays. A tombstone stays until the delete horizon that the
 //!   first round to meet it writes into its batch (KIP-534); so does a marker that nobody needs. R10: both also stay until every

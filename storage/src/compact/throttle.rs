@@ -1,4 +1,4 @@
-//! `log.cleaner.io.max.bytes.per.second`: how long to wait after so many bytes.
+//! `log.cleaner.io.max.bytes.per.second`: how long to wait after so many bytes. Pure.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Which batches belong to aborted transactions, and which markers nobody needs any more.
+//! Which batches belong to aborted transactions, and which markers nobody needs any more. Pure.
 //!
 //! - Data of an aborted transaction goes with the first round that meets it. Its marker stays for as long as a batch of
 //!   it was met in the same round, empty or not: without the marker a reader would take the transaction for open.
