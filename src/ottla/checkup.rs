@@ -28,6 +28,7 @@ use crate::config::agreement::{self, SIDELINE_ENABLE};
 use crate::metadata::record::CHECKUPS_SINCE;
 use crate::metadata::{BrokerId, ImageVersion, Incarnation, MetadataImage, Overrides};
 use crate::quorum::{Carriers, broker_id, member_of};
+use crate::task;
 use crate::telemetry::clock;
 use crate::telemetry::problems::{Code, Problem};
 use diagnosis::{BROKEN_FOR, Lasting};
@@ -85,8 +86,8 @@ impl Checkups {
 
     /// Runs until the node must stop, and returns the reason.
     pub(crate) async fn run(self: Arc<Self>) -> String {
-        tokio::spawn(leading::run(self.clone()));
-        tokio::spawn(time::run(self.clone()));
+        task::spawn(leading::run(self.clone()));
+        task::spawn(time::run(self.clone()));
         let (mut reporter, mut hang) = (Reporter::new(&self.broker), Lasting::default());
         loop {
             let (metrics, image) = (self.raft.metrics(), self.broker.metadata.image());
@@ -147,7 +148,7 @@ impl Checkups {
         for (id, peer) in others {
             if let Some(sent) = links.begin(id, Port::Quorum) {
                 let own = self.clone();
-                tokio::spawn(async move {
+                task::spawn(async move {
                     let answer = own.call(&peer).await;
                     own.links().end(id, sent, answer.is_some());
                     if let Some(bytes) = answer {
@@ -162,7 +163,7 @@ impl Checkups {
             }
             if let Some(sent) = links.begin(id, Port::InterBroker) {
                 let own = self.clone();
-                tokio::spawn(async move {
+                task::spawn(async move {
                     let has_answered = own.broker.reaches(id).await;
                     own.links().end(id, sent, has_answered);
                 });

@@ -20,6 +20,7 @@ use crate::config::{NodeConfig, Secret};
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::security::ClientSecurity;
+use crate::task;
 
 pub use ottla_cli::Outcome;
 pub use ottla_client::RelayError;
@@ -153,7 +154,7 @@ impl Console {
 
 async fn run_all(mut jobs: mpsc::Receiver<Job>) {
     while let Some((runner, invocation, mut answer)) = jobs.recv().await {
-        tokio::task::spawn_local(async move {
+        task::spawn_local(async move {
             let outcome = tokio::select! {
                 outcome = runner(invocation) => outcome,
                 () = answer.closed() => return,

@@ -35,6 +35,7 @@ use crate::metadata::{BrokerEpoch, BrokerId, Publisher};
 use crate::replica::ReplicaKey;
 use crate::replica::following::{self, FetchOrder, FetchOrders};
 use crate::security::ClientSecurity;
+use crate::task;
 use crate::telemetry::problems::Problems;
 use crate::throttle::Throttle;
 
@@ -180,7 +181,7 @@ async fn deal(
         followed.insert(key, leader);
         let task = leaders.entry(leader).or_insert_with(|| {
             let (task, orders) = following::queue();
-            tokio::spawn(leader::run(settings.clone(), leader.0, orders));
+            task::spawn(leader::run(settings.clone(), leader.0, orders));
             task
         });
         let _ = task.send(order);

@@ -35,6 +35,7 @@ use crate::monitor::Monitor;
 use crate::net::Listener;
 use crate::net::strangers::Strangers;
 use crate::security::{Security, tls};
+use crate::task;
 use guard::{Client, Guard};
 use hosts::Hosts;
 use routes::Routes;
@@ -81,7 +82,7 @@ impl HttpServer {
         let scheme = if config.has_tls { "https" } else { "http" };
         let has_console = config.console != ConsoleMode::Off;
         if has_console {
-            runtime.spawn(monitor.clone().record_lag());
+            task::spawn_on(runtime.handle(), monitor.clone().record_lag());
         }
         let routes = Arc::new(Routes::new(
             Hosts::new(hosts),

@@ -17,6 +17,7 @@ pub mod node;
 mod offline;
 pub mod quorum;
 mod relay;
+mod task;
 pub mod testing;
 mod tiering;
 

@@ -60,6 +60,7 @@ use crate::findings::FindingsFile;
 use crate::metadata::ImageVersion;
 use crate::metadata::mirror::{Mirror, MirrorState};
 use crate::quorum::{Carriers, Roster};
+use crate::task;
 use copier::Copier;
 use local::Local;
 use status::Scope;
@@ -131,7 +132,7 @@ impl Mirrors {
             let mut next = self.first_call;
             loop {
                 if let Some(call) = next {
-                    tokio::task::spawn_local(agent.clone().answer(call));
+                    task::spawn_local(agent.clone().answer(call));
                 }
                 next = self.calls.recv().await;
             }

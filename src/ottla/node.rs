@@ -32,6 +32,7 @@ use crate::replica::replicas::Outbound;
 use crate::replica::{ReplicaMap, Replicas, following, isr_change, worker};
 use crate::security::access::is_enforced;
 use crate::security::{Security, SetupError};
+use crate::task;
 use crate::telemetry::counters::Counters;
 
 mod background;
@@ -552,23 +553,24 @@ fn take_role(
     ending: Endings,
 ) -> Option<Lifecycle> {
     let (runtime, channel) = (quorum.runtime(), broker.admin.channel().clone());
-    runtime.spawn(controller_role::keep_contact(
-        broker.clone(),
-        quorum.admission(),
-        ending.clone(),
-    ));
+    task::spawn_on(
+        runtime,
+        controller_role::keep_contact(broker.clone(), quorum.admission(), ending.clone()),
+    );
     if !broker.config.roles.is_broker {
         broker
             .peers
             .get_or_init(|| Box::new(quorum.relayed_peers()));
         return None;
     }
-    runtime.spawn(alter_partition::run(
-        broker.clone(),
-        channel.clone(),
-        proposed,
-    ));
-    runtime.spawn(assign_replicas::run(broker.clone(), channel.clone()));
+    task::spawn_on(
+        runtime,
+        alter_partition::run(broker.clone(), channel.clone(), proposed),
+    );
+    task::spawn_on(
+        runtime,
+        assign_replicas::run(broker.clone(), channel.clone()),
+    );
     let on_end = Box::new(move |end| {
         ending.end(match end {
             End::Fatal(reason) => Ending::Fatal(reason),

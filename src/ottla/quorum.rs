@@ -38,6 +38,7 @@ use uuid::Uuid;
 use crate::config::Peer;
 use crate::metadata::BrokerId;
 use crate::net::{ConnectionLimits, ConnectionQuota, Guard, Listener, ListenerConfig, Server};
+use crate::task;
 
 use crate::security::{ClientSecurity, Policy};
 use application::Application;
@@ -344,24 +345,24 @@ impl QuorumMember {
         let keeper = Keeper::new(raft.clone(), search.asking, search.config.leaving, registry);
         search.doors.admit_through(&keeper);
         let (admitted, admission) = watch::channel(Admission::Pending);
-        tokio::spawn(keeper::say_who_leads(raft.clone()));
-        let mut tasks = vec![tokio::spawn(majority::watch(raft.clone()))];
+        task::spawn(keeper::say_who_leads(raft.clone()));
+        let mut tasks = vec![task::spawn(majority::watch(raft.clone()))];
         if server.is_some() {
-            tasks.push(tokio::spawn(keeper.clone().run()));
+            tasks.push(task::spawn(keeper.clone().run()));
             let named = joining.seeds.iter().chain(&keeper.asking.peers);
             tasks.extend(
                 named.map(|it| {
-                    tokio::spawn(following::greet_if_absent(keeper.clone(), it.address()))
+                    task::spawn(following::greet_if_absent(keeper.clone(), it.address()))
                 }),
             );
-            tasks.push(tokio::spawn(following::run(
+            tasks.push(task::spawn(following::run(
                 keeper.clone(),
                 search.config.identity,
                 would_found,
             )));
-            tasks.extend(has_registry.then(|| tokio::spawn(joining.run(keeper.clone(), admitted))));
+            tasks.extend(has_registry.then(|| task::spawn(joining.run(keeper.clone(), admitted))));
         } else {
-            tasks.push(tokio::spawn(following::say_if_cut_off(raft.clone())));
+            tasks.push(task::spawn(following::say_if_cut_off(raft.clone())));
         }
         Ok(Self {
             raft,

@@ -34,12 +34,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use futures_util::FutureExt;
 use ottla_client::remote::RemoteStatus;
 use ottla_remote::{Error, Quorum, Result, Traffic, async_trait};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
-use tokio::task::spawn_local;
 
 pub(crate) use self::connection::{CHECKED, check_new_url};
 use crate::broker::Broker;
@@ -49,6 +47,7 @@ use crate::metadata::{ImageVersion, MetadataImage};
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::relay::Relay;
+use crate::task;
 use crate::telemetry::problems::Reporter;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::update_remote::UpdateRemoteRequest;
@@ -136,17 +135,17 @@ impl Service {
             restores: restore::Restores::default(),
             verifier: verification::Verifier::default(),
         });
-        spawn(unreadable::load(agent.clone()).await);
-        spawn(losses::load(agent.clone()).await);
-        spawn(verification::run(agent.clone()));
-        spawn(restore::run(agent.clone()));
-        spawn(connection::keep(agent.clone()));
-        spawn(rounds::run(agent.clone()));
-        spawn(transfers::follow_settings(agent.clone()));
-        spawn(downloads::run(agent.clone()));
-        spawn(scheduler::run(agent.clone()));
+        task::spawn_local(unreadable::load(agent.clone()).await);
+        task::spawn_local(losses::load(agent.clone()).await);
+        task::spawn_local(verification::run(agent.clone()));
+        task::spawn_local(restore::run(agent.clone()));
+        task::spawn_local(connection::keep(agent.clone()));
+        task::spawn_local(rounds::run(agent.clone()));
+        task::spawn_local(transfers::follow_settings(agent.clone()));
+        task::spawn_local(downloads::run(agent.clone()));
+        task::spawn_local(scheduler::run(agent.clone()));
         let reporter = agent.clone();
-        spawn(async move {
+        task::spawn_local(async move {
             loop {
                 reporter.cuts.forget_abandoned();
                 reporter.publish();
@@ -156,7 +155,7 @@ impl Service {
         let mut next = self.first_call;
         loop {
             if let Some(call) = next {
-                spawn(agent.clone().answer(call));
+                task::spawn_local(agent.clone().answer(call));
             }
             next = self.calls.recv().await;
         }
@@ -173,11 +172,6 @@ fn unchecked(is_checking: bool) -> Vec<String> {
         is_checking
             .then(|| "the object store has not been checked for missing objects yet".to_owned()),
     )
-}
-
-/// Boxing the task keeps the runtime's generic code from being compiled once for each.
-fn spawn(task: impl Future<Output = ()> + 'static) {
-    spawn_local(task.boxed_local());
 }
 
 /// Runs work that waits for a disk, or takes long, on another thread. It has a pool of its own, because a `file://` store that

@@ -16,6 +16,7 @@ use crate::controller::command::Checkup;
 use crate::metadata::image::Ailment;
 use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage};
 use crate::quorum::node_id;
+use crate::task;
 use crate::telemetry::problems::{Code, Problem};
 
 /// The pause between two diagnoses for each node, because a diagnosis looks at every pair of nodes.
@@ -183,7 +184,7 @@ impl Reign {
             let order = checkups.broker.admin.quorum.order(Order::Transfer {
                 to: Some(node_id(to)),
             });
-            self.transfer = Some(tokio::spawn(async {
+            self.transfer = Some(task::spawn(async {
                 if let Err(error) = order.await {
                     tracing::info!(%error, "the transfer of the quorum's leadership was not confirmed");
                 }

@@ -13,6 +13,7 @@ use super::{Checkups, Reporter, live_nodes};
 use crate::findings::FindingsFile;
 use crate::metadata::BrokerId;
 use crate::metadata::record::CHECKUPS_SINCE;
+use crate::task;
 use crate::telemetry::clock::{self, Jumps};
 use crate::telemetry::problems::{Code, Problem};
 
@@ -44,7 +45,7 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
     }
     // A slow disk must not delay a verdict.
     let (to_store, mut due) = watch::channel(file.saved.get(KEY).cloned().unwrap_or_default());
-    tokio::spawn(async move {
+    task::spawn(async move {
         while due.changed().await.is_ok() {
             let stored = due.borrow_and_update().clone();
             file.save(BTreeMap::from([(KEY.to_owned(), stored)])).await;

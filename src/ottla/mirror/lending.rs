@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use ottla_storage::{LogView, Offset};
-use tokio::task::{spawn_blocking, spawn_local};
+use tokio::task::spawn_blocking;
 
 use super::copier::leader_of;
 use super::local::find;
@@ -22,6 +22,7 @@ use crate::metadata::mirror::MirrorState;
 use crate::replica::repair::Lent;
 use crate::replica::view::View;
 use crate::replica::{Replica, ReplicaKey};
+use crate::task;
 
 /// Each piece becomes a segment of its own.
 const PIECE_BYTES_MAX: i32 = 8 << 20;
@@ -31,7 +32,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
     let mut loans = broker.loans();
     while let Some(loan) = loans.recv().await {
         let broker = broker.clone();
-        spawn_local(async move {
+        task::spawn_local(async move {
             let lent = lend(&broker, loan.key, loan.hole).await;
             drop(loan.answer.send(lent.map_err(|error| error.to_string())));
         });

@@ -32,6 +32,7 @@ use crate::net::{
     Server,
 };
 use crate::security::{Policy, principal};
+use crate::task;
 use crate::telemetry::problems::Problems;
 
 /// How long requests in flight may take once the node stops.
@@ -183,7 +184,7 @@ impl CoreStart for CoreServices {
     fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Dispatcher> {
         let core = Core::start();
         self.broker.metrics.add_core();
-        tokio::task::spawn_local(self.broker.pulses.add().beat());
+        task::spawn_local(self.broker.pulses.add().beat());
         let anonymous: Arc<str> = principal::ANONYMOUS.into();
         Box::new(move |peer| {
             let connection = ConnectionContext::new(self.listener.clone(), peer, anonymous.clone());

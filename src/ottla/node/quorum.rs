@@ -45,6 +45,7 @@ use crate::quorum::{
     Roster,
 };
 use crate::security::{ClientSecurity, Security};
+use crate::task;
 use crate::telemetry::counters::Counters;
 
 /// Where the quorum's log lies in the metadata directory.
@@ -209,8 +210,9 @@ impl QuorumThread {
             process,
         );
         let (running, endings) = (checkups.clone().run(), self.endings.clone());
-        self.runtime
-            .spawn(async move { endings.end(Ending::Fatal(running.await)) });
+        task::spawn_on(&self.runtime, async move {
+            endings.end(Ending::Fatal(running.await));
+        });
         checkups
     }
 
@@ -251,7 +253,7 @@ impl QuorumThread {
     ) -> Result<(), StartError> {
         let (answer, answered) = sync_channel(1);
         let endings = self.endings.clone();
-        self.runtime.spawn(async move {
+        task::spawn_on(&self.runtime, async move {
             let outcome = tokio::select! {
                 biased;
                 ending = endings.ended() => Err(StartError::Ended(ending)),
@@ -269,7 +271,7 @@ impl QuorumThread {
         what: impl Future<Output = ()> + Send + 'static,
     ) {
         let (answer, answered) = sync_channel(1);
-        self.runtime.spawn(async move {
+        task::spawn_on(&self.runtime, async move {
             let _ = answer.send(tokio::time::timeout(patience, what).await.is_ok());
         });
         let _ = answered.recv();
@@ -349,9 +351,9 @@ fn run(
     local.block_on(runtime, async {
         let endings = setup.endings.clone();
         // From here on a node that waits for others can be told to end.
-        tokio::task::spawn_local(tell_of_signals(endings.clone()));
+        task::spawn_local(tell_of_signals(endings.clone()));
         if endings.owns_process {
-            tokio::task::spawn_local(tell_counters(setup.counters.clone()));
+            task::spawn_local(tell_counters(setup.counters.clone()));
         }
         let member = tokio::select! {
             biased;
@@ -360,7 +362,7 @@ fn run(
         };
         match member {
             Ok((handles, member)) => {
-                tokio::task::spawn_local(tell_of_fatal(member.raft.clone(), endings));
+                task::spawn_local(tell_of_fatal(member.raft.clone(), endings));
                 started(Ok(handles));
                 let _ = stopped.await;
                 member.stop().await;
@@ -417,19 +419,19 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     };
     let old_brokers = OldBrokers::new(&publisher.image(), member.left_behind.clone());
     if !snapshot_interval.is_zero() {
-        tokio::task::spawn_local(take_snapshots(member.raft.clone(), snapshot_interval));
+        task::spawn_local(take_snapshots(member.raft.clone(), snapshot_interval));
     }
-    tokio::task::spawn_local(write_anew(member.raft.clone(), publisher.clone(), lowered));
-    tokio::task::spawn_local(old_secrets.run(member.raft.clone(), mirror_writes));
+    task::spawn_local(write_anew(member.raft.clone(), publisher.clone(), lowered));
+    task::spawn_local(old_secrets.run(member.raft.clone(), mirror_writes));
     let quorum = RaftQuorum::new(member.raft.clone());
     let (measured, sizes) = watch::channel(None);
-    tokio::task::spawn_local(log_sizes::run(
+    task::spawn_local(log_sizes::run(
         (member.raft.clone(), publisher.clone()),
         (settings.clone(), brokers),
         measured,
     ));
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);
-    tokio::task::spawn_local(driver.counting(counters).with_sizes(sizes).run());
+    task::spawn_local(driver.counting(counters).with_sizes(sizes).run());
     let handles = Handles {
         cluster: member.cluster,
         controller,

@@ -17,7 +17,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use serde::{Deserialize, Serialize};
 
 use super::partition::{CHUNK_BYTES, Partition, offset};
-use super::{Agent, local, rounds, spawn};
+use super::{Agent, local, rounds};
 use crate::broker::apply::partition_config;
 use crate::broker::transactions::HeldMarkers;
 use crate::clock;
@@ -25,6 +25,7 @@ use crate::metadata::mirror::NO_MIRROR;
 use crate::metadata::remote::{BackupRef, GENERATION_MARGIN, RemoteLog};
 use crate::metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
 use crate::replica::ReplicaKey;
+use crate::task;
 
 /// An attempt is dropped if its director has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -229,7 +230,7 @@ impl Attempt {
     fn start(self: &Rc<Self>, work: LocalBoxFuture<'static, Result<()>>) {
         let ((work, handle), attempt) = (abortable(work), self.clone());
         self.work.replace(Some(handle));
-        spawn(async move {
+        task::spawn_local(async move {
             attempt
                 .failure
                 .replace(work.await.ok().and_then(Result::err));

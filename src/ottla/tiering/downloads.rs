@@ -19,11 +19,12 @@ use tokio::time::{sleep, timeout};
 
 use super::partition::{CHUNK_BYTES, offset};
 use super::problems::Subject;
-use super::{Agent, aside, local, spawn, transfers};
+use super::{Agent, aside, local, transfers};
 use crate::broker::Broker;
 use crate::broker::remote::cache::{Need, Place, Stored};
 use crate::clock;
 use crate::replica::ReplicaKey;
+use crate::task;
 
 /// The name that each file of the cache has for a moment. A file without a name needs no cleaning up after a crash.
 const NEW_FILE: &str = "remote-cache.tmp";
@@ -48,7 +49,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
         for (place, ahead) in wishes {
             if serving.borrow().len() < WISHES_MAX && serving.borrow_mut().insert(place) {
                 let (agent, serving) = (agent.clone(), serving.clone());
-                spawn(async move {
+                task::spawn_local(async move {
                     let is_begun = serve(&agent, place, ahead).await;
                     serving.borrow_mut().remove(&place);
                     if !is_begun {
@@ -135,8 +136,8 @@ async fn serve(agent: &Rc<Agent>, (key, wanted_lineage, at): Place, ahead: usize
         match need {
             Need::Room => break,
             Need::Nothing => {}
-            Need::Download(evicted) => spawn(download(agent, place, chunk, evicted)),
-            Need::Verification(stored) => spawn(async move {
+            Need::Download(evicted) => task::spawn_local(download(agent, place, chunk, evicted)),
+            Need::Verification(stored) => task::spawn_local(async move {
                 let verified = aside(move || verify(&*stored.file, &chunk).map(|()| stored)).await;
                 agent
                     .broker

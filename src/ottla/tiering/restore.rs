@@ -19,11 +19,12 @@ pub(super) use self::choice::begin;
 use super::partition::Partition;
 use super::problems::Subject;
 use super::steps::{Step, parsed};
-use super::{Agent, local, spawn};
+use super::{Agent, local};
 use crate::clock;
 use crate::metadata::TopicId;
 use crate::metadata::remote::RemoteChange;
 use crate::replica::ReplicaKey;
+use crate::task;
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -60,7 +61,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
                 .borrow_mut()
                 .entry(topic.id().to_bytes())
                 .or_insert_with(|| {
-                    spawn(work_on(agent.clone(), topic.id()));
+                    task::spawn_local(work_on(agent.clone(), topic.id()));
                     BTreeMap::new()
                 });
         }

@@ -16,8 +16,9 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::partition::Partition;
 use super::problems::Subject;
-use super::{Agent, local, spawn, unreadable};
+use super::{Agent, local, unreadable};
 use crate::replica::ReplicaKey;
+use crate::task;
 
 /// The partitions that are visited at once, and those that use the store at once.
 const VISITS_MAX: usize = 8;
@@ -147,7 +148,7 @@ async fn visit(agent: &Rc<Agent>, partition: Partition) {
     } else if lane.turn.try_lock().is_ok()
         && (survey.has_expired_chunk() || agent.problems.of(Subject::Store).is_none())
     {
-        spawn(async move {
+        task::spawn_local(async move {
             loop {
                 let stepped = step(&agent, &partition, 0).await;
                 agent.problems.note(

@@ -19,11 +19,12 @@ use tokio::sync::{Mutex, Notify};
 use super::cut::Anew;
 use super::problems::Subject;
 use super::steps::Step;
-use super::{Agent, backup, local, prefix, restore, spawn, sweeps, verification};
+use super::{Agent, backup, local, prefix, restore, sweeps, verification};
 use crate::clock;
 use crate::controller::command::RemoteError;
 use crate::duty::broker_in_charge;
 use crate::metadata::record::{REMOTE_SINCE, STAMPS_SINCE};
+use crate::task;
 use crate::telemetry::listing::sentences;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -207,7 +208,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
             && agent.connection().is_ok()
             && !std::mem::replace(&mut has_greeted, true)
         {
-            spawn(mention_earlier_backups(agent.clone()));
+            task::spawn_local(mention_earlier_backups(agent.clone()));
         }
         if check_at <= clock::mono() && agent.problems.of(Subject::Store).is_none() {
             if sweeps::check(&agent).await {
@@ -233,7 +234,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
                 });
             };
             if is_long {
-                spawn(job);
+                task::spawn_local(job);
             } else {
                 job.await;
             }

@@ -6,8 +6,9 @@ use std::rc::Rc;
 use ottla_remote::Window;
 use tokio::sync::Semaphore;
 
-use super::{Agent, spawn};
+use super::Agent;
 use crate::clock;
+use crate::task;
 use crate::throttle::Throttle;
 
 #[derive(Default)]
@@ -26,7 +27,7 @@ pub(super) async fn follow_settings(agent: Rc<Agent>) {
         agent.transfers.download_rate.set(settings.download_rate);
         if let Some(connection) = agent.connection.borrow().clone() {
             connection.cloud.limit_uploads(settings.uploads);
-            spawn(async move {
+            task::spawn_local(async move {
                 resize(
                     &connection.bucket.uploads,
                     &connection.upload_permits,

@@ -25,6 +25,7 @@ use crate::quorum::hello::{Expected, Hello, HelloError};
 use crate::quorum::node_id;
 use crate::quorum::roster::{Roster, Verdict};
 use crate::security::ClientSecurity;
+use crate::task;
 use crate::wire::private::{PrivateApi, PrivateRequest, answer_body};
 
 /// How long a node may take to say who it is.
@@ -138,7 +139,7 @@ impl Link {
         }
         let (opened, opening) = watch::channel(None);
         let link = Arc::clone(self);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let outcome = link.open().await;
             opened.send_replace(Some(outcome.map(Arc::new).map_err(Arc::new)));
         });
