@@ -212,7 +212,8 @@ mod tests {
 
     #[test]
     fn variables_are_named_unless_ottla_reads_them_or_kubernetes_sets_them() {
-        let env = "KAFKA_CREATE_TOPICS=a:1:1 KAFKA_ADVERTISED_PORT=1 KAFKA_HEAP_OPTS=x KAFKA_NUM_PARTITONS=3 KAFKA_CLUSTER_ID=a KAFKA_SERVICE_HOST=a KAFKA_OPTS=x";
+        let env = "KAFKA_CREATE_TOPICS=a:1:1 KAFKA_ADVERTISED_PORT=1 KAFKA_HEAP_OPTS=x KAFKA_NUM_PARTITONS=3 \
+             KAFKA_CLUSTER_ID=a KAFKA_SERVICE_HOST=a KAFKA_OPTS=x";
         assert_eq!(
             named("", env, ""),
             "!KAFKA_NUM_PARTITONS !KAFKA_CREATE_TOPICS !KAFKA_ADVERTISED_PORT KAFKA_HEAP_OPTS"

@@ -48,7 +48,8 @@ impl Module {
         ConfigError::refused(
             key,
             format!(
-                "names {class}, a Java class that ottla has no equivalent of: use Kafka's PlainLoginModule, ScramLoginModule or OAuthBearerLoginModule"
+                "names {class}, a Java class that ottla has no equivalent of: use Kafka's \
+                 PlainLoginModule, ScramLoginModule or OAuthBearerLoginModule"
             ),
         )
     }
@@ -60,8 +61,16 @@ pub(super) fn options(line: &str) -> Result<Options, ConfigError> {
     match <[Module; 1]>::try_from(modules) {
         Ok([module]) if module.has_equivalent() => Ok(module.options),
         Ok([module]) => Err(module.refusal(KEY)),
-        Err(modules) if modules.is_empty() => Err(conflict(KEY, "is not of the form `CLASS required name=\"value\" ...;`: check its quotes".to_owned())),
-        Err(_) => Err(conflict(KEY, "has several login modules: give each mechanism its own line, in listener.name.LISTENER.MECHANISM.sasl.jaas.config".to_owned())),
+        Err(modules) if modules.is_empty() => Err(conflict(
+            KEY,
+            "is not of the form `CLASS required name=\"value\" ...;`: check its quotes".to_owned(),
+        )),
+        Err(_) => Err(conflict(
+            KEY,
+            "has several login modules: give each mechanism its own line, in \
+             listener.name.LISTENER.MECHANISM.sasl.jaas.config"
+                .to_owned(),
+        )),
     }
 }
 
@@ -74,7 +83,10 @@ pub(super) struct File {
 impl File {
     pub(super) fn read(path: &Path) -> Result<Self, ConfigError> {
         let sections = syntax::sections(&file::read_text(path)?).map_err(|line| {
-            let reason = format!("line {line} does not fit the form `SECTION {{ CLASS required name=\"value\" ...; }};`: check its quotes and semicolons");
+            let reason = format!(
+                "line {line} does not fit the form `SECTION {{ CLASS required name=\"value\" \
+                 ...; }};`: check its quotes and semicolons"
+            );
             file::syntax(path, &reason)
         })?;
         let path = path.to_owned();
@@ -121,7 +133,10 @@ impl File {
             .filter(|one| one.kind() == kind || !one.class.contains('.'));
         let options = own.flat_map(|one| &one.options).map(|(name, value)| {
             let value = jvm.expand(value).ok_or_else(|| {
-                let reason = format!("the option {name} has a placeholder that no -D option in KAFKA_OPTS defines; config providers do not apply to JAAS files");
+                let reason = format!(
+                    "the option {name} has a placeholder that no -D option in KAFKA_OPTS defines; \
+                     config providers do not apply to JAAS files"
+                );
                 ConfigError::refused(&place, reason)
             })?;
             Ok((name.clone(), value))

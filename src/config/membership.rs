@@ -83,7 +83,8 @@ impl MembershipConfig {
         let mut join = parse_servers(JOIN, &text(JOIN))?;
         if !join.is_empty() && !peers.is_empty() {
             let reason = format!(
-                "--join enters a running cluster, and --peers ({VOTERS} or {SERVERS}) names the nodes that create one: give only one of them"
+                "--join enters a running cluster, and --peers ({VOTERS} or {SERVERS}) names the \
+                 nodes that create one: give only one of them"
             );
             return Err(conflict(JOIN, reason));
         }

@@ -375,7 +375,12 @@ impl NodeConfig {
                 path.display()
             )
         }));
-        warnings.extend(self.membership.roles_overruled.map(|reason| format!("process.roles has no effect, and this node is both broker and controller, because {reason}")));
+        warnings.extend(self.membership.roles_overruled.map(|reason| {
+            format!(
+                "process.roles has no effect, and this node is both broker \
+             and controller, because {reason}"
+            )
+        }));
         warnings
     }
 

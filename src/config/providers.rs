@@ -135,7 +135,8 @@ impl Providers<'_> {
         if !self.is_listed(alias) {
             // The text may be part of a password, so the error does not repeat it.
             return Err(format!(
-                "has a placeholder ${{PROVIDER:...}} whose provider is not listed in {KEY}. For ${{env:NAME}}, add {KEY}=env and {KEY}.env.class={PACKAGE}EnvVarConfigProvider"
+                "has a placeholder ${{PROVIDER:...}} whose provider is not listed in {KEY}. For ${{env:NAME}}, add \
+                 {KEY}=env and {KEY}.env.class={PACKAGE}EnvVarConfigProvider"
             ));
         }
         let class = self.setting(alias, "class");
@@ -164,7 +165,8 @@ impl Providers<'_> {
                 file::read_value(&self.allowed(alias, path)?.join(key)).map_err(unreadable)
             }
             _ => Err(format!(
-                "uses the provider {class}, a Java class that ottla has no equivalent of: put the value into a file or a variable, and use {PACKAGE}DirectoryConfigProvider, FileConfigProvider or EnvVarConfigProvider"
+                "uses the provider {class}, a Java class that ottla has no equivalent of: put the value into a file \
+                 or a variable, and use {PACKAGE}DirectoryConfigProvider, FileConfigProvider or EnvVarConfigProvider"
             )),
         }
     }
@@ -173,7 +175,12 @@ impl Providers<'_> {
         const ALLOWED: &str = "param.allowlist.pattern";
         if let Some(pattern) = self.setting(alias, ALLOWED) {
             let pattern = Regex::new(&format!("^(?:{pattern})$"));
-            let pattern = pattern.map_err(|_| format!("uses {KEY}.{alias}.{ALLOWED}, which is not a regular expression without lookaround"))?;
+            let pattern = pattern.map_err(|_| {
+                format!(
+                    "uses {KEY}.{alias}.{ALLOWED}, which is not a regular \
+                 expression without lookaround"
+                )
+            })?;
             if !pattern.is_match(name) {
                 return Err(format!(
                     "needs the variable {name}, which {KEY}.{alias}.{ALLOWED} does not allow"

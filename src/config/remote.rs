@@ -156,7 +156,8 @@ impl RemoteConfig {
 
     /// The reasons never quote a value, because a malformed address may contain a password.
     fn check(&self, switch: Option<&str>) -> Result<(), (&'static str, &'static str)> {
-        const NO_STORE: &str = "this needs an object store: set remote.storage.url to s3://BUCKET, gs://BUCKET, az://CONTAINER or file:///PATH";
+        const NO_STORE: &str = "this needs an object store: set remote.storage.url to s3://BUCKET, \
+             gs://BUCKET, az://CONTAINER or file:///PATH";
         if let Some(endpoint) = &self.endpoint {
             check_endpoint(endpoint).map_err(|reason| (ENDPOINT, reason))?;
         }

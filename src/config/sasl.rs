@@ -141,7 +141,8 @@ fn is_unexpanded(value: &str) -> bool {
 /// Whoever can read the configuration knows a password that is only the name of a variable.
 pub(crate) fn check_password(key: &str, password: &str) -> Result<(), ConfigError> {
     if is_unexpanded(password) {
-        let reason = "has a password of a form such as ${NAME}, which nothing has replaced: write ${env:NAME} and set config.providers (docs/security.md)";
+        let reason = "has a password of a form such as ${NAME}, which nothing has replaced: write ${env:NAME} \
+             and set config.providers (docs/security.md)";
         return Err(ConfigError::refused(key, reason));
     }
     Ok(())

@@ -221,7 +221,8 @@ fn require_node_certificates(
     }
     if tls.trust.is_none() {
         let reason = format!(
-            "the quorum's listener {listener} asks nodes for a certificate: name a file with the certificates that sign them; or, {QUORUM_CHOICES}"
+            "the quorum's listener {listener} asks nodes for a certificate: name a file with the \
+             certificates that sign them; or, {QUORUM_CHOICES}"
         );
         return Err(conflict("ssl.truststore.location", reason));
     }

@@ -10,7 +10,8 @@ use super::security::{Lookup, Secret};
 use super::security_keys::{self, LISTENER_PREFIX};
 
 /// The ways to run the quorum's port with TLS and without client certificates.
-pub const QUORUM_CHOICES: &str = "to do without client certificates, give all nodes the same --secret-file, use SASL_SSL on that port, or set cluster.allow.unauthenticated.nodes=true";
+pub const QUORUM_CHOICES: &str = "to do without client certificates, give all nodes the same --secret-file, use SASL_SSL on that \
+     port, or set cluster.allow.unauthenticated.nodes=true";
 
 /// The settings that say where a listener's certificates are. `kafka-configs` can change them for one listener of one node.
 const STORE_KEYS: [&str; 11] = [

@@ -208,7 +208,8 @@ pub enum TopicConfigError {
     SchemasLevel { key: String },
     /// Retention or a power cut would lose schemas, and the registry reads only one partition.
     #[error(
-        "With schema.registry.managed=true, the topic _schemas must have one partition and the settings cleanup.policy=compact and flush.on.ack=true."
+        "With schema.registry.managed=true, the topic _schemas must have one partition and the \
+         settings cleanup.policy=compact and flush.on.ack=true."
     )]
     RegistryTopic,
 }
@@ -345,7 +346,8 @@ impl TopicConfig {
     /// Tells somebody who has set `key`, which is `flush.messages` or its broker setting, how ottla differs from Kafka.
     pub fn flush_notice(key: &str) -> String {
         format!(
-            "{key} starts an fsync, but unlike Kafka, ottla acknowledges the write without waiting for it; only flush.on.ack=true waits for the disk"
+            "{key} starts an fsync, but unlike Kafka, ottla acknowledges the write without waiting for \
+             it; only flush.on.ack=true waits for the disk"
         )
     }
 
@@ -536,7 +538,8 @@ mod tests {
             ),
             (
                 ("segment.bytes", "x"),
-                "Invalid value x for configuration segment.bytes: Not a number of type INT; write a whole number, alone or with a unit such as KB, MiB or GiB",
+                "Invalid value x for configuration segment.bytes: Not a number of type INT; write a whole \
+                 number, alone or with a unit such as KB, MiB or GiB",
             ),
             (
                 ("compression.gzip.level", "0"),

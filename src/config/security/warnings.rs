@@ -93,9 +93,21 @@ impl NodeConfig {
             .listeners
             .iter()
             .filter(|one| given == "required" && inherits(one, ClientAuth::None));
-        let mut warnings: Vec<_> = with_sasl.map(|one| format!("{KEY}=required does not apply to the SASL listener {}, as in Kafka: set {}=required to ask its clients for a certificate", one.name, own_key(one))).collect();
+        let mut warnings: Vec<_> = with_sasl
+            .map(|one| {
+                format!(
+                    "{KEY}=required does not apply to the SASL listener {}, as in Kafka: set \
+             {}=required to ask its clients for a certificate",
+                    one.name,
+                    own_key(one)
+                )
+            })
+            .collect();
         if given != "required" && inherits(&self.security.quorum, ClientAuth::Required) {
-            warnings.push(format!("{KEY}={given} does not apply to the quorum's port, where nodes must show a certificate: {QUORUM_CHOICES}"));
+            warnings.push(format!(
+                "{KEY}={given} does not apply to the quorum's port, where nodes must \
+                 show a certificate: {QUORUM_CHOICES}"
+            ));
         }
         warnings
     }
@@ -110,7 +122,12 @@ impl NodeConfig {
                 && !self.is_used(name)
         });
         let mut warnings: Vec<String> = astray
-            .map(|name| format!("{name} has no effect: its prefix must name a listener of this node, and any SASL mechanism, in lower case"))
+            .map(|name| {
+                format!(
+                    "{name} has no effect: its prefix must name a listener of this node, \
+                 and any SASL mechanism, in lower case"
+                )
+            })
             .collect();
         for listener in security.listeners.iter().chain([&security.quorum]) {
             warnings.extend(listener.sasl.unsupported.iter().map(|name| {
@@ -122,7 +139,8 @@ impl NodeConfig {
         }
         if security.allows_unauthenticated_nodes {
             warnings.push(
-                "cluster.allow.unauthenticated.nodes=true: anybody can act as a node; remove it once every node has its certificate or secret"
+                "cluster.allow.unauthenticated.nodes=true: anybody can act as a node; remove it once \
+                 every node has its certificate or secret"
                     .to_owned(),
             );
         }
@@ -168,7 +186,8 @@ impl NodeConfig {
             authorizer.allows_without_acl || authorizer.super_users.contains("User:ANONYMOUS");
         if self.has_other_nodes() && is_anonymous && !may_replicate {
             warnings.push(
-                "followers fetch as User:ANONYMOUS, and are denied unless an ACL allows it ClusterAction: give all nodes the same --secret-file"
+                "followers fetch as User:ANONYMOUS, and are denied unless an ACL allows it \
+                 ClusterAction: give all nodes the same --secret-file"
                     .to_owned(),
             );
         }

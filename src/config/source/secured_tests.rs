@@ -153,7 +153,9 @@ fn a_jaas_file_has_a_section_for_each_listener_or_one_for_all() {
     );
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let listeners = "listeners=OUT://:1,IN://:2\nlistener.security.protocol.map=OUT:SASL_PLAINTEXT,IN:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN";
+    let listeners = "listeners=OUT://:1,IN://:2\n\
+        listener.security.protocol.map=OUT:SASL_PLAINTEXT,IN:SASL_PLAINTEXT\n\
+        sasl.enabled.mechanisms=PLAIN";
     for saved in [text.as_bytes(), windows.as_bytes(), &utf16] {
         let home = Home::with(&[("jaas", saved)]);
         for (flag, options) in [
@@ -260,8 +262,14 @@ fn bitnamis_variables_give_users_and_stores_but_no_default_password() {
         ("certs/kafka.truststore.jks", b""),
         ("passwords", b"1,2\n"),
     ]);
-    let base = "KAFKA_MOUNTED_CONF_DIR=@\nKAFKA_CFG_LISTENERS=SASL_SSL://:1,SSL://:2\nKAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_SSL\nKAFKA_CLIENT_USERS=a;b";
-    let more = "KAFKA_CLIENT_PASSWORDS_FILE=@/passwords\nKAFKA_CERTIFICATE_PASSWORD=hush\nKAFKA_INTER_BROKER_USER=node\nKAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH=requested";
+    let base = "KAFKA_MOUNTED_CONF_DIR=@\n\
+        KAFKA_CFG_LISTENERS=SASL_SSL://:1,SSL://:2\n\
+        KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_SSL\n\
+        KAFKA_CLIENT_USERS=a;b";
+    let more = "KAFKA_CLIENT_PASSWORDS_FILE=@/passwords\n\
+        KAFKA_CERTIFICATE_PASSWORD=hush\n\
+        KAFKA_INTER_BROKER_USER=node\n\
+        KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH=requested";
     let config = home.load("", &format!("{base}\n{more}")).unwrap();
     assert_eq!(users(&config, 0), ["a:1", "b:2"]);
     assert_eq!(config.security.first_users.len(), 2);
