@@ -230,11 +230,27 @@ impl Holders {
         image: &MetadataImage,
         replication_factor: usize,
     ) -> Vec<ConfigEntry> {
-        described(
-            layers,
-            self.topic_overrides(layers, image),
-            replication_factor,
-        )
+        let mut agreed = self.topic_overrides(layers, image);
+        let mut entries = describe::topic_entries(layers, replication_factor);
+        for (entry, key) in entries
+            .iter_mut()
+            .zip(topic_keys::TOPIC_KEYS)
+            .filter(|(it, _)| it.source != ConfigSource::Topic)
+        {
+            if let Some(value) = agreed
+                .remove(&*entry.name)
+                .filter(|it| entry.value.as_ref() != Some(it))
+            {
+                (entry.value, entry.source) = (Some(value), ConfigSource::Static);
+                let winner = key.synonyms.first().map(|it| Synonym {
+                    name: it.broker.to_owned(),
+                    value: entry.value.clone(),
+                    source: entry.source,
+                });
+                entry.synonyms.splice(..0, winner);
+            }
+        }
+        entries
     }
 }
 
@@ -275,33 +291,6 @@ pub fn topic_entries(
     replication_factor: usize,
 ) -> Vec<ConfigEntry> {
     Holders::ALL.topic_entries(layers, image, replication_factor)
-}
-
-fn described(
-    layers: &Layers<'_>,
-    mut agreed: Overrides,
-    replication_factor: usize,
-) -> Vec<ConfigEntry> {
-    let mut entries = describe::topic_entries(layers, replication_factor);
-    for (entry, key) in entries
-        .iter_mut()
-        .zip(topic_keys::TOPIC_KEYS)
-        .filter(|(it, _)| it.source != ConfigSource::Topic)
-    {
-        if let Some(value) = agreed
-            .remove(&*entry.name)
-            .filter(|it| entry.value.as_ref() != Some(it))
-        {
-            (entry.value, entry.source) = (Some(value), ConfigSource::Static);
-            let winner = key.synonyms.first().map(|it| Synonym {
-                name: it.broker.to_owned(),
-                value: entry.value.clone(),
-                source: entry.source,
-            });
-            entry.synonyms.splice(..0, winner);
-        }
-    }
-    entries
 }
 
 /// The defaults of topics and groups that the node with these `layers` uses, by the names of the broker settings.
