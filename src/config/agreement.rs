@@ -11,10 +11,12 @@ use ottla_metadata::{BrokerId, MetadataImage, Overrides, TopicImage};
 
 use crate::describe::{self, ConfigEntry, Synonym};
 use crate::key::list_items;
-use crate::{ConfigSource, Layers, NodeConfig, broker_keys, topic_keys};
+use crate::{
+    ConfigSource, Layers, NodeConfig, broker_keys, remote_keys, security_keys, topic_keys,
+};
 
 /// The setting that turns off sidelining, and the early removal of silent followers from ISRs.
-pub const SIDELINE_ENABLE: &str = "broker.sideline.enable";
+pub const SIDELINE_ENABLE: &str = broker_keys::BROKER_SIDELINE_ENABLE.name;
 
 /// The nodes whose value counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,33 +44,33 @@ enum Safest {
 
 #[rustfmt::skip]
 const SETTINGS: &[(&str, Scope, Safest)] = &[
-    ("allow.everyone.if.no.acl.found", Scope::All, Safest::Own),
-    ("authorizer.class.name", Scope::All, Safest::Own),
-    ("auto.create.topics.enable", Scope::Brokers, Safest::Own),
-    ("backup.enable", Scope::Brokers, Safest::Own),
-    ("backup.retention.ms", Scope::Brokers, Safest::Largest),
-    ("broker.session.timeout.ms", Scope::Given, Safest::Own),
-    (SIDELINE_ENABLE, Scope::Given, Safest::Off),
-    ("default.replication.factor", Scope::Controllers, Safest::Own),
-    ("delete.topic.enable", Scope::Controllers, Safest::Own),
-    ("delete.topic.retention.free.percent", Scope::Brokers, Safest::Smallest),
-    ("delete.topic.retention.ms", Scope::Controllers, Safest::Largest),
-    ("flush.on.ack", Scope::Brokers, Safest::Own),
-    ("log.cleaner.delete.retention.ms", Scope::Brokers, Safest::Largest),
-    ("log.cleaner.min.compaction.lag.ms", Scope::Brokers, Safest::Largest),
-    ("log.cleanup.policy", Scope::Brokers, Safest::Common),
-    ("log.retention.bytes", Scope::Brokers, Safest::Largest),
-    ("log.retention.ms", Scope::Brokers, Safest::Largest),
-    ("message.max.bytes", Scope::Brokers, Safest::Own),
-    ("num.partitions", Scope::Controllers, Safest::Own),
-    ("offsets.retention.minutes", Scope::Brokers, Safest::Largest),
-    ("offsets.topic.replication.factor", Scope::Given, Safest::Own),
-    ("producer.id.expiration.ms", Scope::Brokers, Safest::Own),
-    ("replica.lag.time.max.ms", Scope::Given, Safest::Own),
-    ("super.users", Scope::All, Safest::Own),
-    ("transaction.state.log.replication.factor", Scope::Given, Safest::Own),
-    ("transactional.id.expiration.ms", Scope::Brokers, Safest::Largest),
-    ("unclean.leader.election.enable", Scope::Controllers, Safest::Own),
+    (security_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name, Scope::All, Safest::Own),
+    (security_keys::AUTHORIZER_CLASS_NAME.name, Scope::All, Safest::Own),
+    (broker_keys::AUTO_CREATE_TOPICS_ENABLE.name, Scope::Brokers, Safest::Own),
+    (remote_keys::BACKUP_ENABLE.name, Scope::Brokers, Safest::Own),
+    (remote_keys::BACKUP_RETENTION_MS.name, Scope::Brokers, Safest::Largest),
+    (broker_keys::BROKER_SESSION_TIMEOUT_MS.name, Scope::Given, Safest::Own),
+    (broker_keys::BROKER_SIDELINE_ENABLE.name, Scope::Given, Safest::Off),
+    (broker_keys::DEFAULT_REPLICATION_FACTOR.name, Scope::Controllers, Safest::Own),
+    (broker_keys::DELETE_TOPIC_ENABLE.name, Scope::Controllers, Safest::Own),
+    (broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT.name, Scope::Brokers, Safest::Smallest),
+    (broker_keys::DELETE_TOPIC_RETENTION_MS.name, Scope::Controllers, Safest::Largest),
+    (broker_keys::FLUSH_ON_ACK.name, Scope::Brokers, Safest::Own),
+    (broker_keys::LOG_CLEANER_DELETE_RETENTION_MS.name, Scope::Brokers, Safest::Largest),
+    (broker_keys::LOG_CLEANER_MIN_COMPACTION_LAG_MS.name, Scope::Brokers, Safest::Largest),
+    (broker_keys::LOG_CLEANUP_POLICY.name, Scope::Brokers, Safest::Common),
+    (broker_keys::LOG_RETENTION_BYTES.name, Scope::Brokers, Safest::Largest),
+    (broker_keys::LOG_RETENTION_MS.name, Scope::Brokers, Safest::Largest),
+    (broker_keys::MESSAGE_MAX_BYTES.name, Scope::Brokers, Safest::Own),
+    (broker_keys::NUM_PARTITIONS.name, Scope::Controllers, Safest::Own),
+    (broker_keys::OFFSETS_RETENTION_MINUTES.name, Scope::Brokers, Safest::Largest),
+    (broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name, Scope::Given, Safest::Own),
+    (broker_keys::PRODUCER_ID_EXPIRATION_MS.name, Scope::Brokers, Safest::Own),
+    (broker_keys::REPLICA_LAG_TIME_MAX_MS.name, Scope::Given, Safest::Own),
+    (security_keys::SUPER_USERS.name, Scope::All, Safest::Own),
+    (broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name, Scope::Given, Safest::Own),
+    (broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS.name, Scope::Brokers, Safest::Largest),
+    (broker_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name, Scope::Controllers, Safest::Own),
 ];
 
 impl Safest {
@@ -120,10 +122,12 @@ pub fn declare(config: &NodeConfig) -> Overrides {
     });
     let declared = declared.map(|&(name, ..)| {
         // The order of a list means nothing.
-        let (value, separator) = (
-            own_value(&layers, name),
-            if name == "super.users" { ";" } else { "," },
-        );
+        let value = own_value(&layers, name);
+        let separator = if name == security_keys::SUPER_USERS.name {
+            ";"
+        } else {
+            ","
+        };
         let items: BTreeSet<_> = value.split(separator).map(str::trim).collect();
         (name.to_owned(), Vec::from_iter(items).join(separator))
     });
@@ -298,7 +302,7 @@ pub fn defaults(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
     let of_topics = topic_keys::TOPIC_KEYS
         .iter()
         .filter_map(|it| Some(it.synonyms.first()?.broker));
-    let names = of_topics.chain(["offsets.retention.minutes"]);
+    let names = of_topics.chain([broker_keys::OFFSETS_RETENTION_MINUTES.name]);
     names
         .map(|name| (name.to_owned(), value(layers, image, name)))
         .collect()

@@ -2,6 +2,7 @@
 //!
 //! - Sorted by name. Keys of Kafka that ottla does not act on are in [`unused_keys`]; what ottla will act on and does
 //!   not yet stands here as unused, so that nobody relies on it.
+//! - A constant is public only if another crate reads the setting. Those of the private tables are re-exported here.
 //! - Different from Kafka on purpose: `node.id`, `listeners` and `log.dir` have defaults that work
 //!   without a file (loopback only, because nothing authenticates by default); `min.insync.replicas`,
 //!   `default.replication.factor`, `offsets.topic.replication.factor` and `num.network.threads` have none, because they
@@ -10,8 +11,13 @@
 
 use ottla_metadata::image::{ASSIGNMENTS, Assignments};
 
-use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
-use crate::{registry, remote_keys, security_keys, share_keys, unused_keys};
+use crate::declare::{key, keys};
+use crate::key::{ConfigKey, Kind, Valid};
+use crate::{registry_keys, remote_keys, security_keys, share_keys, unused_keys};
+
+pub use crate::security_keys::{
+    MIRROR_LOGIN_ALLOWLIST, SSL_ALLOW_DN_CHANGES, SSL_ALLOW_SAN_CHANGES,
+};
 
 /// The broker key called `name`, used or not.
 pub fn find(name: &str) -> Option<ConfigKey> {
@@ -20,12 +26,7 @@ pub fn find(name: &str) -> Option<ConfigKey> {
         Err(_) => security_keys::find(name)
             .or_else(|| remote_keys::find(name))
             .or_else(|| share_keys::find(name))
-            .or_else(|| {
-                registry::BROKER_KEYS
-                    .iter()
-                    .find(|key| key.name == name)
-                    .copied()
-            })
+            .or_else(|| registry_keys::find(name))
             .or_else(|| unused_keys::find(name)),
     }
 }
@@ -41,1354 +42,402 @@ pub fn all() -> Vec<ConfigKey> {
     keys.extend(security_keys::SECURITY_KEYS);
     keys.extend(remote_keys::REMOTE_KEYS);
     keys.extend(share_keys::SHARE_KEYS);
-    keys.extend(registry::BROKER_KEYS);
+    keys.extend(registry_keys::REGISTRY_KEYS);
     keys.extend(unused_keys::all());
     keys.sort_by_key(|key| key.name);
     keys
 }
 
-/// The broker keys that ottla acts on, by name, apart from those in [`security_keys`], [`remote_keys`], [`registry`] and [`share_keys`].
-pub static BROKER_KEYS: &[ConfigKey] = &[
-    ConfigKey {
-        name: "advertised.listeners",
-        kind: Kind::List,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The addresses that the broker advertises to clients, one for each listener. By \
-              default, it advertises the addresses in listeners.",
-    },
-    ConfigKey {
-        name: "auto.create.topics.enable",
-        kind: Kind::Boolean,
-        default: Some("true"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Whether the broker creates a missing topic when a client requests its metadata.",
-    },
-    ConfigKey {
-        name: "auto.leader.rebalance.enable",
-        kind: Kind::Boolean,
-        default: Some("true"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Whether the controller moves leadership back to each partition's preferred (first) replica once that replica is in sync again.",
-    },
-    ConfigKey {
-        name: "balance.enable",
-        kind: Kind::Boolean,
-        default: Some("false"),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Whether the controller spreads replicas, their bytes and preferred leaders evenly over the brokers, a few partitions at a time.",
-    },
-    ConfigKey {
-        name: ASSIGNMENTS,
-        kind: Kind::String,
-        default: Some("all"),
-        valid: Valid::OneOf(Assignments::VALUES),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "What the controller may assign to this broker: `all`, `replicas` (it leads only \
-              where no other broker can), or `none`. `ottla broker drain`, `decommission` and \
-              `recommission` set it.",
-    },
-    ConfigKey {
-        name: "broker.heartbeat.interval.ms",
-        kind: Kind::Int,
-        default: Some("2000"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How often a broker sends a heartbeat to the controller.",
-    },
-    ConfigKey {
-        name: "broker.id",
-        kind: Kind::Int,
-        default: Some("-1"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The old name of node.id. If both are set, node.id takes precedence.",
-    },
-    ConfigKey {
-        name: "broker.rack",
-        kind: Kind::String,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The failure domain of this broker: replicas of a partition are spread over racks.",
-    },
-    ConfigKey {
-        name: "broker.session.timeout.ms",
-        kind: Kind::Int,
-        default: Some("9000"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The controller fences a broker that sends no heartbeat for this long. Unless you \
-              set it, a broker that no node can reach is fenced after about a second.",
-    },
-    ConfigKey {
-        name: crate::agreement::SIDELINE_ENABLE,
-        kind: Kind::Boolean,
-        default: Some("true"),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Whether the controller sidelines a broker that is slow or unreachable, and takes \
-              an unresponsive follower out of the in-sync replicas before its session times out.",
-    },
-    ConfigKey {
-        name: "compression.gzip.level",
-        kind: Kind::Int,
-        default: Some("-1"),
-        valid: Valid::BetweenOr(1, 9, -1),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name.",
-    },
-    ConfigKey {
-        name: "compression.lz4.level",
-        kind: Kind::Int,
-        default: Some("9"),
-        valid: Valid::Between(1, 17),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name.",
-    },
-    ConfigKey {
-        name: "compression.type",
-        kind: Kind::String,
-        default: Some("producer"),
-        valid: Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name.",
-    },
-    ConfigKey {
-        name: "compression.zstd.level",
-        kind: Kind::Int,
-        default: Some("3"),
-        valid: Valid::Between(-131_072, 22),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name.",
-    },
-    ConfigKey {
-        name: "connections.max.idle.ms",
-        kind: Kind::Long,
-        default: Some("600000"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The broker closes a connection that has been idle for this long.",
-    },
-    ConfigKey {
-        name: "controller.listener.names",
-        kind: Kind::List,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The name of the listener that carries the traffic of the metadata quorum.",
-    },
-    ConfigKey {
-        name: "controller.quorum.advertise",
-        kind: Kind::String,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The address, `host:port`, at which other nodes reach the quorum listener of a node that joins.",
-    },
-    ConfigKey {
-        name: "controller.quorum.bootstrap.servers",
-        kind: Kind::List,
-        default: Some(""),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The initial members of the quorum, `host:port,...`, if controller.quorum.voters \
-              does not name them with their ids. A node that is not among them joins their \
-              cluster.",
-    },
-    ConfigKey {
-        name: "controller.quorum.join",
-        kind: Kind::List,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The quorum listeners, `host:port,...`, of a running cluster that this node joins.",
-    },
-    ConfigKey {
-        name: "controller.quorum.listen",
-        kind: Kind::String,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The address, `host:port`, at which this node listens for the other nodes of the quorum.",
-    },
-    ConfigKey {
-        name: "controller.quorum.replace.after.ms",
-        kind: Kind::Long,
-        default: Some("1800000"),
-        valid: Valid::AtLeast(2000),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How long a voter may be unresponsive before the leader gives its vote to another node.",
-    },
-    ConfigKey {
-        name: "controller.quorum.voters",
-        kind: Kind::List,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The initial members of the quorum, `id@host:port,...`. Once the cluster exists, nodes use the list only to find each other.",
-    },
-    ConfigKey {
-        name: "cordoned.log.dirs",
-        kind: Kind::List,
-        default: Some(""),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The data directories of this broker that take no new replicas, or * for all of them.",
-    },
-    ConfigKey {
-        name: "default.replication.factor",
-        kind: Kind::Int,
-        default: None,
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The replication factor of a topic that is created without one. The default is the number of brokers, up to 3.",
-    },
-    ConfigKey {
-        name: "delete.topic.enable",
-        kind: Kind::Boolean,
-        default: Some("true"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Whether topics can be deleted.",
-    },
-    ConfigKey {
-        name: "delete.topic.retention.free.percent",
-        kind: Kind::Int,
-        default: Some("20"),
-        valid: Valid::Between(0, 100),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "When less than this share of a data directory's disk is free, the oldest deleted topics that are kept on it are purged early.",
-    },
-    ConfigKey {
-        name: "delete.topic.retention.ms",
-        kind: Kind::Long,
-        default: Some("86400000"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "How long a deleted topic is kept, so that `ottla topic restore` can bring it back; 0 removes it at once. It needs feature level 8, and the upgrade to that level sets it to 0 unless it has a value.",
-    },
-    ConfigKey {
-        name: "fetch.max.bytes",
-        kind: Kind::Int,
-        default: Some("57671680"),
-        valid: Valid::AtLeast(1024),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum size of a fetch response in bytes, even if the client asks for more.",
-    },
-    ConfigKey {
-        name: "flush.on.ack",
-        kind: Kind::Boolean,
-        default: Some("false"),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name.",
-    },
-    ConfigKey {
-        name: "follower.replication.throttled.rate",
-        kind: Kind::Long,
-        default: Some("9223372036854775807"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The maximum bytes per second that this broker fetches for out-of-sync replicas that \
-              are listed in their topic's follower.replication.throttled.replicas.",
-    },
-    ConfigKey {
-        name: "group.consumer.assignment.interval.ms",
-        kind: Kind::Int,
-        default: Some("0"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The shortest time between two target assignments of a group of the new consumer \
-              protocol. A longer interval reduces the coordinator's load while many members join, \
-              but they wait longer for their partitions.",
-    },
-    ConfigKey {
-        name: "group.consumer.assignors",
-        kind: Kind::List,
-        default: Some("uniform,range"),
-        valid: Valid::SomeOf(&[
+keys! {
+    /// The broker keys that ottla acts on, by name, apart from those in [`security_keys`], [`remote_keys`], [`registry_keys`] and
+    /// [`share_keys`].
+    pub static BROKER_KEYS: &[ConfigKey];
+
+    pub(crate) ADVERTISED_LISTENERS = key("advertised.listeners", Kind::List)
+        .doc("The addresses that the broker advertises to clients, one for each listener. By default, it advertises the \
+              addresses in listeners.");
+    pub(crate) AUTO_CREATE_TOPICS_ENABLE = key("auto.create.topics.enable", Kind::Boolean).default("true")
+        .doc("Whether the broker creates a missing topic when a client requests its metadata.");
+    pub(crate) AUTO_LEADER_REBALANCE_ENABLE = key("auto.leader.rebalance.enable", Kind::Boolean).default("true")
+        .doc("Whether the controller moves leadership back to each partition's preferred (first) replica once that replica is in \
+              sync again.");
+    pub(crate) BALANCE_ENABLE = key("balance.enable", Kind::Boolean).default("false").dynamic()
+        .doc("Whether the controller spreads replicas, their bytes and preferred leaders evenly over the brokers, a few \
+              partitions at a time.");
+    pub(crate) BROKER_ASSIGNMENTS = key(ASSIGNMENTS, Kind::String).default("all").valid(Valid::OneOf(Assignments::VALUES)).dynamic()
+        .doc("What the controller may assign to this broker: `all`, `replicas` (it leads only where no other broker can), or \
+              `none`. `ottla broker drain`, `decommission` and `recommission` set it.");
+    pub(crate) BROKER_HEARTBEAT_INTERVAL_MS = key("broker.heartbeat.interval.ms", Kind::Int).default("2000")
+        .doc("How often a broker sends a heartbeat to the controller.");
+    pub(crate) BROKER_ID = key("broker.id", Kind::Int).default("-1")
+        .doc("The old name of node.id. If both are set, node.id takes precedence.");
+    pub(crate) BROKER_RACK = key("broker.rack", Kind::String)
+        .doc("The failure domain of this broker: replicas of a partition are spread over racks.");
+    pub(crate) BROKER_SESSION_TIMEOUT_MS = key("broker.session.timeout.ms", Kind::Int).default("9000")
+        .doc("The controller fences a broker that sends no heartbeat for this long. Unless you set it, a broker that no node can \
+              reach is fenced after about a second.");
+    pub(crate) BROKER_SIDELINE_ENABLE = key("broker.sideline.enable", Kind::Boolean).default("true").dynamic()
+        .doc("Whether the controller sidelines a broker that is slow or unreachable, and takes an unresponsive follower out of \
+              the in-sync replicas before its session times out.");
+    pub(crate) COMPRESSION_GZIP_LEVEL = key("compression.gzip.level", Kind::Int)
+        .default("-1").valid(Valid::BetweenOr(1, 9, -1)).dynamic()
+        .doc("Default of the topic config of the same name.");
+    pub(crate) COMPRESSION_LZ4_LEVEL = key("compression.lz4.level", Kind::Int).default("9").valid(Valid::Between(1, 17)).dynamic()
+        .doc("Default of the topic config of the same name.");
+    pub(crate) COMPRESSION_TYPE = key("compression.type", Kind::String)
+        .default("producer").valid(Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"])).dynamic()
+        .doc("Default of the topic config of the same name.");
+    pub(crate) COMPRESSION_ZSTD_LEVEL = key("compression.zstd.level", Kind::Int)
+        .default("3").valid(Valid::Between(-131_072, 22)).dynamic()
+        .doc("Default of the topic config of the same name.");
+    pub(crate) CONNECTIONS_MAX_IDLE_MS = key("connections.max.idle.ms", Kind::Long).default("600000")
+        .doc("The broker closes a connection that has been idle for this long.");
+    pub(crate) CONTROLLER_LISTENER_NAMES = key("controller.listener.names", Kind::List)
+        .doc("The name of the listener that carries the traffic of the metadata quorum.");
+    pub(crate) CONTROLLER_QUORUM_ADVERTISE = key("controller.quorum.advertise", Kind::String)
+        .doc("The address, `host:port`, at which other nodes reach the quorum listener of a node that joins.");
+    pub(crate) CONTROLLER_QUORUM_BOOTSTRAP_SERVERS = key("controller.quorum.bootstrap.servers", Kind::List).default("")
+        .doc("The initial members of the quorum, `host:port,...`, if controller.quorum.voters does not name them with their ids. \
+              A node that is not among them joins their cluster.");
+    pub(crate) CONTROLLER_QUORUM_JOIN = key("controller.quorum.join", Kind::List)
+        .doc("The quorum listeners, `host:port,...`, of a running cluster that this node joins.");
+    pub(crate) CONTROLLER_QUORUM_LISTEN = key("controller.quorum.listen", Kind::String)
+        .doc("The address, `host:port`, at which this node listens for the other nodes of the quorum.");
+    pub(crate) CONTROLLER_QUORUM_REPLACE_AFTER_MS = key("controller.quorum.replace.after.ms", Kind::Long)
+        .default("1800000").valid(Valid::AtLeast(2000))
+        .doc("How long a voter may be unresponsive before the leader gives its vote to another node.");
+    pub(crate) CONTROLLER_QUORUM_VOTERS = key("controller.quorum.voters", Kind::List)
+        .doc("The initial members of the quorum, `id@host:port,...`. Once the cluster exists, nodes use the list only to find \
+              each other.");
+    pub(crate) CORDONED_LOG_DIRS = key("cordoned.log.dirs", Kind::List).default("").dynamic()
+        .doc("The data directories of this broker that take no new replicas, or * for all of them.");
+    pub(crate) DEFAULT_REPLICATION_FACTOR = key("default.replication.factor", Kind::Int).valid(Valid::AtLeast(1))
+        .doc("The replication factor of a topic that is created without one. The default is the number of brokers, up to 3.");
+    pub(crate) DELETE_TOPIC_ENABLE = key("delete.topic.enable", Kind::Boolean).default("true")
+        .doc("Whether topics can be deleted.");
+    pub(crate) DELETE_TOPIC_RETENTION_FREE_PERCENT = key("delete.topic.retention.free.percent", Kind::Int)
+        .default("20").valid(Valid::Between(0, 100)).dynamic()
+        .doc("When less than this share of a data directory's disk is free, the oldest deleted topics that are kept on it are \
+              purged early.");
+    pub(crate) DELETE_TOPIC_RETENTION_MS = key("delete.topic.retention.ms", Kind::Long)
+        .default("86400000").valid(Valid::AtLeast(0)).dynamic()
+        .doc("How long a deleted topic is kept, so that `ottla topic restore` can bring it back; 0 removes it at once. It needs \
+              feature level 8, and the upgrade to that level sets it to 0 unless it has a value.");
+    pub(crate) FETCH_MAX_BYTES = key("fetch.max.bytes", Kind::Int).default("57671680").valid(Valid::AtLeast(1024))
+        .doc("The maximum size of a fetch response in bytes, even if the client asks for more.");
+    pub(crate) FLUSH_ON_ACK = key("flush.on.ack", Kind::Boolean).default("false").dynamic()
+        .doc("Default of the topic config of the same name.");
+    pub(crate) FOLLOWER_REPLICATION_THROTTLED_RATE = key("follower.replication.throttled.rate", Kind::Long)
+        .default("9223372036854775807").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The maximum bytes per second that this broker fetches for out-of-sync replicas that are listed in their topic's \
+              follower.replication.throttled.replicas.");
+    pub(crate) GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS = key("group.consumer.assignment.interval.ms", Kind::Int)
+        .default("0").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The shortest time between two target assignments of a group of the new consumer protocol. A longer interval \
+              reduces the coordinator's load while many members join, but they wait longer for their partitions.");
+    pub(crate) GROUP_CONSUMER_ASSIGNORS = key("group.consumer.assignors", Kind::List)
+        .default("uniform,range")
+        .valid(Valid::SomeOf(&[
             "uniform",
             "range",
             "org.apache.kafka.coordinator.group.assignor.UniformAssignor",
             "org.apache.kafka.coordinator.group.assignor.RangeAssignor",
-        ]),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The assignors of the new consumer protocol that groups may use, by name or by Kafka's class name. The first one is the default.",
-    },
-    ConfigKey {
-        name: "group.consumer.heartbeat.interval.ms",
-        kind: Kind::Int,
-        default: Some("5000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How often a member of the new consumer protocol sends a heartbeat.",
-    },
-    ConfigKey {
-        name: "group.consumer.max.assignment.interval.ms",
-        kind: Kind::Int,
-        default: Some("15000"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The longest assignment interval that a group may be given.",
-    },
-    ConfigKey {
-        name: "group.consumer.max.heartbeat.interval.ms",
-        kind: Kind::Int,
-        default: Some("15000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The longest heartbeat interval that a group may be given.",
-    },
-    ConfigKey {
-        name: "group.consumer.max.session.timeout.ms",
-        kind: Kind::Int,
-        default: Some("60000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The longest session timeout that a group may be given.",
-    },
-    ConfigKey {
-        name: "group.consumer.max.size",
-        kind: Kind::Int,
-        default: Some("2147483647"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum number of members of a group of the new consumer protocol.",
-    },
-    ConfigKey {
-        name: "group.consumer.migration.policy",
-        kind: Kind::String,
-        default: Some("bidirectional"),
-        valid: Valid::OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The directions in which a group that has members may migrate between the classic and the new consumer protocol.",
-    },
-    ConfigKey {
-        name: "group.consumer.min.assignment.interval.ms",
-        kind: Kind::Int,
-        default: Some("0"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The shortest assignment interval that a group may be given.",
-    },
-    ConfigKey {
-        name: "group.consumer.min.heartbeat.interval.ms",
-        kind: Kind::Int,
-        default: Some("5000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The shortest heartbeat interval that a group may be given.",
-    },
-    ConfigKey {
-        name: "group.consumer.min.session.timeout.ms",
-        kind: Kind::Int,
-        default: Some("45000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The shortest session timeout that a group may be given.",
-    },
-    ConfigKey {
-        name: "group.consumer.regex.refresh.interval.ms",
-        kind: Kind::Int,
-        default: Some("600000"),
-        valid: Valid::AtLeast(10_000),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The longest time before the coordinator matches a subscription's regular expression against the topics again.",
-    },
-    ConfigKey {
-        name: "group.consumer.session.timeout.ms",
-        kind: Kind::Int,
-        default: Some("45000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "A member of the new consumer protocol is removed from its group after this time without a heartbeat.",
-    },
-    ConfigKey {
-        name: "group.coordinator.rebalance.protocols",
-        kind: Kind::List,
-        default: Some("classic,consumer,streams"),
-        valid: Valid::ListOf(&["classic", "consumer", "streams", "share"]),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The enabled group protocols. Without `consumer`, the new consumer protocol is \
-              refused. Share groups are always available, and ottla has no streams groups.",
-    },
-    ConfigKey {
-        name: "group.initial.rebalance.delay.ms",
-        kind: Kind::Int,
-        default: Some("3000"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How long the coordinator waits for more members before the first rebalance of a classic group.",
-    },
-    ConfigKey {
-        name: "group.max.session.timeout.ms",
-        kind: Kind::Int,
-        default: Some("1800000"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The longest session timeout that a member of a classic group may have.",
-    },
-    ConfigKey {
-        name: "group.max.size",
-        kind: Kind::Int,
-        default: Some("2147483647"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum number of members of a classic group.",
-    },
-    ConfigKey {
-        name: "group.min.session.timeout.ms",
-        kind: Kind::Int,
-        default: Some("6000"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The shortest session timeout that a member of a classic group may have.",
-    },
-    ConfigKey {
-        name: "http.allowed.hosts",
-        kind: Kind::List,
-        default: Some(""),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Host names under which the HTTP listener answers, besides the node's own; *.example.com allows a domain, * all.",
-    },
-    ConfigKey {
-        name: "http.console",
-        kind: Kind::String,
-        default: Some("auto"),
-        valid: Valid::OneOf(&["auto", "read", "write", "off"]),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "What the console allows. With `auto`, it follows the permissions of the signed-in \
-              user; without users, it is read-only and serves only the node's own machine.",
-    },
-    ConfigKey {
-        name: "http.listener",
-        kind: Kind::String,
-        default: Some(super::DEFAULT_HTTP),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Where the console, metrics and health are served: HOST:PORT, or off.",
-    },
-    ConfigKey {
-        name: "inter.broker.listener.name",
-        kind: Kind::String,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The listener over which brokers replicate from each other.",
-    },
-    ConfigKey {
-        name: "leader.imbalance.check.interval.seconds",
-        kind: Kind::Long,
-        default: Some("300"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How often the controller moves leadership back to preferred replicas, and tries to elect leaders for partitions that have none.",
-    },
-    ConfigKey {
-        name: "leader.replication.throttled.rate",
-        kind: Kind::Long,
-        default: Some("9223372036854775807"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The maximum bytes per second that this broker sends to out-of-sync replicas of the \
-              partitions that are listed in their topic's leader.replication.throttled.replicas.",
-    },
-    ConfigKey {
-        name: "listener.security.protocol.map",
-        kind: Kind::String,
-        default: Some(
-            "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
-        ),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The security protocol of each listener name.",
-    },
-    ConfigKey {
-        name: "listeners",
-        kind: Kind::List,
-        default: Some("PLAINTEXT://127.0.0.1:9092"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The addresses on which the node listens, `name://host:port,...`.",
-    },
-    ConfigKey {
-        name: "log.cleaner.backoff.ms",
-        kind: Kind::Long,
-        default: Some("15000"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "How long a log cleaner thread waits when it finds no log to compact. A change needs a restart.",
-    },
-    ConfigKey {
-        name: "log.cleaner.dedupe.buffer.size",
-        kind: Kind::Long,
-        default: Some("134217728"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The total memory of all log cleaner threads for deduplicating keys, at 24 bytes per key. A change needs a restart.",
-    },
-    ConfigKey {
-        name: "log.cleaner.delete.retention.ms",
-        kind: Kind::Long,
-        default: Some("86400000"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config delete.retention.ms.",
-    },
-    ConfigKey {
-        name: "log.cleaner.enable",
-        kind: Kind::Boolean,
-        default: Some("true"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Whether logs with cleanup.policy=compact are compacted.",
-    },
-    ConfigKey {
-        name: "log.cleaner.io.buffer.load.factor",
-        kind: Kind::Double,
-        default: Some("0.9"),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "How full the log cleaner's deduplication buffer may become. A change needs a restart.",
-    },
-    ConfigKey {
-        name: "log.cleaner.io.buffer.size",
-        kind: Kind::Int,
-        default: Some("524288"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The total size of the I/O buffers of all log cleaner threads, in bytes. A change needs a restart.",
-    },
-    ConfigKey {
-        name: "log.cleaner.io.max.bytes.per.second",
-        kind: Kind::Double,
-        default: Some("1.7976931348623157E308"),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The maximum bytes per second that all log cleaner threads together read and write. A change needs a restart.",
-    },
-    ConfigKey {
-        name: "log.cleaner.max.compaction.lag.ms",
-        kind: Kind::Long,
-        default: Some("9223372036854775807"),
-        valid: Valid::AtLeast(1),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config max.compaction.lag.ms.",
-    },
-    ConfigKey {
-        name: "log.cleaner.min.cleanable.ratio",
-        kind: Kind::Double,
-        default: Some("0.5"),
-        valid: Valid::Ratio,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config min.cleanable.dirty.ratio.",
-    },
-    ConfigKey {
-        name: "log.cleaner.min.compaction.lag.ms",
-        kind: Kind::Long,
-        default: Some("0"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config min.compaction.lag.ms.",
-    },
-    ConfigKey {
-        name: "log.cleaner.threads",
-        kind: Kind::Int,
-        default: Some("1"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The number of threads that compact logs. A change needs a restart.",
-    },
-    ConfigKey {
-        name: "log.cleanup.policy",
-        kind: Kind::List,
-        default: Some("delete"),
-        valid: Valid::ListOf(&["compact", "delete"]),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config cleanup.policy.",
-    },
-    ConfigKey {
-        name: "log.dir",
-        kind: Kind::List,
-        default: Some("./ottla-data"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The data directories, when log.dirs is not given.",
-    },
-    ConfigKey {
-        name: "log.dir.failure.timeout.ms",
-        kind: Kind::Long,
-        default: Some("30000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The broker takes a data directory offline when a disk operation in it has been pending for this long.",
-    },
-    ConfigKey {
-        name: "log.dir.stall.ms",
-        kind: Kind::Long,
-        default: Some("2000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "When a disk operation has been pending for this long, leadership moves away from \
-              its data directory until the disk responds. If a core or all directories stall, the \
-              broker asks to be fenced.",
-    },
-    ConfigKey {
-        name: "log.dirs",
-        kind: Kind::List,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The data directories, comma-separated.",
-    },
-    ConfigKey {
-        name: "log.flush.dirty.bytes",
-        kind: Kind::Long,
-        default: Some("67108864"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The background flusher syncs a partition with this many unsynced bytes.",
-    },
-    ConfigKey {
-        name: "log.flush.dirty.ms",
-        kind: Kind::Long,
-        default: Some("60000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The background flusher syncs a partition that has had unsynced bytes for this long.",
-    },
-    ConfigKey {
-        name: "log.flush.interval.messages",
-        kind: Kind::Long,
-        default: Some("9223372036854775807"),
-        valid: Valid::AtLeast(1),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config flush.messages.",
-    },
-    ConfigKey {
-        name: "log.flush.interval.ms",
-        kind: Kind::Long,
-        default: None,
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config flush.ms.",
-    },
-    ConfigKey {
-        name: "log.flush.scheduler.interval.ms",
-        kind: Kind::Long,
-        default: Some("9223372036854775807"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Default of log.flush.interval.ms when that is not given.",
-    },
-    ConfigKey {
-        name: "log.index.interval.bytes",
-        kind: Kind::Int,
-        default: Some("4096"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config index.interval.bytes.",
-    },
-    ConfigKey {
-        name: "log.index.size.max.bytes",
-        kind: Kind::Int,
-        default: Some("10485760"),
-        valid: Valid::AtLeast(4),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config segment.index.bytes.",
-    },
-    ConfigKey {
-        name: "log.message.timestamp.after.max.ms",
-        kind: Kind::Long,
-        default: Some("3600000"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config message.timestamp.after.max.ms.",
-    },
-    ConfigKey {
-        name: "log.message.timestamp.before.max.ms",
-        kind: Kind::Long,
-        default: Some("9223372036854775807"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config message.timestamp.before.max.ms.",
-    },
-    ConfigKey {
-        name: "log.message.timestamp.type",
-        kind: Kind::String,
-        default: Some("CreateTime"),
-        valid: Valid::OneOf(&["CreateTime", "LogAppendTime"]),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config message.timestamp.type.",
-    },
-    ConfigKey {
-        name: "log.preallocate",
-        kind: Kind::Boolean,
-        default: Some("false"),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Unused,
-        doc: "Default of the topic config preallocate.",
-    },
-    ConfigKey {
-        name: "log.retention.bytes",
-        kind: Kind::Long,
-        default: Some("-1"),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config retention.bytes.",
-    },
-    ConfigKey {
-        name: "log.retention.check.interval.ms",
-        kind: Kind::Long,
-        default: Some("300000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How often retention looks for segments to remove.",
-    },
-    ConfigKey {
-        name: "log.retention.hours",
-        kind: Kind::Int,
-        default: Some("168"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Default of the topic config retention.ms, in hours. log.retention.ms and log.retention.minutes take precedence.",
-    },
-    ConfigKey {
-        name: "log.retention.minutes",
-        kind: Kind::Int,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Default of the topic config retention.ms, in minutes. It takes precedence over log.retention.hours.",
-    },
-    ConfigKey {
-        name: "log.retention.ms",
-        kind: Kind::Long,
-        default: None,
-        valid: Valid::NotZero,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config retention.ms.",
-    },
-    ConfigKey {
-        name: "log.roll.hours",
-        kind: Kind::Int,
-        default: Some("168"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Default of the topic config segment.ms, in hours.",
-    },
-    ConfigKey {
-        name: "log.roll.jitter.hours",
-        kind: Kind::Int,
-        default: Some("0"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Default of the topic config segment.jitter.ms, in hours.",
-    },
-    ConfigKey {
-        name: "log.roll.jitter.ms",
-        kind: Kind::Long,
-        default: None,
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config segment.jitter.ms.",
-    },
-    ConfigKey {
-        name: "log.roll.ms",
-        kind: Kind::Long,
-        default: None,
-        valid: Valid::AtLeast(1),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config segment.ms.",
-    },
-    ConfigKey {
-        name: "log.scrub.bytes.per.second",
-        kind: Kind::Long,
-        default: Some("8388608"),
-        valid: Valid::AtLeast(1),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "How fast the scrubber reads. A scheduled pass reads faster if it could not finish within log.scrub.interval.ms otherwise.",
-    },
-    ConfigKey {
-        name: "log.scrub.interval.ms",
-        kind: Kind::Long,
-        default: Some("604800000"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "How often the scrubber reads all logs of the node to find damage. 0 turns the scheduled passes off.",
-    },
-    ConfigKey {
-        name: "log.segment.bytes",
-        kind: Kind::Int,
-        default: Some("1073741824"),
-        valid: Valid::AtLeast(1_048_576),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config segment.bytes.",
-    },
-    ConfigKey {
-        name: "log.segment.delete.delay.ms",
-        kind: Kind::Long,
-        default: Some("60000"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config file.delete.delay.ms.",
-    },
-    ConfigKey {
-        name: "max.connections",
-        kind: Kind::Int,
-        default: Some("2147483647"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The maximum number of open connections.",
-    },
-    ConfigKey {
-        name: "max.connections.per.ip",
-        kind: Kind::Int,
-        default: Some("2147483647"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The maximum number of open connections from one IP address.",
-    },
-    ConfigKey {
-        name: "max.decompressed.message.bytes",
-        kind: Kind::Int,
-        default: Some("2147483639"),
-        valid: Valid::Between(1, 2_147_483_639),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name.",
-    },
-    ConfigKey {
-        name: "max.incremental.fetch.session.cache.slots",
-        kind: Kind::Int,
-        default: Some("1000"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How many incremental fetch sessions are kept.",
-    },
-    ConfigKey {
-        name: "max.request.partition.size.limit",
-        kind: Kind::Int,
-        default: Some("2000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum number of partitions in one DescribeTopicPartitions response.",
-    },
-    ConfigKey {
-        name: "message.max.bytes",
-        kind: Kind::Int,
-        default: Some("1048588"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config max.message.bytes.",
-    },
-    ConfigKey {
-        name: "metadata.log.dir",
-        kind: Kind::String,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The directory of the metadata quorum's log. The default is the first data directory.",
-    },
-    ConfigKey {
-        name: "metadata.log.max.snapshot.interval.ms",
-        kind: Kind::Long,
-        default: Some("3600000"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The longest time before a metadata change is written to a snapshot; 0 means no \
-              limit. The node also takes a snapshot every 10000 entries.",
-    },
-    ConfigKey {
-        name: "min.insync.replicas",
-        kind: Kind::Int,
-        default: None,
-        valid: Valid::AtLeast(1),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name. If neither is set, ottla uses 2 for \
-              topics with three or more replicas, and otherwise 1.",
-    },
-    ConfigKey {
-        name: "node.id",
-        kind: Kind::Int,
-        default: Some("1"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The id of this node, which must be unique in the cluster.",
-    },
-    ConfigKey {
-        name: "num.network.threads",
-        kind: Kind::Int,
-        default: None,
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The number of data-plane cores. The default is one per CPU.",
-    },
-    ConfigKey {
-        name: "num.partitions",
-        kind: Kind::Int,
-        default: Some("1"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The default number of partitions of a new topic.",
-    },
-    ConfigKey {
-        name: "num.recovery.threads.per.data.dir",
-        kind: Kind::Int,
-        default: Some("2"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How many large partitions, or groups of small ones, a directory recovers at once after an unclean shutdown.",
-    },
-    ConfigKey {
-        name: "num.replica.fetchers",
-        kind: Kind::Int,
-        default: Some("1"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The number of threads that replicate from leaders, each with a connection to every \
-              leader. The broker starts at least 1 and at most 64.",
-    },
-    ConfigKey {
-        name: "offset.metadata.max.bytes",
-        kind: Kind::Int,
-        default: Some("4096"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum size of the metadata that a client may commit with an offset.",
-    },
-    ConfigKey {
-        name: "offsets.commit.timeout.ms",
-        kind: Kind::Int,
-        default: Some("5000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How long the group coordinator waits for a write, such as an offset commit, to be \
-              replicated. After this timeout, the client gets a retriable error.",
-    },
-    ConfigKey {
-        name: "offsets.retention.check.interval.ms",
-        kind: Kind::Long,
-        default: Some("600000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How often the coordinator looks for committed offsets that have expired under offsets.retention.minutes.",
-    },
-    ConfigKey {
-        name: "offsets.retention.minutes",
-        kind: Kind::Int,
-        default: Some("10080"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How long the offsets of a group without members are kept.",
-    },
-    ConfigKey {
-        name: "offsets.topic.num.partitions",
-        kind: Kind::Int,
-        default: Some("50"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The number of partitions with which __consumer_offsets is created. If that number \
-              changes later, groups no longer find their offsets.",
-    },
-    ConfigKey {
-        name: "offsets.topic.replication.factor",
-        kind: Kind::Short,
-        default: None,
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The replication factor with which __consumer_offsets is created. The default is the number of brokers, up to 3.",
-    },
-    ConfigKey {
-        name: "offsets.topic.segment.bytes",
-        kind: Kind::Int,
-        default: Some("104857600"),
-        valid: Valid::AtLeast(1_048_576),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The segment size with which __consumer_offsets is created.",
-    },
-    ConfigKey {
-        name: "process.roles",
-        kind: Kind::List,
-        default: None,
-        valid: Valid::ListOf(&["broker", "controller"]),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The roles of the node: broker, controller, or both, which is the default.",
-    },
-    ConfigKey {
-        name: "producer.id.expiration.check.interval.ms",
-        kind: Kind::Int,
-        default: Some("600000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How often the broker looks for expired producer ids.",
-    },
-    ConfigKey {
-        name: "producer.id.expiration.ms",
-        kind: Kind::Int,
-        default: Some("86400000"),
-        valid: Valid::AtLeast(1),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "A producer id expires in a partition to which it has not written for this long.",
-    },
-    ConfigKey {
-        name: "queued.max.request.bytes",
-        kind: Kind::Long,
-        default: Some("-1"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum total size of the requests in flight on the node, in bytes; -1 derives the limit from the node's memory.",
-    },
-    ConfigKey {
-        name: "replica.alter.log.dirs.io.max.bytes.per.second",
-        kind: Kind::Long,
-        default: Some("9223372036854775807"),
-        valid: Valid::AtLeast(0),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The maximum bytes per second that this broker copies for replicas that move from one of its log directories to another.",
-    },
-    ConfigKey {
-        name: "replica.fetch.max.bytes",
-        kind: Kind::Int,
-        default: Some("1048576"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum number of bytes that a follower requests for each partition in a fetch.",
-    },
-    ConfigKey {
-        name: "replica.fetch.min.bytes",
-        kind: Kind::Int,
-        default: Some("1"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "A follower's fetch waits for this many bytes.",
-    },
-    ConfigKey {
-        name: "replica.fetch.response.max.bytes",
-        kind: Kind::Int,
-        default: Some("10485760"),
-        valid: Valid::AtLeast(0),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum number of bytes that a follower requests in one fetch.",
-    },
-    ConfigKey {
-        name: "replica.fetch.wait.max.ms",
-        kind: Kind::Int,
-        default: Some("500"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How long a follower's fetch waits for new records.",
-    },
-    ConfigKey {
-        name: "replica.lag.time.max.ms",
-        kind: Kind::Long,
-        default: Some("30000"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "A follower that has not caught up for this long leaves the ISR.",
-    },
-    ConfigKey {
-        name: "replica.selector.class",
-        kind: Kind::String,
-        default: None,
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers read from \
-              a replica in their client.rack. Otherwise they read from the leader.",
-    },
-    ConfigKey {
-        name: "request.slow.ms",
-        kind: Kind::Long,
-        default: Some("1000"),
-        valid: Valid::AtLeast(-1),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "The broker logs requests that take at least this long, with a breakdown of their time; -1 turns that off.",
-    },
-    ConfigKey {
-        name: "request.timeout.ms",
-        kind: Kind::Int,
-        default: Some("30000"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How long a broker waits for another node's answer.",
-    },
-    ConfigKey {
-        name: "security.inter.broker.protocol",
-        kind: Kind::String,
-        default: Some("PLAINTEXT"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Brokers connect to each other over the listener with this name, unless inter.broker.listener.name is set.",
-    },
-    ConfigKey {
-        name: "socket.listen.backlog.size",
-        kind: Kind::Int,
-        default: Some("1024"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The length of the kernel's queue of connections not yet accepted.",
-    },
-    ConfigKey {
-        name: "socket.receive.buffer.bytes",
-        kind: Kind::Int,
-        default: Some("-1"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The kernel's receive buffer per connection; -1 leaves it to the system.",
-    },
-    ConfigKey {
-        name: "socket.request.max.bytes",
-        kind: Kind::Int,
-        default: Some("104857600"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum size of a request in bytes.",
-    },
-    ConfigKey {
-        name: "socket.send.buffer.bytes",
-        kind: Kind::Int,
-        default: Some("-1"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The kernel's send buffer per connection; -1 leaves it to the system.",
-    },
-    ConfigKey {
-        name: "telemetry.max.bytes",
-        kind: Kind::Int,
-        default: Some("1048576"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The maximum size of the metrics that a client may push at once, both before and after decompression.",
-    },
-    ConfigKey {
-        name: "transaction.max.timeout.ms",
-        kind: Kind::Int,
-        default: Some("900000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The longest transaction.timeout.ms that a producer may ask for.",
-    },
-    ConfigKey {
-        name: "transaction.partition.verification.enable",
-        kind: Kind::Boolean,
-        default: Some("true"),
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "Whether a leader asks the coordinator before an older client begins a transaction \
-              in a partition. Without this check, a delayed batch can cause a hanging \
-              transaction.",
-    },
-    ConfigKey {
-        name: "transaction.state.log.min.isr",
-        kind: Kind::Int,
-        default: Some("2"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The min.insync.replicas with which __transaction_state is created. Its effective value is at most the number of replicas.",
-    },
-    ConfigKey {
-        name: "transaction.state.log.num.partitions",
-        kind: Kind::Int,
-        default: Some("50"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The number of partitions with which __transaction_state is created.",
-    },
-    ConfigKey {
-        name: "transaction.state.log.replication.factor",
-        kind: Kind::Short,
-        default: None,
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The replication factor with which __transaction_state is created. The default is the number of brokers, up to 3.",
-    },
-    ConfigKey {
-        name: "transaction.state.log.segment.bytes",
-        kind: Kind::Int,
-        default: Some("104857600"),
-        valid: Valid::AtLeast(1_048_576),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "The segment size with which __transaction_state is created.",
-    },
-    ConfigKey {
-        name: "transactional.id.expiration.ms",
-        kind: Kind::Int,
-        default: Some("604800000"),
-        valid: Valid::AtLeast(1),
-        update: Update::ReadOnly,
-        effect: Effect::Used,
-        doc: "How long a transactional id without a transaction is kept.",
-    },
-    ConfigKey {
-        name: "unclean.leader.election.enable",
-        kind: Kind::Boolean,
-        default: Some("false"),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name.",
-    },
-    ConfigKey {
-        name: "validate.records",
-        kind: Kind::String,
-        default: Some("full"),
-        valid: Valid::OneOf(&["auto", "full", "header"]),
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc: "Default of the topic config of the same name.",
-    },
-];
+        ]))
+        .doc("The assignors of the new consumer protocol that groups may use, by name or by Kafka's class name. The first one is \
+              the default.");
+    pub(crate) GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS = key("group.consumer.heartbeat.interval.ms", Kind::Int)
+        .default("5000").valid(Valid::AtLeast(1))
+        .doc("How often a member of the new consumer protocol sends a heartbeat.");
+    pub(crate) GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS = key("group.consumer.max.assignment.interval.ms", Kind::Int)
+        .default("15000").valid(Valid::AtLeast(0))
+        .doc("The longest assignment interval that a group may be given.");
+    pub(crate) GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS = key("group.consumer.max.heartbeat.interval.ms", Kind::Int)
+        .default("15000").valid(Valid::AtLeast(1))
+        .doc("The longest heartbeat interval that a group may be given.");
+    pub(crate) GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS = key("group.consumer.max.session.timeout.ms", Kind::Int)
+        .default("60000").valid(Valid::AtLeast(1))
+        .doc("The longest session timeout that a group may be given.");
+    pub(crate) GROUP_CONSUMER_MAX_SIZE = key("group.consumer.max.size", Kind::Int).default("2147483647").valid(Valid::AtLeast(1))
+        .doc("The maximum number of members of a group of the new consumer protocol.");
+    pub(crate) GROUP_CONSUMER_MIGRATION_POLICY = key("group.consumer.migration.policy", Kind::String)
+        .default("bidirectional").valid(Valid::OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]))
+        .doc("The directions in which a group that has members may migrate between the classic and the new consumer protocol.");
+    pub(crate) GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS = key("group.consumer.min.assignment.interval.ms", Kind::Int)
+        .default("0").valid(Valid::AtLeast(0))
+        .doc("The shortest assignment interval that a group may be given.");
+    pub(crate) GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS = key("group.consumer.min.heartbeat.interval.ms", Kind::Int)
+        .default("5000").valid(Valid::AtLeast(1))
+        .doc("The shortest heartbeat interval that a group may be given.");
+    pub(crate) GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS = key("group.consumer.min.session.timeout.ms", Kind::Int)
+        .default("45000").valid(Valid::AtLeast(1))
+        .doc("The shortest session timeout that a group may be given.");
+    pub(crate) GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS = key("group.consumer.regex.refresh.interval.ms", Kind::Int)
+        .default("600000").valid(Valid::AtLeast(10_000))
+        .doc("The longest time before the coordinator matches a subscription's regular expression against the topics again.");
+    pub(crate) GROUP_CONSUMER_SESSION_TIMEOUT_MS = key("group.consumer.session.timeout.ms", Kind::Int)
+        .default("45000").valid(Valid::AtLeast(1))
+        .doc("A member of the new consumer protocol is removed from its group after this time without a heartbeat.");
+    pub(crate) GROUP_COORDINATOR_REBALANCE_PROTOCOLS = key("group.coordinator.rebalance.protocols", Kind::List)
+        .default("classic,consumer,streams").valid(Valid::ListOf(&["classic", "consumer", "streams", "share"]))
+        .doc("The enabled group protocols. Without `consumer`, the new consumer protocol is refused. Share groups are always \
+              available, and ottla has no streams groups.");
+    pub(crate) GROUP_INITIAL_REBALANCE_DELAY_MS = key("group.initial.rebalance.delay.ms", Kind::Int)
+        .default("3000").valid(Valid::AtLeast(0))
+        .doc("How long the coordinator waits for more members before the first rebalance of a classic group.");
+    pub(crate) GROUP_MAX_SESSION_TIMEOUT_MS = key("group.max.session.timeout.ms", Kind::Int).default("1800000").valid(Valid::AtLeast(0))
+        .doc("The longest session timeout that a member of a classic group may have.");
+    pub(crate) GROUP_MAX_SIZE = key("group.max.size", Kind::Int).default("2147483647").valid(Valid::AtLeast(1))
+        .doc("The maximum number of members of a classic group.");
+    pub(crate) GROUP_MIN_SESSION_TIMEOUT_MS = key("group.min.session.timeout.ms", Kind::Int).default("6000").valid(Valid::AtLeast(0))
+        .doc("The shortest session timeout that a member of a classic group may have.");
+    pub(crate) HTTP_ALLOWED_HOSTS = key("http.allowed.hosts", Kind::List).default("")
+        .doc("Host names under which the HTTP listener answers, besides the node's own; *.example.com allows a domain, * all.");
+    pub(crate) HTTP_CONSOLE = key("http.console", Kind::String).default("auto").valid(Valid::OneOf(&["auto", "read", "write", "off"]))
+        .doc("What the console allows. With `auto`, it follows the permissions of the signed-in user; without users, it is \
+              read-only and serves only the node's own machine.");
+    pub(crate) HTTP_LISTENER = key("http.listener", Kind::String).default(super::DEFAULT_HTTP)
+        .doc("Where the console, metrics and health are served: HOST:PORT, or off.");
+    pub(crate) INTER_BROKER_LISTENER_NAME = key("inter.broker.listener.name", Kind::String)
+        .doc("The listener over which brokers replicate from each other.");
+    pub(crate) LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS = key("leader.imbalance.check.interval.seconds", Kind::Long)
+        .default("300").valid(Valid::AtLeast(1))
+        .doc("How often the controller moves leadership back to preferred replicas, and tries to elect leaders for partitions \
+              that have none.");
+    pub(crate) LEADER_REPLICATION_THROTTLED_RATE = key("leader.replication.throttled.rate", Kind::Long)
+        .default("9223372036854775807").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The maximum bytes per second that this broker sends to out-of-sync replicas of the partitions that are listed in \
+              their topic's leader.replication.throttled.replicas.");
+    pub(crate) LISTENER_SECURITY_PROTOCOL_MAP = key("listener.security.protocol.map", Kind::String)
+        .default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT")
+        .doc("The security protocol of each listener name.");
+    pub(crate) LISTENERS = key("listeners", Kind::List).default("PLAINTEXT://127.0.0.1:9092")
+        .doc("The addresses on which the node listens, `name://host:port,...`.");
+    pub(crate) LOG_CLEANER_BACKOFF_MS = key("log.cleaner.backoff.ms", Kind::Long).default("15000").valid(Valid::AtLeast(0)).dynamic()
+        .doc("How long a log cleaner thread waits when it finds no log to compact. A change needs a restart.");
+    pub(crate) LOG_CLEANER_DEDUPE_BUFFER_SIZE = key("log.cleaner.dedupe.buffer.size", Kind::Long)
+        .default("134217728").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The total memory of all log cleaner threads for deduplicating keys, at 24 bytes per key. A change needs a restart.");
+    pub(crate) LOG_CLEANER_DELETE_RETENTION_MS = key("log.cleaner.delete.retention.ms", Kind::Long)
+        .default("86400000").valid(Valid::AtLeast(0)).dynamic()
+        .doc("Default of the topic config delete.retention.ms.");
+    pub(crate) LOG_CLEANER_ENABLE = key("log.cleaner.enable", Kind::Boolean).default("true")
+        .doc("Whether logs with cleanup.policy=compact are compacted.");
+    pub(crate) LOG_CLEANER_IO_BUFFER_LOAD_FACTOR = key("log.cleaner.io.buffer.load.factor", Kind::Double).default("0.9").dynamic()
+        .doc("How full the log cleaner's deduplication buffer may become. A change needs a restart.");
+    pub(crate) LOG_CLEANER_IO_BUFFER_SIZE = key("log.cleaner.io.buffer.size", Kind::Int)
+        .default("524288").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The total size of the I/O buffers of all log cleaner threads, in bytes. A change needs a restart.");
+    pub(crate) LOG_CLEANER_IO_MAX_BYTES_PER_SECOND = key("log.cleaner.io.max.bytes.per.second", Kind::Double)
+        .default("1.7976931348623157E308").dynamic()
+        .doc("The maximum bytes per second that all log cleaner threads together read and write. A change needs a restart.");
+    pub(crate) LOG_CLEANER_MAX_COMPACTION_LAG_MS = key("log.cleaner.max.compaction.lag.ms", Kind::Long)
+        .default("9223372036854775807").valid(Valid::AtLeast(1)).dynamic()
+        .doc("Default of the topic config max.compaction.lag.ms.");
+    pub(crate) LOG_CLEANER_MIN_CLEANABLE_RATIO = key("log.cleaner.min.cleanable.ratio", Kind::Double)
+        .default("0.5").valid(Valid::Ratio).dynamic()
+        .doc("Default of the topic config min.cleanable.dirty.ratio.");
+    pub(crate) LOG_CLEANER_MIN_COMPACTION_LAG_MS = key("log.cleaner.min.compaction.lag.ms", Kind::Long)
+        .default("0").valid(Valid::AtLeast(0)).dynamic()
+        .doc("Default of the topic config min.compaction.lag.ms.");
+    pub(crate) LOG_CLEANER_THREADS = key("log.cleaner.threads", Kind::Int).default("1").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The number of threads that compact logs. A change needs a restart.");
+    pub(crate) LOG_CLEANUP_POLICY = key("log.cleanup.policy", Kind::List)
+        .default("delete").valid(Valid::ListOf(&["compact", "delete"])).dynamic()
+        .doc("Default of the topic config cleanup.policy.");
+    pub(crate) LOG_DIR = key("log.dir", Kind::List).default("./ottla-data")
+        .doc("The data directories, when log.dirs is not given.");
+    pub(crate) LOG_DIR_FAILURE_TIMEOUT_MS = key("log.dir.failure.timeout.ms", Kind::Long).default("30000").valid(Valid::AtLeast(1))
+        .doc("The broker takes a data directory offline when a disk operation in it has been pending for this long.");
+    pub(crate) LOG_DIR_STALL_MS = key("log.dir.stall.ms", Kind::Long).default("2000").valid(Valid::AtLeast(1))
+        .doc("When a disk operation has been pending for this long, leadership moves away from its data directory until the disk \
+              responds. If a core or all directories stall, the broker asks to be fenced.");
+    pub(crate) LOG_DIRS = key("log.dirs", Kind::List)
+        .doc("The data directories, comma-separated.");
+    pub(crate) LOG_FLUSH_DIRTY_BYTES = key("log.flush.dirty.bytes", Kind::Long).default("67108864").valid(Valid::AtLeast(1))
+        .doc("The background flusher syncs a partition with this many unsynced bytes.");
+    pub(crate) LOG_FLUSH_DIRTY_MS = key("log.flush.dirty.ms", Kind::Long).default("60000").valid(Valid::AtLeast(1))
+        .doc("The background flusher syncs a partition that has had unsynced bytes for this long.");
+    pub(crate) LOG_FLUSH_INTERVAL_MESSAGES = key("log.flush.interval.messages", Kind::Long)
+        .default("9223372036854775807").valid(Valid::AtLeast(1)).dynamic()
+        .doc("Default of the topic config flush.messages.");
+    pub(crate) LOG_FLUSH_INTERVAL_MS = key("log.flush.interval.ms", Kind::Long).dynamic()
+        .doc("Default of the topic config flush.ms.");
+    pub(crate) LOG_FLUSH_SCHEDULER_INTERVAL_MS = key("log.flush.scheduler.interval.ms", Kind::Long).default("9223372036854775807")
+        .doc("Default of log.flush.interval.ms when that is not given.");
+    pub(crate) LOG_INDEX_INTERVAL_BYTES = key("log.index.interval.bytes", Kind::Int).default("4096").valid(Valid::AtLeast(0)).dynamic()
+        .doc("Default of the topic config index.interval.bytes.");
+    pub(crate) LOG_INDEX_SIZE_MAX_BYTES = key("log.index.size.max.bytes", Kind::Int)
+        .default("10485760").valid(Valid::AtLeast(4)).dynamic()
+        .doc("Default of the topic config segment.index.bytes.");
+    pub(crate) LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS = key("log.message.timestamp.after.max.ms", Kind::Long)
+        .default("3600000").valid(Valid::AtLeast(0)).dynamic()
+        .doc("Default of the topic config message.timestamp.after.max.ms.");
+    pub(crate) LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS = key("log.message.timestamp.before.max.ms", Kind::Long)
+        .default("9223372036854775807").valid(Valid::AtLeast(0)).dynamic()
+        .doc("Default of the topic config message.timestamp.before.max.ms.");
+    pub(crate) LOG_MESSAGE_TIMESTAMP_TYPE = key("log.message.timestamp.type", Kind::String)
+        .default("CreateTime").valid(Valid::OneOf(&["CreateTime", "LogAppendTime"])).dynamic()
+        .doc("Default of the topic config message.timestamp.type.");
+    pub(crate) LOG_PREALLOCATE = key("log.preallocate", Kind::Boolean).default("false").dynamic().unused()
+        .doc("Default of the topic config preallocate.");
+    pub(crate) LOG_RETENTION_BYTES = key("log.retention.bytes", Kind::Long).default("-1").dynamic()
+        .doc("Default of the topic config retention.bytes.");
+    pub(crate) LOG_RETENTION_CHECK_INTERVAL_MS = key("log.retention.check.interval.ms", Kind::Long)
+        .default("300000").valid(Valid::AtLeast(1))
+        .doc("How often retention looks for segments to remove.");
+    pub(crate) LOG_RETENTION_HOURS = key("log.retention.hours", Kind::Int).default("168")
+        .doc("Default of the topic config retention.ms, in hours. log.retention.ms and log.retention.minutes take precedence.");
+    pub(crate) LOG_RETENTION_MINUTES = key("log.retention.minutes", Kind::Int)
+        .doc("Default of the topic config retention.ms, in minutes. It takes precedence over log.retention.hours.");
+    pub(crate) LOG_RETENTION_MS = key("log.retention.ms", Kind::Long).valid(Valid::NotZero).dynamic()
+        .doc("Default of the topic config retention.ms.");
+    pub(crate) LOG_ROLL_HOURS = key("log.roll.hours", Kind::Int).default("168").valid(Valid::AtLeast(1))
+        .doc("Default of the topic config segment.ms, in hours.");
+    pub(crate) LOG_ROLL_JITTER_HOURS = key("log.roll.jitter.hours", Kind::Int).default("0").valid(Valid::AtLeast(0))
+        .doc("Default of the topic config segment.jitter.ms, in hours.");
+    pub(crate) LOG_ROLL_JITTER_MS = key("log.roll.jitter.ms", Kind::Long).valid(Valid::AtLeast(0)).dynamic()
+        .doc("Default of the topic config segment.jitter.ms.");
+    pub(crate) LOG_ROLL_MS = key("log.roll.ms", Kind::Long).valid(Valid::AtLeast(1)).dynamic()
+        .doc("Default of the topic config segment.ms.");
+    pub(crate) LOG_SCRUB_BYTES_PER_SECOND = key("log.scrub.bytes.per.second", Kind::Long)
+        .default("8388608").valid(Valid::AtLeast(1)).dynamic()
+        .doc("How fast the scrubber reads. A scheduled pass reads faster if it could not finish within log.scrub.interval.ms otherwise.");
+    pub(crate) LOG_SCRUB_INTERVAL_MS = key("log.scrub.interval.ms", Kind::Long).default("604800000").valid(Valid::AtLeast(0)).dynamic()
+        .doc("How often the scrubber reads all logs of the node to find damage. 0 turns the scheduled passes off.");
+    pub(crate) LOG_SEGMENT_BYTES = key("log.segment.bytes", Kind::Int).default("1073741824").valid(Valid::AtLeast(1_048_576)).dynamic()
+        .doc("Default of the topic config segment.bytes.");
+    pub(crate) LOG_SEGMENT_DELETE_DELAY_MS = key("log.segment.delete.delay.ms", Kind::Long)
+        .default("60000").valid(Valid::AtLeast(0)).dynamic()
+        .doc("Default of the topic config file.delete.delay.ms.");
+    pub(crate) MAX_CONNECTIONS = key("max.connections", Kind::Int).default("2147483647").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The maximum number of open connections.");
+    pub(crate) MAX_CONNECTIONS_PER_IP = key("max.connections.per.ip", Kind::Int)
+        .default("2147483647").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The maximum number of open connections from one IP address.");
+    pub(crate) MAX_DECOMPRESSED_MESSAGE_BYTES = key("max.decompressed.message.bytes", Kind::Int)
+        .default("2147483639").valid(Valid::Between(1, 2_147_483_639)).dynamic()
+        .doc("Default of the topic config of the same name.");
+    pub(crate) MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS = key("max.incremental.fetch.session.cache.slots", Kind::Int)
+        .default("1000").valid(Valid::AtLeast(0))
+        .doc("How many incremental fetch sessions are kept.");
+    pub(crate) MAX_REQUEST_PARTITION_SIZE_LIMIT = key("max.request.partition.size.limit", Kind::Int)
+        .default("2000").valid(Valid::AtLeast(1))
+        .doc("The maximum number of partitions in one DescribeTopicPartitions response.");
+    pub(crate) MESSAGE_MAX_BYTES = key("message.max.bytes", Kind::Int).default("1048588").valid(Valid::AtLeast(0)).dynamic()
+        .doc("Default of the topic config max.message.bytes.");
+    pub(crate) METADATA_LOG_DIR = key("metadata.log.dir", Kind::String)
+        .doc("The directory of the metadata quorum's log. The default is the first data directory.");
+    pub(crate) METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS = key("metadata.log.max.snapshot.interval.ms", Kind::Long)
+        .default("3600000").valid(Valid::AtLeast(0))
+        .doc("The longest time before a metadata change is written to a snapshot; 0 means no limit. The node also takes a \
+              snapshot every 10000 entries.");
+    pub(crate) MIN_INSYNC_REPLICAS = key("min.insync.replicas", Kind::Int).valid(Valid::AtLeast(1)).dynamic()
+        .doc("Default of the topic config of the same name. If neither is set, ottla uses 2 for topics with three or more \
+              replicas, and otherwise 1.");
+    pub(crate) NODE_ID = key("node.id", Kind::Int).default("1").valid(Valid::AtLeast(0))
+        .doc("The id of this node, which must be unique in the cluster.");
+    pub(crate) NUM_NETWORK_THREADS = key("num.network.threads", Kind::Int).valid(Valid::AtLeast(1))
+        .doc("The number of data-plane cores. The default is one per CPU.");
+    pub(crate) NUM_PARTITIONS = key("num.partitions", Kind::Int).default("1").valid(Valid::AtLeast(1))
+        .doc("The default number of partitions of a new topic.");
+    pub(crate) NUM_RECOVERY_THREADS_PER_DATA_DIR = key("num.recovery.threads.per.data.dir", Kind::Int)
+        .default("2").valid(Valid::AtLeast(1))
+        .doc("How many large partitions, or groups of small ones, a directory recovers at once after an unclean shutdown.");
+    pub(crate) NUM_REPLICA_FETCHERS = key("num.replica.fetchers", Kind::Int).default("1")
+        .doc("The number of threads that replicate from leaders, each with a connection to every leader. The broker starts at \
+              least 1 and at most 64.");
+    pub(crate) OFFSET_METADATA_MAX_BYTES = key("offset.metadata.max.bytes", Kind::Int).default("4096").valid(Valid::AtLeast(0))
+        .doc("The maximum size of the metadata that a client may commit with an offset.");
+    pub(crate) OFFSETS_COMMIT_TIMEOUT_MS = key("offsets.commit.timeout.ms", Kind::Int).default("5000").valid(Valid::AtLeast(1))
+        .doc("How long the group coordinator waits for a write, such as an offset commit, to be replicated. After this timeout, \
+              the client gets a retriable error.");
+    pub(crate) OFFSETS_RETENTION_CHECK_INTERVAL_MS = key("offsets.retention.check.interval.ms", Kind::Long)
+        .default("600000").valid(Valid::AtLeast(1))
+        .doc("How often the coordinator looks for committed offsets that have expired under offsets.retention.minutes.");
+    pub(crate) OFFSETS_RETENTION_MINUTES = key("offsets.retention.minutes", Kind::Int).default("10080").valid(Valid::AtLeast(1))
+        .doc("How long the offsets of a group without members are kept.");
+    pub(crate) OFFSETS_TOPIC_NUM_PARTITIONS = key("offsets.topic.num.partitions", Kind::Int).default("50").valid(Valid::AtLeast(1))
+        .doc("The number of partitions with which __consumer_offsets is created. If that number changes later, groups no longer \
+              find their offsets.");
+    pub(crate) OFFSETS_TOPIC_REPLICATION_FACTOR = key("offsets.topic.replication.factor", Kind::Short).valid(Valid::AtLeast(1))
+        .doc("The replication factor with which __consumer_offsets is created. The default is the number of brokers, up to 3.");
+    pub(crate) OFFSETS_TOPIC_SEGMENT_BYTES = key("offsets.topic.segment.bytes", Kind::Int)
+        .default("104857600").valid(Valid::AtLeast(1_048_576))
+        .doc("The segment size with which __consumer_offsets is created.");
+    pub(crate) PROCESS_ROLES = key("process.roles", Kind::List).valid(Valid::ListOf(&["broker", "controller"]))
+        .doc("The roles of the node: broker, controller, or both, which is the default.");
+    pub(crate) PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS = key("producer.id.expiration.check.interval.ms", Kind::Int)
+        .default("600000").valid(Valid::AtLeast(1))
+        .doc("How often the broker looks for expired producer ids.");
+    pub(crate) PRODUCER_ID_EXPIRATION_MS = key("producer.id.expiration.ms", Kind::Int)
+        .default("86400000").valid(Valid::AtLeast(1)).dynamic()
+        .doc("A producer id expires in a partition to which it has not written for this long.");
+    pub(crate) QUEUED_MAX_REQUEST_BYTES = key("queued.max.request.bytes", Kind::Long).default("-1")
+        .doc("The maximum total size of the requests in flight on the node, in bytes; -1 derives the limit from the node's memory.");
+    pub(crate) REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND = key("replica.alter.log.dirs.io.max.bytes.per.second", Kind::Long)
+        .default("9223372036854775807").valid(Valid::AtLeast(0)).dynamic()
+        .doc("The maximum bytes per second that this broker copies for replicas that move from one of its log directories to another.");
+    pub(crate) REPLICA_FETCH_MAX_BYTES = key("replica.fetch.max.bytes", Kind::Int).default("1048576").valid(Valid::AtLeast(0))
+        .doc("The maximum number of bytes that a follower requests for each partition in a fetch.");
+    pub(crate) REPLICA_FETCH_MIN_BYTES = key("replica.fetch.min.bytes", Kind::Int).default("1")
+        .doc("A follower's fetch waits for this many bytes.");
+    pub(crate) REPLICA_FETCH_RESPONSE_MAX_BYTES = key("replica.fetch.response.max.bytes", Kind::Int)
+        .default("10485760").valid(Valid::AtLeast(0))
+        .doc("The maximum number of bytes that a follower requests in one fetch.");
+    pub(crate) REPLICA_FETCH_WAIT_MAX_MS = key("replica.fetch.wait.max.ms", Kind::Int).default("500")
+        .doc("How long a follower's fetch waits for new records.");
+    pub(crate) REPLICA_LAG_TIME_MAX_MS = key("replica.lag.time.max.ms", Kind::Long).default("30000")
+        .doc("A follower that has not caught up for this long leaves the ISR.");
+    pub(crate) REPLICA_SELECTOR_CLASS = key("replica.selector.class", Kind::String)
+        .doc("With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers read from a replica in their client.rack. \
+              Otherwise they read from the leader.");
+    pub(crate) REQUEST_SLOW_MS = key("request.slow.ms", Kind::Long).default("1000").valid(Valid::AtLeast(-1)).dynamic()
+        .doc("The broker logs requests that take at least this long, with a breakdown of their time; -1 turns that off.");
+    pub(crate) REQUEST_TIMEOUT_MS = key("request.timeout.ms", Kind::Int).default("30000")
+        .doc("How long a broker waits for another node's answer.");
+    pub(crate) SECURITY_INTER_BROKER_PROTOCOL = key("security.inter.broker.protocol", Kind::String).default("PLAINTEXT")
+        .doc("Brokers connect to each other over the listener with this name, unless inter.broker.listener.name is set.");
+    pub(crate) SOCKET_LISTEN_BACKLOG_SIZE = key("socket.listen.backlog.size", Kind::Int).default("1024").valid(Valid::AtLeast(1))
+        .doc("The length of the kernel's queue of connections not yet accepted.");
+    pub(crate) SOCKET_RECEIVE_BUFFER_BYTES = key("socket.receive.buffer.bytes", Kind::Int).default("-1")
+        .doc("The kernel's receive buffer per connection; -1 leaves it to the system.");
+    pub(crate) SOCKET_REQUEST_MAX_BYTES = key("socket.request.max.bytes", Kind::Int).default("104857600").valid(Valid::AtLeast(1))
+        .doc("The maximum size of a request in bytes.");
+    pub(crate) SOCKET_SEND_BUFFER_BYTES = key("socket.send.buffer.bytes", Kind::Int).default("-1")
+        .doc("The kernel's send buffer per connection; -1 leaves it to the system.");
+    pub(crate) TELEMETRY_MAX_BYTES = key("telemetry.max.bytes", Kind::Int).default("1048576").valid(Valid::AtLeast(1))
+        .doc("The maximum size of the metrics that a client may push at once, both before and after decompression.");
+    pub(crate) TRANSACTION_MAX_TIMEOUT_MS = key("transaction.max.timeout.ms", Kind::Int).default("900000").valid(Valid::AtLeast(1))
+        .doc("The longest transaction.timeout.ms that a producer may ask for.");
+    pub(crate) TRANSACTION_PARTITION_VERIFICATION_ENABLE = key("transaction.partition.verification.enable", Kind::Boolean)
+        .default("true")
+        .doc("Whether a leader asks the coordinator before an older client begins a transaction in a partition. Without this \
+              check, a delayed batch can cause a hanging transaction.");
+    pub(crate) TRANSACTION_STATE_LOG_MIN_ISR = key("transaction.state.log.min.isr", Kind::Int).default("2").valid(Valid::AtLeast(1))
+        .doc("The min.insync.replicas with which __transaction_state is created. Its effective value is at most the number of replicas.");
+    pub(crate) TRANSACTION_STATE_LOG_NUM_PARTITIONS = key("transaction.state.log.num.partitions", Kind::Int)
+        .default("50").valid(Valid::AtLeast(1))
+        .doc("The number of partitions with which __transaction_state is created.");
+    pub(crate) TRANSACTION_STATE_LOG_REPLICATION_FACTOR = key("transaction.state.log.replication.factor", Kind::Short)
+        .valid(Valid::AtLeast(1))
+        .doc("The replication factor with which __transaction_state is created. The default is the number of brokers, up to 3.");
+    pub(crate) TRANSACTION_STATE_LOG_SEGMENT_BYTES = key("transaction.state.log.segment.bytes", Kind::Int)
+        .default("104857600").valid(Valid::AtLeast(1_048_576))
+        .doc("The segment size with which __transaction_state is created.");
+    pub(crate) TRANSACTIONAL_ID_EXPIRATION_MS = key("transactional.id.expiration.ms", Kind::Int)
+        .default("604800000").valid(Valid::AtLeast(1))
+        .doc("How long a transactional id without a transaction is kept.");
+    pub(crate) UNCLEAN_LEADER_ELECTION_ENABLE = key("unclean.leader.election.enable", Kind::Boolean).default("false").dynamic()
+        .doc("Default of the topic config of the same name.");
+    pub(crate) VALIDATE_RECORDS = key("validate.records", Kind::String)
+        .default("full").valid(Valid::OneOf(&["auto", "full", "header"])).dynamic()
+        .doc("Default of the topic config of the same name.");
+}
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::key::Effect;
 
     #[test]
     fn the_table_is_sorted_and_its_defaults_are_legal() {

@@ -4,11 +4,11 @@ use std::path::{self, Path, PathBuf};
 
 use crate::key::list_items;
 use crate::listener::conflict;
-use crate::node::Typed;
-use crate::{ConfigError, Layers};
+use crate::typed::Typed;
+use crate::{ConfigError, Layers, broker_keys};
 
 /// The key.
-pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+pub const CORDONED_LOG_DIRS: &str = broker_keys::CORDONED_LOG_DIRS.name;
 /// The value that cordons every directory.
 const ALL: &str = "*";
 
@@ -19,7 +19,7 @@ pub fn covers(layers: &Layers<'_>, dir: &Path) -> bool {
         cluster: None,
         ..*layers
     });
-    let items = own.items(CORDONED_LOG_DIRS);
+    let items = own.items(broker_keys::CORDONED_LOG_DIRS);
     items.iter().any(|item| item == ALL || names(item, dir))
 }
 
@@ -43,7 +43,7 @@ pub fn check(value: &str, dirs: &[PathBuf]) -> Result<(), ConfigError> {
         "{unknown} is not a data directory of this node: choose from {}, or give only {ALL} for all of them",
         dirs.join(", ")
     );
-    Err(conflict(CORDONED_LOG_DIRS, reason))
+    Err(conflict(broker_keys::CORDONED_LOG_DIRS, reason))
 }
 
 /// Tools show absolute paths even if `log.dirs` has relative ones, so both forms name a directory.

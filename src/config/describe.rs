@@ -4,19 +4,19 @@
 
 use crate::key::{ConfigKey, Effect, Kind};
 use crate::layers::Found;
-use crate::remote::{REMOTE_STORAGE_URL, SYSTEM_ENABLE};
 use crate::{
-    ConfigSource, Layers, Overrides, broker_keys, group_keys, subscription, tls, topic, topic_keys,
+    ConfigSource, Layers, Overrides, broker_keys, group_keys, remote_keys, subscription, tls,
+    topic, topic_keys,
 };
 
 /// The throttles of moves. Kafka describes them only while they are set, and scripts look for leftover throttles that way.
 const THROTTLES: [&str; 3] = [
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
+    broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE.name,
+    broker_keys::LEADER_REPLICATION_THROTTLED_RATE.name,
+    broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name,
 ];
 /// Kafka describes it as dynamic, although neither Kafka nor ottla lets a running listener change its protocol.
-const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const PROTOCOL_MAP: &str = broker_keys::LISTENER_SECURITY_PROTOCOL_MAP.name;
 
 /// One value as it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub struct Synonym {
 pub fn topic_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<ConfigEntry> {
     let entry = |entry: &topic_keys::TopicKey| {
         let (mut value, source) = layers.topic_value(entry);
-        if entry.key.name == "min.insync.replicas" {
+        if entry.key.name == topic_keys::MIN_INSYNC_REPLICAS.key.name {
             value = Some(
                 topic::min_insync_replicas(layers)
                     .of(replication_factor)
@@ -191,21 +191,25 @@ pub fn subscription_entries(own: Option<&Overrides>) -> Vec<ConfigEntry> {
 
 /// What takes effect where nothing is configured: tools read these as numbers.
 fn derived(layers: &Layers<'_>, name: &str, replication_factor: usize) -> Option<String> {
-    let given = |name: &str| layers.broker_value(&broker_keys::find(name)?).0;
-    let replication_factor = given("default.replication.factor")
+    let given = |key| layers.broker_value(key).0;
+    let replication_factor = given(broker_keys::DEFAULT_REPLICATION_FACTOR)
         .and_then(|text| text.parse().ok())
         .unwrap_or(replication_factor);
-    match name {
-        "default.replication.factor" => Some(replication_factor.to_string()),
-        "min.insync.replicas" => Some(
-            topic::min_insync_replicas(layers)
-                .of(replication_factor)
-                .to_string(),
-        ),
-        SYSTEM_ENABLE => given(REMOTE_STORAGE_URL).map(|url| (!url.is_empty()).to_string()),
-        "broker.id" => given("node.id").filter(|_| given("broker.id").as_deref() == Some("-1")),
-        _ => None,
+    if name == broker_keys::DEFAULT_REPLICATION_FACTOR.name {
+        return Some(replication_factor.to_string());
     }
+    if name == broker_keys::MIN_INSYNC_REPLICAS.name {
+        let minimum = topic::min_insync_replicas(layers).of(replication_factor);
+        return Some(minimum.to_string());
+    }
+    if name == remote_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name {
+        return given(remote_keys::REMOTE_STORAGE_URL).map(|url| (!url.is_empty()).to_string());
+    }
+    if name == broker_keys::BROKER_ID.name && given(broker_keys::BROKER_ID).as_deref() == Some("-1")
+    {
+        return given(broker_keys::NODE_ID);
+    }
+    None
 }
 
 fn shown(

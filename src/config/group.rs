@@ -93,9 +93,9 @@ impl Timing {
     pub(super) fn given(own: &Overrides) -> GivenTiming {
         let millis = |key| Some(Duration::from_millis(own.get(key)?.parse().ok()?));
         GivenTiming {
-            session_timeout: millis(group_keys::SESSION_TIMEOUT),
-            heartbeat_interval: millis(group_keys::HEARTBEAT_INTERVAL),
-            assignment_interval: millis(group_keys::ASSIGNMENT_INTERVAL),
+            session_timeout: millis(group_keys::CONSUMER_SESSION_TIMEOUT_MS.key.name),
+            heartbeat_interval: millis(group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS.key.name),
+            assignment_interval: millis(group_keys::CONSUMER_ASSIGNMENT_INTERVAL_MS.key.name),
         }
     }
 }

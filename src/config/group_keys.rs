@@ -3,9 +3,10 @@
 //! A group without one has the broker's. The node's bounds hold for every value, also for one that was set while they
 //! were wider.
 
+use crate::declare::{key, keys};
 use crate::group::{ConsumerGroupConfig, Timing};
-use crate::key::{ConfigKey, Effect, Kind, Update, Valid, ValueError};
-use crate::{Overrides, share, suggest};
+use crate::key::{ConfigKey, Kind, Update, Valid, ValueError};
+use crate::{Overrides, broker_keys, share_keys, suggest};
 
 /// A group's config and the broker config that gives its default.
 #[derive(Clone, Copy, Debug)]
@@ -16,147 +17,77 @@ pub struct GroupKey {
     pub broker: &'static str,
 }
 
-/// `consumer.assignment.interval.ms`.
-pub(super) const ASSIGNMENT_INTERVAL: &str = "consumer.assignment.interval.ms";
-/// `consumer.heartbeat.interval.ms`.
-pub(super) const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
-/// `consumer.session.timeout.ms`.
-pub(super) const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
+/// A setting of Kafka's that ottla refuses.
 const SHARE_ASSIGNMENT_INTERVAL: &str = "share.assignment.interval.ms";
 
-/// Every config of a group, by name.
-pub static GROUP_KEYS: &[GroupKey] = &[
-    of(
-        ASSIGNMENT_INTERVAL,
-        Valid::AtLeast(0),
-        "group.consumer.assignment.interval.ms",
-        "The shortest time between two target assignments of the group.",
-    ),
-    of(
-        HEARTBEAT_INTERVAL,
-        Valid::AtLeast(1),
-        "group.consumer.heartbeat.interval.ms",
-        "How often a member of a consumer group sends a heartbeat.",
-    ),
-    of(
-        SESSION_TIMEOUT,
-        Valid::AtLeast(1),
-        "group.consumer.session.timeout.ms",
-        "A member of a consumer group is removed after this time without a heartbeat.",
-    ),
-    own(
-        share::COPY_RECORD,
-        Kind::Boolean,
-        "false",
-        Valid::Any,
-        "Whether a dead letter contains the key, the value and the headers of its record.",
-    ),
-    own(
-        share::DEAD_LETTER_TOPIC,
-        Kind::String,
-        "",
-        Valid::Any,
-        "The topic that gets a dead letter for each record that is rejected or reaches the delivery limit.",
-    ),
-    own(
-        share::ASSIGNMENT,
-        Kind::String,
-        "all",
-        Valid::OneOf(&["all", "divided"]),
-        "With `all`, every member of a share group fetches from all partitions. With `divided`, and below feature level 17, the members divide the partitions, so one that hangs holds up its own.",
-    ),
-    own(
-        share::OFFSET_RESET,
-        Kind::String,
-        "latest",
-        Valid::NonEmpty,
-        "Where a share group starts in a topic: `latest`, `earliest`, or `by_duration:` followed by an ISO 8601 duration.",
-    ),
-    of(
-        share::DELIVERY_LIMIT,
-        Valid::AtLeast(2),
-        "group.share.delivery.count.limit",
-        "The maximum number of times that a share group delivers a record.",
-    ),
-    of(
-        share::HEARTBEAT_INTERVAL,
-        Valid::AtLeast(1),
-        "group.share.heartbeat.interval.ms",
-        "How often a member of a share group sends a heartbeat.",
-    ),
-    own(
-        share::ISOLATION_LEVEL,
-        Kind::String,
-        "read_uncommitted",
-        Valid::OneOf(&["read_committed", "read_uncommitted"]),
-        "With `read_committed`, a share group gets no records of open or aborted transactions.",
-    ),
-    of(
-        share::LOCKS_MAX,
-        Valid::AtLeast(100),
-        "group.share.partition.max.record.locks",
-        "A share group delivers no new batch of a partition while this many of its records are unfinished.",
-    ),
-    of(
-        share::LOCK_DURATION,
-        Valid::AtLeast(1000),
-        "group.share.record.lock.duration.ms",
-        "How long a member of a share group may hold a record before it is delivered again.",
-    ),
-    own(
-        share::RENEW,
-        Kind::Boolean,
-        "true",
-        Valid::Any,
-        "Whether members of a share group may renew their locks.",
-    ),
-    own(
-        share::RETRY_DELAY_MAX,
-        Kind::Int,
-        share::RETRY_DELAY_MAX_DEFAULT,
-        Valid::AtLeast(0),
-        "The longest time that a share group waits before it delivers a failed record again.",
-    ),
-    own(
-        share::RETRY_DELAY,
-        Kind::Int,
-        "0",
-        Valid::AtLeast(0),
-        "How long a share group waits before it delivers a failed record again. The delay doubles with each further failure. With 0, there is no delay.",
-    ),
-    of(
-        share::SESSION_TIMEOUT,
-        Valid::AtLeast(1),
-        "group.share.session.timeout.ms",
-        "A member of a share group is removed after this time without a heartbeat.",
-    ),
-];
+keys! {
+    /// Every config of a group, by name.
+    pub static GROUP_KEYS: &[GroupKey];
 
-const fn own(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    valid: Valid,
-    doc: &'static str,
-) -> GroupKey {
-    let mut entry = of(name, valid, "", doc);
-    entry.key.kind = kind;
-    entry.key.default = Some(default);
-    entry
+    pub(crate) CONSUMER_ASSIGNMENT_INTERVAL_MS = key("consumer.assignment.interval.ms", Kind::Int).valid(Valid::AtLeast(0))
+        .doc("The shortest time between two target assignments of the group.")
+        .for_groups(Some(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS));
+    pub(crate) CONSUMER_HEARTBEAT_INTERVAL_MS = key("consumer.heartbeat.interval.ms", Kind::Int).valid(Valid::AtLeast(1))
+        .doc("How often a member of a consumer group sends a heartbeat.")
+        .for_groups(Some(broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS));
+    pub(crate) CONSUMER_SESSION_TIMEOUT_MS = key("consumer.session.timeout.ms", Kind::Int).valid(Valid::AtLeast(1))
+        .doc("A member of a consumer group is removed after this time without a heartbeat.")
+        .for_groups(Some(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS));
+    pub(crate) ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE = key("errors.deadletterqueue.copy.record.enable", Kind::Boolean)
+        .default("false")
+        .doc("Whether a dead letter contains the key, the value and the headers of its record.")
+        .for_groups(None);
+    pub(crate) ERRORS_DEADLETTERQUEUE_TOPIC_NAME = key("errors.deadletterqueue.topic.name", Kind::String).default("")
+        .doc("The topic that gets a dead letter for each record that is rejected or reaches the delivery limit.")
+        .for_groups(None);
+    pub(crate) SHARE_ASSIGNMENT_MODE = key("share.assignment.mode", Kind::String)
+        .default("all").valid(Valid::OneOf(&["all", "divided"]))
+        .doc("With `all`, every member of a share group fetches from all partitions. With `divided`, and below feature level 17, \
+              the members divide the partitions, so one that hangs holds up its own.")
+        .for_groups(None);
+    pub(crate) SHARE_AUTO_OFFSET_RESET = key("share.auto.offset.reset", Kind::String).default("latest").valid(Valid::NonEmpty)
+        .doc("Where a share group starts in a topic: `latest`, `earliest`, or `by_duration:` followed by an ISO 8601 duration.")
+        .for_groups(None);
+    pub(crate) SHARE_DELIVERY_COUNT_LIMIT = key("share.delivery.count.limit", Kind::Int).valid(Valid::AtLeast(2))
+        .doc("The maximum number of times that a share group delivers a record.")
+        .for_groups(Some(share_keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT));
+    pub(crate) SHARE_HEARTBEAT_INTERVAL_MS = key("share.heartbeat.interval.ms", Kind::Int).valid(Valid::AtLeast(1))
+        .doc("How often a member of a share group sends a heartbeat.")
+        .for_groups(Some(share_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS));
+    pub(crate) SHARE_ISOLATION_LEVEL = key("share.isolation.level", Kind::String)
+        .default("read_uncommitted").valid(Valid::OneOf(&["read_committed", "read_uncommitted"]))
+        .doc("With `read_committed`, a share group gets no records of open or aborted transactions.")
+        .for_groups(None);
+    pub(crate) SHARE_PARTITION_MAX_RECORD_LOCKS = key("share.partition.max.record.locks", Kind::Int).valid(Valid::AtLeast(100))
+        .doc("A share group delivers no new batch of a partition while this many of its records are unfinished.")
+        .for_groups(Some(share_keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS));
+    pub(crate) SHARE_RECORD_LOCK_DURATION_MS = key("share.record.lock.duration.ms", Kind::Int).valid(Valid::AtLeast(1000))
+        .doc("How long a member of a share group may hold a record before it is delivered again.")
+        .for_groups(Some(share_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS));
+    pub(crate) SHARE_RENEW_ACKNOWLEDGE_ENABLE = key("share.renew.acknowledge.enable", Kind::Boolean).default("true")
+        .doc("Whether members of a share group may renew their locks.")
+        .for_groups(None);
+    pub(crate) SHARE_RETRY_DELAY_MAX_MS = key("share.retry.delay.max.ms", Kind::Int).default("3600000").valid(Valid::AtLeast(0))
+        .doc("The longest time that a share group waits before it delivers a failed record again.")
+        .for_groups(None);
+    pub(crate) SHARE_RETRY_DELAY_MS = key("share.retry.delay.ms", Kind::Int).default("0").valid(Valid::AtLeast(0))
+        .doc("How long a share group waits before it delivers a failed record again. The delay doubles with each further \
+              failure. With 0, there is no delay.")
+        .for_groups(None);
+    pub(crate) SHARE_SESSION_TIMEOUT_MS = key("share.session.timeout.ms", Kind::Int).valid(Valid::AtLeast(1))
+        .doc("A member of a share group is removed after this time without a heartbeat.")
+        .for_groups(Some(share_keys::GROUP_SHARE_SESSION_TIMEOUT_MS));
 }
 
-const fn of(name: &'static str, valid: Valid, broker: &'static str, doc: &'static str) -> GroupKey {
-    GroupKey {
-        key: ConfigKey {
-            name,
-            kind: Kind::Int,
-            default: None,
-            valid,
-            update: Update::Dynamic,
-            effect: Effect::Used,
-            doc,
-        },
-        broker,
+impl ConfigKey {
+    /// Makes this a setting of groups, all of which can change at run time. `broker` gives the default, unless the key has its own.
+    const fn for_groups(mut self, broker: Option<&Self>) -> GroupKey {
+        self.update = Update::Dynamic;
+        let broker = match broker {
+            Some(broker) => broker.name,
+            None => "",
+        };
+        GroupKey { key: self, broker }
     }
 }
 
@@ -181,7 +112,12 @@ pub enum GroupConfigError {
     #[error(transparent)]
     Value(#[from] ValueError),
     /// The value is beyond the node's bounds.
-    #[error("{key} must be in the range {min} to {max} inclusive. To change the range, set group.{} or group.{} on every node and restart the nodes.", key.replacen('.', ".min.", 1), key.replacen('.', ".max.", 1))]
+    #[error(
+        "{key} must be in the range {min} to {max} inclusive. \
+         To change the range, set group.{} or group.{} on every node and restart the nodes.",
+        key.replacen('.', ".min.", 1),
+        key.replacen('.', ".max.", 1)
+    )]
     Bounds {
         /// The key.
         key: &'static str,
@@ -191,7 +127,7 @@ pub enum GroupConfigError {
         max: u128,
     },
     /// A member could not show up in time.
-    #[error("{SESSION_TIMEOUT} must be greater than {HEARTBEAT_INTERVAL}")]
+    #[error("{} must be greater than {}", CONSUMER_SESSION_TIMEOUT_MS.key.name, CONSUMER_HEARTBEAT_INTERVAL_MS.key.name)]
     Session,
     /// A setting of share groups breaks another rule.
     #[error("{key} {rule}")]
@@ -234,17 +170,17 @@ pub fn check(
     let given = Timing::given(&checked);
     for (key, value, bounds) in [
         (
-            ASSIGNMENT_INTERVAL,
+            CONSUMER_ASSIGNMENT_INTERVAL_MS.key.name,
             given.assignment_interval,
             &node.assignment_interval_bounds,
         ),
         (
-            HEARTBEAT_INTERVAL,
+            CONSUMER_HEARTBEAT_INTERVAL_MS.key.name,
             given.heartbeat_interval,
             &node.heartbeat_interval_bounds,
         ),
         (
-            SESSION_TIMEOUT,
+            CONSUMER_SESSION_TIMEOUT_MS.key.name,
             given.session_timeout,
             &node.session_timeout_bounds,
         ),
@@ -284,9 +220,12 @@ mod tests {
     fn a_groups_configs_keep_to_the_nodes_bounds() {
         let node = GroupConfig::default().consumer;
         let check = |pairs: &[(&str, &str)]| check(&overrides(pairs), &node);
-        let checked = check(&[(SESSION_TIMEOUT, " 50s ")]);
-        assert_eq!(checked, Ok(overrides(&[(SESSION_TIMEOUT, "50000")])));
-        let beyond = check(&[(SESSION_TIMEOUT, "60001")]).unwrap_err();
+        let checked = check(&[("consumer.session.timeout.ms", " 50s ")]);
+        assert_eq!(
+            checked,
+            Ok(overrides(&[("consumer.session.timeout.ms", "50000")]))
+        );
+        let beyond = check(&[("consumer.session.timeout.ms", "60001")]).unwrap_err();
         assert_eq!(
             beyond.to_string(),
             "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. To change the range, set \
@@ -306,7 +245,10 @@ mod tests {
     #[test]
     fn a_value_that_was_set_under_wider_bounds_counts_up_to_these() {
         let node = GroupConfig::default().consumer;
-        let own = overrides(&[(SESSION_TIMEOUT, "90000"), (ASSIGNMENT_INTERVAL, "1000")]);
+        let own = overrides(&[
+            ("consumer.session.timeout.ms", "90000"),
+            ("consumer.assignment.interval.ms", "1000"),
+        ]);
         let timing = node.timing(Some(&own));
         assert_eq!(timing.session_timeout, Duration::from_mins(1));
         assert_eq!(timing.assignment_interval, Duration::from_secs(1));

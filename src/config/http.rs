@@ -1,8 +1,10 @@
 //! The settings of the HTTP listener.
 
-use super::ConfigError;
+use super::key::ConfigKey;
 use super::listener::{conflict, host_port};
-use super::node::Typed;
+use super::security_keys::{self, LISTENER_PREFIX};
+use super::typed::Typed;
+use super::{ConfigError, broker_keys, registry_keys};
 
 /// Where a node serves HTTP unless it is told otherwise.
 pub const DEFAULT_HTTP: &str = "127.0.0.1:9644";
@@ -48,17 +50,12 @@ pub struct HttpConfig {
 
 impl HttpConfig {
     /// Returns the listener whose address is in the setting `key`, or `None` if it is off.
-    pub(super) fn resolve(
-        typed: &Typed<'_>,
-        key: &'static str,
-    ) -> Result<Option<Self>, ConfigError> {
-        const HOSTS: &str = "http.allowed.hosts";
-        const ANONYMOUS: &str = "http.anonymous";
+    pub(super) fn resolve(typed: &Typed<'_>, key: &ConfigKey) -> Result<Option<Self>, ConfigError> {
         let address = typed.text(key).unwrap_or_default();
         if address.eq_ignore_ascii_case("off") {
             return Ok(None);
         }
-        let serves_only_registry = key == crate::registry::LISTENER;
+        let serves_only_registry = key.name == registry_keys::SCHEMA_REGISTRY_LISTENER.name;
         let flag = if serves_only_registry {
             ""
         } else {
@@ -72,43 +69,43 @@ impl HttpConfig {
                 format!("{address:?} is not a valid address: write HOST:PORT, :PORT, https://HOST:PORT or off{flag}"),
             )
         })?;
-        let allowed_hosts = typed.items(HOSTS);
+        let allowed_hosts = typed.items(broker_keys::HTTP_ALLOWED_HOSTS);
         if let Some(name) = allowed_hosts.iter().find(|name| name.contains([':', '/'])) {
             return Err(conflict(
-                HOSTS,
+                broker_keys::HTTP_ALLOWED_HOSTS,
                 format!("{name:?} is not a host name: leave out the scheme and the port"),
             ));
         }
-        let anonymous = typed.items(ANONYMOUS);
+        let anonymous = typed.items(security_keys::HTTP_ANONYMOUS);
         if let Some(name) = anonymous
             .iter()
             .find(|name| !["health", "metrics"].contains(&name.as_str()))
         {
             return Err(conflict(
-                ANONYMOUS,
+                security_keys::HTTP_ANONYMOUS,
                 format!("{name:?} is neither health nor metrics"),
             ));
         }
+        let own_client_auth = format!(
+            "{LISTENER_PREFIX}http.{}",
+            security_keys::SSL_CLIENT_AUTH.name
+        );
         Ok(Some(Self {
             has_tls: secure.is_some(),
             serves_only_registry,
-            console: match typed.text("http.console").as_deref() {
+            console: match typed.text(broker_keys::HTTP_CONSOLE).as_deref() {
                 _ if serves_only_registry => ConsoleMode::Off,
                 Some("read") => ConsoleMode::Read,
                 Some("write") => ConsoleMode::Write,
                 Some("off") => ConsoleMode::Off,
                 _ => ConsoleMode::Auto,
             },
-            console_takes_certificates: typed
-                .0
-                .fixed
-                .text("listener.name.http.ssl.client.auth")
-                .is_some(),
+            console_takes_certificates: typed.0.fixed.text(&own_client_auth).is_some(),
             is_health_anonymous: anonymous.iter().any(|name| name == "health"),
             are_metrics_anonymous: anonymous.iter().any(|name| name == "metrics"),
             host,
             port,
-            is_required: typed.0.fixed.text(key).is_some(),
+            is_required: typed.0.fixed.text(key.name).is_some(),
             allowed_hosts,
         }))
     }

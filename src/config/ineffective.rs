@@ -2,19 +2,19 @@
 //!
 //! No entry repeats a value, because it may be a secret (A3).
 
-use crate::{Origin, StaticConfig, topic_keys};
+use crate::{Origin, StaticConfig, broker_keys, topic_keys};
 
 /// Settings that say the same thing, beside the defaults of topics. The first one of a pair wins.
 const SYNONYMS: [[&str; 2]; 4] = [
-    ["node.id", "broker.id"],
-    ["log.dirs", "log.dir"],
+    [broker_keys::NODE_ID.name, broker_keys::BROKER_ID.name],
+    [broker_keys::LOG_DIRS.name, broker_keys::LOG_DIR.name],
     [
-        "controller.quorum.voters",
-        "controller.quorum.bootstrap.servers",
+        broker_keys::CONTROLLER_QUORUM_VOTERS.name,
+        broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name,
     ],
     [
-        "inter.broker.listener.name",
-        "security.inter.broker.protocol",
+        broker_keys::INTER_BROKER_LISTENER_NAME.name,
+        broker_keys::SECURITY_INTER_BROKER_PROTOCOL.name,
     ],
 ];
 /// Words in the names of the variables that configure Kafka's JVM and its start scripts.

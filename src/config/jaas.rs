@@ -11,12 +11,9 @@ use std::path::{Path, PathBuf};
 
 use super::listener::conflict;
 use super::suggest::distance;
-use super::{ConfigError, file};
+use super::{ConfigError, file, security_keys};
 
 pub use jvm::JvmOptions;
-
-pub(super) const KEY: &str = "sasl.jaas.config";
-pub(super) const FILE_KEY: &str = "sasl.jaas.file";
 
 pub(super) type Options = BTreeMap<String, String>;
 
@@ -60,13 +57,13 @@ pub(super) fn options(line: &str) -> Result<Options, ConfigError> {
     let modules = syntax::line(line).unwrap_or_default();
     match <[Module; 1]>::try_from(modules) {
         Ok([module]) if module.has_equivalent() => Ok(module.options),
-        Ok([module]) => Err(module.refusal(KEY)),
+        Ok([module]) => Err(module.refusal(security_keys::SASL_JAAS_CONFIG.name)),
         Err(modules) if modules.is_empty() => Err(conflict(
-            KEY,
+            security_keys::SASL_JAAS_CONFIG,
             "is not of the form `CLASS required name=\"value\" ...;`: check its quotes".to_owned(),
         )),
         Err(_) => Err(conflict(
-            KEY,
+            security_keys::SASL_JAAS_CONFIG,
             "has several login modules: give each mechanism its own line, in \
              listener.name.LISTENER.MECHANISM.sasl.jaas.config"
                 .to_owned(),
@@ -174,7 +171,10 @@ mod tests {
             "com.example.PlainLoginModule required password=\"hunter2\";",
         ] {
             let error = options(line).unwrap_err().to_string();
-            assert!(error.contains(KEY) && !error.contains("hunter2"), "{error}");
+            assert!(
+                error.contains("sasl.jaas.config") && !error.contains("hunter2"),
+                "{error}"
+            );
         }
     }
 }

@@ -153,24 +153,6 @@ pub enum ValueError {
     },
 }
 
-/// A key that accepts any value of its kind, and can change while the node runs.
-pub(crate) const fn dynamic(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    doc: &'static str,
-) -> ConfigKey {
-    ConfigKey {
-        name,
-        kind,
-        default: Some(default),
-        valid: Valid::Any,
-        update: Update::Dynamic,
-        effect: Effect::Used,
-        doc,
-    }
-}
-
 impl ConfigKey {
     /// The canonical text of `value`.
     ///
@@ -344,15 +326,7 @@ mod tests {
     use super::*;
 
     const fn key(name: &'static str, kind: Kind, valid: Valid) -> ConfigKey {
-        ConfigKey {
-            name,
-            kind,
-            default: None,
-            valid,
-            update: Update::ReadOnly,
-            effect: Effect::Used,
-            doc: "",
-        }
+        crate::declare::key(name, kind).valid(valid).doc("")
     }
 
     #[test]

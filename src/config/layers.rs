@@ -14,7 +14,7 @@ pub use ottla_metadata::Overrides;
 
 /// The minimum of in-sync replicas. The leader commits nothing below it, and the controller takes replicas that left
 /// the set above it for complete: with two minimums records are committed that the next leader lacks (KIP-966).
-pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub const MIN_INSYNC_REPLICAS: &str = broker_keys::MIN_INSYNC_REPLICAS.name;
 
 /// Where a value stands, with the number that `DescribeConfigs` gives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,8 @@
 //!   the first that names a key wins, and the origin is kept for `DescribeConfigs` and for error messages.
 //! - A component gets its own small struct ([`NetworkConfig`], [`StorageConfig`], ...), checked
 //!   once in [`NodeConfig::load`]; nothing behind it parses text.
+//! - Each setting is declared once, in the table of a `*_keys` module. The code reads it through the constant of that row, so a
+//!   mistyped name does not compile.
 //! - A key that Kafka knows and ottla does not use is kept and reported; any other unknown key is
 //!   refused, because a typo in a durability setting must not pass.
 //! - Values that change at run time are in the metadata image; [`TopicConfig::resolve`] puts the
@@ -14,6 +16,7 @@
 pub mod agreement;
 pub mod broker_keys;
 pub mod cordon;
+mod declare;
 pub mod describe;
 pub mod file;
 pub mod group;
@@ -30,6 +33,7 @@ mod node;
 pub mod pattern;
 pub mod providers;
 pub mod registry;
+mod registry_keys;
 mod remote;
 mod remote_keys;
 pub mod sasl;
@@ -45,6 +49,7 @@ pub mod tls;
 mod topic;
 pub mod topic_keys;
 pub mod transaction;
+mod typed;
 mod units;
 mod unused_keys;
 

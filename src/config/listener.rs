@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use ottla_metadata::BrokerId;
 
-use crate::ConfigError;
-use crate::key::list_items;
+use crate::key::{ConfigKey, list_items};
+use crate::{ConfigError, broker_keys};
 
 /// Whether a listener encrypts, and whether its clients log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,7 +131,7 @@ fn is_wildcard(host: &str) -> bool {
 
 /// The listeners of `listeners`, their protocols taken from `protocol_map`.
 pub(super) fn parse_listeners(
-    key: &'static str,
+    key: &ConfigKey,
     value: &str,
     protocol_map: &str,
 ) -> Result<Vec<Listener>, ConfigError> {
@@ -160,7 +160,6 @@ pub(super) fn parse_listeners(
 
 /// What the map says of a listener; without an entry, the protocol that it is called like.
 pub(super) fn protocol_of(name: &str, protocol_map: &str) -> Result<SecurityProtocol, ConfigError> {
-    const KEY: &str = "listener.security.protocol.map";
     let mapped = list_items(protocol_map)
         .into_iter()
         .filter_map(|item| item.split_once(':'))
@@ -175,23 +174,27 @@ pub(super) fn protocol_of(name: &str, protocol_map: &str) -> Result<SecurityProt
                 format!("no security protocol for the listener {name}: add it as NAME:PROTOCOL")
             }
         };
-        conflict(KEY, reason)
+        conflict(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP, reason)
     })
 }
 
 /// `id@host:port,...`.
 pub(super) fn parse_peers(value: &str) -> Result<Vec<Peer>, ConfigError> {
-    const KEY: &str = "controller.quorum.voters";
     let mut peers: Vec<Peer> = Vec::new();
     for item in list_items(value) {
         let peer = item.split_once('@').and_then(|(id, address)| {
             let id = BrokerId::from_wire(id.parse().ok()?)?;
             peer(Some(id), address)
         });
-        let peer = peer.ok_or_else(|| conflict(KEY, format!("{item} is not id@host:port")))?;
+        let peer = peer.ok_or_else(|| {
+            conflict(
+                broker_keys::CONTROLLER_QUORUM_VOTERS,
+                format!("{item} is not id@host:port"),
+            )
+        })?;
         if peers.iter().any(|other| other.id == peer.id) {
             return Err(conflict(
-                KEY,
+                broker_keys::CONTROLLER_QUORUM_VOTERS,
                 format!("{peer} is listed twice: give each peer its own id"),
             ));
         }
@@ -201,7 +204,7 @@ pub(super) fn parse_peers(value: &str) -> Result<Vec<Peer>, ConfigError> {
 }
 
 /// `host:port,...`: peers that say themselves who they are.
-pub(super) fn parse_servers(key: &'static str, value: &str) -> Result<Vec<Peer>, ConfigError> {
+pub(super) fn parse_servers(key: &ConfigKey, value: &str) -> Result<Vec<Peer>, ConfigError> {
     let mut peers: Vec<Peer> = Vec::new();
     for item in list_items(value) {
         let peer = peer(None, item).filter(|_| !item.contains('@'));
@@ -257,8 +260,11 @@ pub(super) fn is_loopback(host: &str) -> bool {
             .is_ok_and(|address| address.is_loopback())
 }
 
-pub(super) fn conflict(key: &'static str, reason: String) -> ConfigError {
-    ConfigError::Conflict { key, reason }
+pub(super) fn conflict(key: &ConfigKey, reason: String) -> ConfigError {
+    ConfigError::Conflict {
+        key: key.name,
+        reason,
+    }
 }
 
 #[cfg(test)]
@@ -269,13 +275,17 @@ mod tests {
 
     #[test]
     fn listeners_are_named_addresses() {
-        let parsed =
-            parse_listeners("listeners", "PLAINTEXT://:9092,inside://[::1]:9094", MAP).unwrap();
+        let parsed = parse_listeners(
+            broker_keys::LISTENERS,
+            "PLAINTEXT://:9092,inside://[::1]:9094",
+            MAP,
+        )
+        .unwrap();
         assert!(parsed[0].is_wildcard());
         assert_eq!(parsed[1].name, "INSIDE");
         assert_eq!((parsed[1].host.as_str(), parsed[1].port), ("::1", 9094));
         assert_eq!(parsed[1].to_string(), "INSIDE://[::1]:9094");
-        let bare = parse_listeners("listeners", "127.0.0.1:9092", MAP).unwrap();
+        let bare = parse_listeners(broker_keys::LISTENERS, "127.0.0.1:9092", MAP).unwrap();
         assert_eq!(bare[0].name, "PLAINTEXT");
     }
 
@@ -289,7 +299,10 @@ mod tests {
             "X://:1",
             "PLAINTEXT://::1:9",
         ] {
-            assert!(parse_listeners("listeners", wrong, MAP).is_err(), "{wrong}");
+            assert!(
+                parse_listeners(broker_keys::LISTENERS, wrong, MAP).is_err(),
+                "{wrong}"
+            );
         }
     }
 
@@ -319,11 +332,15 @@ mod tests {
 
     #[test]
     fn servers_are_addresses_without_ids() {
-        let servers = parse_servers("servers", "a:9093, [::1]:9093").unwrap();
+        let servers =
+            parse_servers(broker_keys::CONTROLLER_QUORUM_JOIN, "a:9093, [::1]:9093").unwrap();
         let shown: Vec<String> = servers.iter().map(ToString::to_string).collect();
         assert_eq!(shown, ["a:9093", "[::1]:9093"]);
         for wrong in ["a", "1@a:1", ":9", "a:0", "a:1,a:1"] {
-            assert!(parse_servers("servers", wrong).is_err(), "{wrong}");
+            assert!(
+                parse_servers(broker_keys::CONTROLLER_QUORUM_JOIN, wrong).is_err(),
+                "{wrong}"
+            );
         }
     }
 }

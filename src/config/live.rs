@@ -7,17 +7,13 @@ use std::time::Duration;
 
 use ottla_storage::compact::CleanerConfig;
 
+use crate::key::ConfigKey;
 use crate::listener::conflict;
-use crate::node::Typed;
-use crate::{ConfigError, ConfigSource, Layers, LiveRemoteConfig, broker_keys};
-
-/// The room for the keys of one round of the log cleaner.
-const CLEANER_MEMORY: &str = "log.cleaner.dedupe.buffer.size";
+use crate::typed::Typed;
+use crate::{ConfigError, ConfigSource, Layers, LiveRemoteConfig, broker_keys, security_keys};
 
 /// The key that says how long a deleted topic is kept.
-pub const DELETED_TOPIC_RETENTION: &str = "delete.topic.retention.ms";
-
-const BY_HOST: &str = "max.connections.per.ip.overrides";
+pub const DELETED_TOPIC_RETENTION: &str = broker_keys::DELETE_TOPIC_RETENTION_MS.name;
 
 /// What the running node reads anew.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,35 +58,39 @@ impl LiveConfig {
     /// The effective settings.
     pub fn resolve(layers: &Layers<'_>) -> Self {
         let typed = Typed(*layers);
+        let (_, cleaner_memory_source) =
+            layers.broker_value(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
         Self {
-            connections_max: typed.number("max.connections").unwrap_or(u32::MAX),
-            connections_per_ip_max: typed.number("max.connections.per.ip").unwrap_or(u32::MAX),
+            connections_max: typed.u32(broker_keys::MAX_CONNECTIONS),
+            connections_per_ip_max: typed.u32(broker_keys::MAX_CONNECTIONS_PER_IP),
             connections_by_host: typed
-                .items(BY_HOST)
+                .items(security_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES)
                 .iter()
                 .map(|item| host_count(item))
                 .collect(),
             connection_rate: typed
-                .number("max.connection.creation.rate")
+                .number(security_keys::MAX_CONNECTION_CREATION_RATE)
                 .filter(|rate| (1..i32::MAX.unsigned_abs()).contains(rate)),
             cleaner: cleaner(&typed),
-            is_cleaner_memory_given: broker_keys::find(CLEANER_MEMORY)
-                .is_some_and(|key| layers.broker_value(&key).1 != ConfigSource::Default),
-            leader_rate: rate(&typed, "leader.replication.throttled.rate"),
-            follower_rate: rate(&typed, "follower.replication.throttled.rate"),
-            directory_rate: rate(&typed, "replica.alter.log.dirs.io.max.bytes.per.second"),
-            is_balanced: typed.flag("balance.enable"),
-            slow_request_ms: typed.number("request.slow.ms").unwrap_or(u64::MAX),
-            scrub_interval: Some(typed.millis("log.scrub.interval.ms")).filter(|it| !it.is_zero()),
-            scrub_rate: typed
-                .number("log.scrub.bytes.per.second")
-                .unwrap_or(u64::MAX),
-            deleted_topic_retention: typed.millis(DELETED_TOPIC_RETENTION),
+            is_cleaner_memory_given: cleaner_memory_source != ConfigSource::Default,
+            leader_rate: rate(&typed, broker_keys::LEADER_REPLICATION_THROTTLED_RATE),
+            follower_rate: rate(&typed, broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
+            directory_rate: rate(
+                &typed,
+                broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
+            ),
+            is_balanced: typed.flag(broker_keys::BALANCE_ENABLE),
+            slow_request_ms: typed.u64_or_unlimited(broker_keys::REQUEST_SLOW_MS),
+            scrub_interval: Some(typed.millis(broker_keys::LOG_SCRUB_INTERVAL_MS))
+                .filter(|it| !it.is_zero()),
+            scrub_rate: typed.u64(broker_keys::LOG_SCRUB_BYTES_PER_SECOND),
+            deleted_topic_retention: typed.millis(broker_keys::DELETE_TOPIC_RETENTION_MS),
+            // An illegal value that another release has stored must not purge anything.
             kept_topics_free_percent: typed
-                .number("delete.topic.retention.free.percent")
+                .number(broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT)
                 .unwrap_or(0),
             remote: LiveRemoteConfig::resolve(&typed),
-            assignment_interval: typed.millis("group.consumer.assignment.interval.ms"),
+            assignment_interval: typed.millis(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
         }
     }
 
@@ -100,7 +100,10 @@ impl LiveConfig {
     /// Names the key to change.
     pub fn check(self) -> Result<Self, ConfigError> {
         if self.connections_by_host.is_none() {
-            return Err(conflict(BY_HOST, "must be a list of host:count".to_owned()));
+            return Err(conflict(
+                security_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES,
+                "must be a list of host:count".to_owned(),
+            ));
         }
         // A round that can't hold the keys of anything never ends its work.
         let bytes_per_thread = self
@@ -109,7 +112,7 @@ impl LiveConfig {
             .map(|cleaner| cleaner.map_bytes / (cleaner.threads.max(1) as u64));
         if bytes_per_thread.is_some_and(|bytes| bytes <= 1 << 20) {
             return Err(conflict(
-                CLEANER_MEMORY,
+                broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE,
                 "must be more than 1 MiB for each of log.cleaner.threads".to_owned(),
             ));
         }
@@ -126,27 +129,29 @@ fn host_count(item: &str) -> Option<(String, u32)> {
 }
 
 /// Bytes a second; the largest number is no limit.
-pub(super) fn rate(typed: &Typed<'_>, key: &str) -> Option<u64> {
+pub(super) fn rate(typed: &Typed<'_>, key: &ConfigKey) -> Option<u64> {
     let rate: Option<u64> = typed.number(key);
     rate.filter(|rate| *rate < i64::MAX.unsigned_abs())
 }
 
 fn cleaner(typed: &Typed<'_>) -> Option<CleanerConfig> {
-    let threads = typed.number("log.cleaner.threads").unwrap_or(1);
-    let is_enabled = typed.flag("log.cleaner.enable") && threads > 0;
-    let load_percent = typed.fraction("log.cleaner.io.buffer.load.factor") * 100.0;
+    // Another release may have stored a negative count.
+    let threads = typed.number(broker_keys::LOG_CLEANER_THREADS).unwrap_or(1);
+    let is_enabled = typed.flag(broker_keys::LOG_CLEANER_ENABLE) && threads > 0;
+    let load_factor = typed.fraction(broker_keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR);
     is_enabled.then(|| CleanerConfig {
         threads,
-        map_bytes: typed.number(CLEANER_MEMORY).unwrap_or(u64::MAX),
-        map_load_percent: whole(load_percent)
+        map_bytes: typed.u64(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+        map_load_percent: load_factor
+            .and_then(|factor| whole(factor * 100.0))
             .and_then(|percent| u32::try_from(percent).ok())
             .unwrap_or(90)
             .clamp(1, 99),
-        io_bytes: typed
-            .number("log.cleaner.io.buffer.size")
-            .unwrap_or(usize::MAX),
-        bytes_per_second: whole(typed.fraction("log.cleaner.io.max.bytes.per.second")),
-        backoff: typed.millis("log.cleaner.backoff.ms"),
+        io_bytes: typed.usize(broker_keys::LOG_CLEANER_IO_BUFFER_SIZE),
+        bytes_per_second: typed
+            .fraction(broker_keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND)
+            .and_then(whole),
+        backoff: typed.millis(broker_keys::LOG_CLEANER_BACKOFF_MS),
     })
 }
 

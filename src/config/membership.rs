@@ -6,14 +6,8 @@ use std::time::Duration;
 use ottla_metadata::BrokerId;
 
 use crate::listener::{conflict, host_port, parse_peers, parse_servers};
-use crate::node::Typed;
-use crate::{ConfigError, Listener, Origin, Peer};
-
-const VOTERS: &str = "controller.quorum.voters";
-const SERVERS: &str = "controller.quorum.bootstrap.servers";
-const JOIN: &str = "controller.quorum.join";
-pub(super) const LISTEN: &str = "controller.quorum.listen";
-pub(super) const ADVERTISE: &str = "controller.quorum.advertise";
+use crate::typed::Typed;
+use crate::{ConfigError, Listener, Origin, Peer, broker_keys};
 
 /// What a node does in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,32 +68,38 @@ impl MembershipConfig {
         listening: &Listening<'_>,
     ) -> Result<(Self, Roles, Vec<Peer>), ConfigError> {
         let text = |key| typed.text(key).unwrap_or_default();
-        let (voters, servers) = (
-            parse_peers(&text(VOTERS))?,
-            parse_servers(SERVERS, &text(SERVERS))?,
-        );
+        let servers_in = |key| parse_servers(key, &text(key));
+        let voters = parse_peers(&text(broker_keys::CONTROLLER_QUORUM_VOTERS))?;
+        let servers = servers_in(broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS)?;
         // Voters have ids, so they say more than servers do.
         let mut peers = if voters.is_empty() { servers } else { voters };
-        let mut join = parse_servers(JOIN, &text(JOIN))?;
+        let mut join = servers_in(broker_keys::CONTROLLER_QUORUM_JOIN)?;
         if !join.is_empty() && !peers.is_empty() {
             let reason = format!(
-                "--join enters a running cluster, and --peers ({VOTERS} or {SERVERS}) names the \
-                 nodes that create one: give only one of them"
+                "--join enters a running cluster, and --peers ({} or {}) names the nodes that create one: give only one of them",
+                broker_keys::CONTROLLER_QUORUM_VOTERS.name,
+                broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name
             );
-            return Err(conflict(JOIN, reason));
+            return Err(conflict(broker_keys::CONTROLLER_QUORUM_JOIN, reason));
         }
-        let listen = Some(text(LISTEN)).filter(|given| !given.is_empty());
+        let listen =
+            Some(text(broker_keys::CONTROLLER_QUORUM_LISTEN)).filter(|given| !given.is_empty());
         let listen = listen.map(|given| {
-            host_port(&given).ok_or_else(|| conflict(LISTEN, format!("{given} is not host:port")))
+            host_port(&given).ok_or_else(|| {
+                conflict(
+                    broker_keys::CONTROLLER_QUORUM_LISTEN,
+                    format!("{given} is not host:port"),
+                )
+            })
         });
         let listen = listen.transpose()?;
-        let has_id =
-            typed.0.fixed.text("node.id").is_some() || typed.number::<u32>("broker.id").is_some();
+        let has_id = typed.0.fixed.text(broker_keys::NODE_ID.name).is_some()
+            || typed.number::<u32>(broker_keys::BROKER_ID).is_some();
         let needs_id = !join.is_empty() && !has_id;
 
         let is_alone = peers.is_empty() && join.is_empty() && listen.is_none();
         let is_listed = |peer: &Peer| peer.id.map_or(listening.has_quorum, |it| it == id);
-        let names = typed.items("process.roles");
+        let names = typed.items(broker_keys::PROCESS_ROLES);
         let has = |role: &str| names.is_empty() || names.iter().any(|name| name == role);
         let asked = Roles {
             is_broker: has("broker"),
@@ -108,7 +108,7 @@ impl MembershipConfig {
         let is_flag = typed
             .0
             .fixed
-            .find("process.roles")
+            .find(broker_keys::PROCESS_ROLES.name)
             .is_some_and(|it| it.origin == Origin::Flag);
         let has_own_listener = listening.has_quorum || listen.is_some() || !join.is_empty();
         let roles_overruled = match (asked.is_broker, asked.is_controller) {
@@ -136,8 +136,11 @@ impl MembershipConfig {
             join,
             needs_id,
             listen,
-            advertised: advertised(&text(ADVERTISE), listening.advertised)?,
-            replace_after: typed.millis("controller.quorum.replace.after.ms"),
+            advertised: advertised(
+                &text(broker_keys::CONTROLLER_QUORUM_ADVERTISE),
+                listening.advertised,
+            )?,
+            replace_after: typed.millis(broker_keys::CONTROLLER_QUORUM_REPLACE_AFTER_MS),
             roles_overruled,
         };
         Ok((config, roles, peers))
@@ -145,9 +148,12 @@ impl MembershipConfig {
 }
 
 fn advertised(given: &str, listener: Option<&Listener>) -> Result<Option<Peer>, ConfigError> {
-    let mut given = parse_servers(ADVERTISE, given)?;
+    let mut given = parse_servers(broker_keys::CONTROLLER_QUORUM_ADVERTISE, given)?;
     if given.len() > 1 {
-        return Err(conflict(ADVERTISE, "give only one address".to_owned()));
+        return Err(conflict(
+            broker_keys::CONTROLLER_QUORUM_ADVERTISE,
+            "give only one address".to_owned(),
+        ));
     }
     let listener = listener.filter(|it| !it.is_wildcard() && it.port > 0);
     Ok(given.pop().or_else(|| {
@@ -165,15 +171,19 @@ fn check_peers(peers: &[Peer], id: BrokerId, has_listener: bool) -> Result<(), C
             "this node's id {id} is not among the peers: add it there, enter a running cluster with --join instead, or set \
              process.roles=broker if the peers are this broker's controllers"
         );
-        return Err(conflict(VOTERS, reason));
+        return Err(conflict(broker_keys::CONTROLLER_QUORUM_VOTERS, reason));
     }
     // An address without an id does not say whose it is, so it does not say where to listen either.
     if peers.iter().any(|peer| peer.id.is_none()) && !has_listener {
         let reason = format!(
             "this node may be a controller, but has no listener for the quorum: add CONTROLLER://:PORT to listeners and set \
-             controller.listener.names=CONTROLLER, set process.roles=broker, or name the nodes with their ids in {VOTERS} (--peers)"
+             controller.listener.names=CONTROLLER, set process.roles=broker, or name the nodes with their ids in {} (--peers)",
+            broker_keys::CONTROLLER_QUORUM_VOTERS.name
         );
-        return Err(conflict(SERVERS, reason));
+        return Err(conflict(
+            broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS,
+            reason,
+        ));
     }
     Ok(())
 }

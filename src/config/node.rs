@@ -4,22 +4,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ottla_metadata::BrokerId;
-use ottla_metadata::image::ASSIGNMENTS;
 
-use crate::cordon;
 use crate::group::{
     Assignor, ConsumerGroupConfig, CoordinatorTopicConfig, GroupConfig, MigrationPolicy,
 };
-use crate::key::NOT_ZERO;
+use crate::key::{ConfigKey, NOT_ZERO};
 use crate::listener::{conflict, parse_listeners, protocol_of};
-use crate::membership::{ADVERTISE, LISTEN, Listening, MembershipConfig, Roles};
+use crate::membership::{Listening, MembershipConfig, Roles};
 use crate::registry::RegistryConfig;
 use crate::security::{ListenerSecurity, Listeners};
 use crate::share::ShareGroupConfig;
 use crate::transaction::TransactionConfig;
+use crate::typed::Typed;
 use crate::{
     ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Origin, Peer, RemoteConfig,
-    SecurityConfig, SecurityProtocol, Sources, StaticConfig, broker_keys, topic_keys,
+    SecurityConfig, SecurityProtocol, Sources, StaticConfig, broker_keys, cordon, remote_keys,
+    security_keys, topic_keys,
 };
 
 /// The name of the quorum's listener, unless `controller.listener.names` gives another.
@@ -202,26 +202,26 @@ impl NodeConfig {
     fn from_static(values: StaticConfig) -> Result<Self, ConfigError> {
         let typed = Typed(Layers::of_static(&values));
         let map = typed
-            .text("listener.security.protocol.map")
+            .text(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP)
             .unwrap_or_default();
         let controller_names: Vec<String> = typed
-            .items("controller.listener.names")
+            .items(broker_keys::CONTROLLER_LISTENER_NAMES)
             .iter()
             .map(|name| name.to_ascii_uppercase())
             .collect();
         // The usual name of a quorum listener needs no entry in the map.
         let map = format!("{map},{QUORUM_LISTENER}:PLAINTEXT");
-        let given = typed.text("listeners").unwrap_or_default();
+        let given = typed.text(broker_keys::LISTENERS).unwrap_or_default();
         let (quorum, mut listeners): (Vec<Listener>, Vec<Listener>) =
-            parse_listeners("listeners", &given, &map)?
+            parse_listeners(broker_keys::LISTENERS, &given, &map)?
                 .into_iter()
                 .partition(|listener| controller_names.contains(&listener.name));
-        let mut advertised = match typed.text("advertised.listeners") {
-            Some(given) => parse_listeners("advertised.listeners", &given, &map)?,
+        let mut advertised = match typed.text(broker_keys::ADVERTISED_LISTENERS) {
+            Some(given) => parse_listeners(broker_keys::ADVERTISED_LISTENERS, &given, &map)?,
             None => Vec::new(),
         };
         let is_given = values
-            .find("listeners")
+            .find(broker_keys::LISTENERS.name)
             .is_some_and(|it| !it.origin.is_image());
         let listening = Listening {
             has_clients: is_given && !listeners.is_empty(),
@@ -242,7 +242,7 @@ impl NodeConfig {
         };
         check_retention(&typed.0)?;
         let storage = typed.storage()?;
-        let http = HttpConfig::resolve(&typed, "http.listener")?;
+        let http = HttpConfig::resolve(&typed, broker_keys::HTTP_LISTENER)?;
         // A node that leaves the quorum's listener out of `listeners` still has its protocol and its settings.
         let named = controller_names
             .iter()
@@ -263,7 +263,7 @@ impl NodeConfig {
             security: SecurityConfig::resolve(&values, &all)?,
             quota: typed.quota_windows(),
             node_id: typed.node_id()?,
-            rack: typed.text("broker.rack"),
+            rack: typed.text(broker_keys::BROKER_RACK),
             inter_broker_listener,
             quorum_listener: quorum.into_iter().next(),
             registry: RegistryConfig::resolve(&typed, http.as_ref())?,
@@ -271,11 +271,11 @@ impl NodeConfig {
             peers,
             roles,
             membership,
-            metadata_dir: match typed.text("metadata.log.dir") {
+            metadata_dir: match typed.text(broker_keys::METADATA_LOG_DIR) {
                 Some(dir) => PathBuf::from(dir),
                 None => storage.dirs.first().cloned().unwrap_or_default(),
             },
-            snapshot_interval: typed.millis("metadata.log.max.snapshot.interval.ms"),
+            snapshot_interval: typed.millis(broker_keys::METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS),
             network: typed.network(),
             remote: RemoteConfig::resolve(&typed)?,
             replica: typed.replica(),
@@ -294,7 +294,7 @@ impl NodeConfig {
         config.check_zookeeper()?;
         config.check_inter_broker_protocol()?;
         check_groups(&config.group)?;
-        let cordoned = config.values.text(cordon::CORDONED_LOG_DIRS);
+        let cordoned = config.values.text(broker_keys::CORDONED_LOG_DIRS.name);
         cordon::check(cordoned.unwrap_or_default(), &config.storage.dirs)?;
         Ok(config)
     }
@@ -363,10 +363,12 @@ impl NodeConfig {
         let defaults = crate::TopicConfig::resolve(&Layers::of_static(&self.values));
         if defaults.acknowledges_before_flush() {
             warnings.push(crate::TopicConfig::flush_notice(
-                "log.flush.interval.messages",
+                broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name,
             ));
         }
-        if self.values.text("backup.passphrase") == Some("") && self.remote.url.is_some() {
+        if self.values.text(remote_keys::BACKUP_PASSPHRASE.name) == Some("")
+            && self.remote.url.is_some()
+        {
             warnings.push("backup.passphrase is empty, so backups leave out the users' credentials and other secrets".to_owned());
         }
         warnings.extend(self.values.empty_file().map(|path| {
@@ -375,12 +377,12 @@ impl NodeConfig {
                 path.display()
             )
         }));
-        warnings.extend(self.membership.roles_overruled.map(|reason| {
-            format!(
-                "process.roles has no effect, and this node is both broker \
-             and controller, because {reason}"
-            )
-        }));
+        if let Some(reason) = self.membership.roles_overruled {
+            warnings.push(format!(
+                "process.roles has no effect, and this node is both broker and controller, \
+                 because {reason}"
+            ));
+        }
         warnings
     }
 
@@ -423,7 +425,7 @@ impl NodeConfig {
     /// # Errors
     /// They contradict that id.
     pub fn with_id(self, id: BrokerId) -> Result<Self, ConfigError> {
-        self.with(&[("node.id", &id.to_string())])
+        self.with(&[(broker_keys::NODE_ID, &id.to_string())])
     }
 
     /// The same settings with the quorum listener that this node had when it last ran in a cluster.
@@ -431,13 +433,16 @@ impl NodeConfig {
     /// # Errors
     /// They do not say how this node authenticates to others.
     pub fn with_quorum_listener(self, listen: &str, advertised: &str) -> Result<Self, ConfigError> {
-        self.with(&[(LISTEN, listen), (ADVERTISE, advertised)])
+        self.with(&[
+            (broker_keys::CONTROLLER_QUORUM_LISTEN, listen),
+            (broker_keys::CONTROLLER_QUORUM_ADVERTISE, advertised),
+        ])
     }
 
-    fn with(self, settings: &[(&str, &str)]) -> Result<Self, ConfigError> {
+    fn with(self, settings: &[(&ConfigKey, &str)]) -> Result<Self, ConfigError> {
         let mut values = self.values;
         for (key, value) in settings {
-            values.give(key, value, Origin::Flag)?;
+            values.give(key.name, value, Origin::Flag)?;
         }
         Self::from_static(values.clone()).map_err(|error| values.without_provided(error))
     }
@@ -458,15 +463,18 @@ impl NodeConfig {
         {
             let reason = "this broker needs a quorum listener, which would accept anybody although its clients have to log in: give \
                           all nodes the same --secret-file, or set this key to a HOST:PORT that only the other nodes can reach";
-            return Err(conflict(LISTEN, reason.to_owned()));
+            return Err(conflict(
+                broker_keys::CONTROLLER_QUORUM_LISTEN,
+                reason.to_owned(),
+            ));
         }
         Ok(())
     }
 
     /// Records must not travel between brokers with less protection than the operator has asked for.
     fn check_inter_broker_protocol(&self) -> Result<(), ConfigError> {
-        const KEY: &str = "security.inter.broker.protocol";
-        let asked = self.values.text(KEY).and_then(SecurityProtocol::parse);
+        let key = broker_keys::SECURITY_INTER_BROKER_PROTOCOL;
+        let asked = self.values.text(key.name).and_then(SecurityProtocol::parse);
         let asked =
             asked.filter(|asked| *asked != SecurityProtocol::Plaintext && self.has_other_nodes());
         let name = &self.inter_broker_listener;
@@ -477,7 +485,7 @@ impl NodeConfig {
             let reason = format!(
                 "brokers would connect to the listener {name}, which has another protocol: name the right one in inter.broker.listener.name"
             );
-            return Err(conflict(KEY, reason));
+            return Err(conflict(key, reason));
         }
         Ok(())
     }
@@ -489,21 +497,22 @@ impl NodeConfig {
         if !is_given || self.is_clustered() {
             return Ok(());
         }
-        Err(conflict(
-            KEY,
-            "ottla has no ZooKeeper: name the nodes of the cluster in controller.quorum.voters \
-             (--peers), and leave this key out for a single node"
-                .to_owned(),
-        ))
+        let reason = "ottla has no ZooKeeper: name the nodes of the cluster in controller.quorum.voters \
+                      (--peers), and leave this key out for a single node";
+        Err(ConfigError::Conflict {
+            key: KEY,
+            reason: reason.to_owned(),
+        })
     }
 
     /// It would hold until the next start at most: the controller reads what the metadata say.
     fn check_assignments(&self) -> Result<(), ConfigError> {
-        if self.values.text(ASSIGNMENTS).is_none() {
+        let key = broker_keys::BROKER_ASSIGNMENTS;
+        if self.values.text(key.name).is_none() {
             return Ok(());
         }
         let reason = "it cannot be set at startup: use `ottla broker drain`, `decommission` or `recommission` in a running cluster";
-        Err(conflict(ASSIGNMENTS, reason.to_owned()))
+        Err(conflict(key, reason.to_owned()))
     }
 }
 
@@ -515,21 +524,20 @@ fn is_clustered(membership: &MembershipConfig, roles: Roles, peers: &[Peer]) -> 
 }
 
 fn check_advertised(listeners: &[Listener], advertised: &[Listener]) -> Result<(), ConfigError> {
-    const KEY: &str = "advertised.listeners";
     if listeners.is_empty() {
         return Err(conflict(
-            "listeners",
+            broker_keys::LISTENERS,
             "a broker needs at least one client listener: add PLAINTEXT://:9092, or set process.roles=controller".to_owned(),
         ));
     }
     for given in advertised {
         if given.is_wildcard() && !given.host.is_empty() {
             let reason = format!("{given} names no host that a client could connect to");
-            return Err(conflict(KEY, reason));
+            return Err(conflict(broker_keys::ADVERTISED_LISTENERS, reason));
         }
         if !listeners.iter().any(|listener| listener.name == given.name) {
             return Err(conflict(
-                KEY,
+                broker_keys::ADVERTISED_LISTENERS,
                 format!("{} is not among the listeners", given.name),
             ));
         }
@@ -539,11 +547,11 @@ fn check_advertised(listeners: &[Listener], advertised: &[Listener]) -> Result<(
 
 /// Refuses to keep nothing. Only the key that takes effect counts: of milliseconds, minutes and hours the first one given.
 fn check_retention(layers: &Layers<'_>) -> Result<(), ConfigError> {
-    let given = topic_keys::find("retention.ms").map(|key| layers.topic_answers(key));
-    let winner = given.into_iter().flatten().next();
+    let answers = layers.topic_answers(topic_keys::RETENTION_MS);
+    let winner = answers.first();
     let key = winner.filter(|winner| winner.text == "0");
     match key.and_then(|winner| broker_keys::find(&winner.name)) {
-        Some(key) => Err(conflict(key.name, format!("is 0, and {NOT_ZERO}"))),
+        Some(key) => Err(conflict(&key, format!("is 0, and {NOT_ZERO}"))),
         None => Ok(()),
     }
 }
@@ -554,7 +562,7 @@ fn check_groups(group: &GroupConfig) -> Result<(), ConfigError> {
     let consumer = &group.consumer;
     if consumer.heartbeat_interval >= consumer.session_timeout {
         return Err(conflict(
-            "group.consumer.heartbeat.interval.ms",
+            broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS,
             "must be less than group.consumer.session.timeout.ms, or members time out between \
              their heartbeats"
                 .to_owned(),
@@ -562,7 +570,7 @@ fn check_groups(group: &GroupConfig) -> Result<(), ConfigError> {
     }
     if group.session_timeout_min > group.session_timeout_max {
         return Err(conflict(
-            "group.min.session.timeout.ms",
+            broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS,
             "must not be more than group.max.session.timeout.ms: no member of a classic group \
              could join"
                 .to_owned(),
@@ -573,9 +581,9 @@ fn check_groups(group: &GroupConfig) -> Result<(), ConfigError> {
 
 /// The one that is named; else, as in Kafka, the one that is called like the protocol between brokers; else the first.
 fn inter_broker_listener(typed: &Typed<'_>, listeners: &[Listener]) -> Result<String, ConfigError> {
-    const KEY: &str = "inter.broker.listener.name";
-    let Some(name) = typed.text(KEY).map(|name| name.to_ascii_uppercase()) else {
-        let protocol = typed.text("security.inter.broker.protocol");
+    let key = broker_keys::INTER_BROKER_LISTENER_NAME;
+    let Some(name) = typed.text(key).map(|name| name.to_ascii_uppercase()) else {
+        let protocol = typed.text(broker_keys::SECURITY_INTER_BROKER_PROTOCOL);
         let mut names = listeners.iter().map(|listener| &listener.name);
         let named = names.clone().find(|name| Some(*name) == protocol.as_ref());
         return Ok(named.or_else(|| names.next()).cloned().unwrap_or_default());
@@ -583,70 +591,30 @@ fn inter_broker_listener(typed: &Typed<'_>, listeners: &[Listener]) -> Result<St
     if listeners.iter().any(|listener| listener.name == name) {
         Ok(name)
     } else {
-        Err(conflict(KEY, format!("{name} is not among the listeners")))
+        Err(conflict(key, format!("{name} is not among the listeners")))
     }
 }
 
-/// Typed access to static values. Their texts went through the registry, so the fallbacks of the
-/// number readers are only reached for keys without a default.
-pub(super) struct Typed<'a>(pub(super) Layers<'a>);
-
 impl Typed<'_> {
-    pub(super) fn text(&self, key: &str) -> Option<String> {
-        let key = broker_keys::find(key)?;
-        self.0.broker_value(&key).0
-    }
-
-    pub(super) fn items(&self, key: &str) -> Vec<String> {
-        let text = self.text(key).unwrap_or_default();
-        super::key::list_items(&text)
-            .into_iter()
-            .map(str::to_owned)
-            .collect()
-    }
-
-    pub(super) fn number<T: TryFrom<i64>>(&self, key: &str) -> Option<T> {
-        T::try_from(self.text(key)?.parse::<i64>().ok()?).ok()
-    }
-
-    pub(super) fn fraction(&self, key: &str) -> f64 {
-        let given = self.text(key).and_then(|text| text.parse().ok());
-        given.unwrap_or(f64::MAX)
-    }
-
-    pub(super) fn flag(&self, key: &str) -> bool {
-        self.text(key).is_some_and(|text| text == "true")
-    }
-
-    pub(super) fn millis(&self, key: &str) -> Duration {
-        Duration::from_millis(self.number(key).unwrap_or(u64::MAX))
-    }
-
-    fn seconds(&self, key: &str) -> Duration {
-        Duration::from_secs(self.number(key).unwrap_or(u64::MAX))
-    }
-
-    fn millis_or_never(&self, key: &str) -> Option<Duration> {
-        self.number::<u64>(key).map(Duration::from_millis)
-    }
-
     fn node_id(&self) -> Result<BrokerId, ConfigError> {
-        const KEY: &str = "node.id";
-        let given = self.0.fixed.text(KEY).is_some();
+        let given = self.0.fixed.text(broker_keys::NODE_ID.name).is_some();
         let old_name = self
-            .number::<i32>("broker.id")
+            .number::<i32>(broker_keys::BROKER_ID)
             .filter(|id| *id >= 0 && !given);
-        let id = old_name.or_else(|| self.number(KEY));
-        id.and_then(BrokerId::from_wire)
-            .ok_or_else(|| conflict(KEY, "must be a whole number of 0 or more".to_owned()))
+        let id = old_name.or_else(|| self.number(broker_keys::NODE_ID));
+        id.and_then(BrokerId::from_wire).ok_or_else(|| {
+            conflict(
+                broker_keys::NODE_ID,
+                "must be a whole number of 0 or more".to_owned(),
+            )
+        })
     }
 
     fn storage(&self) -> Result<StorageConfig, ConfigError> {
-        const KEY: &str = "log.dirs";
         // Empty is not "not given": a template whose variable was empty must not lead the data elsewhere.
-        let key = match self.0.fixed.text(KEY) {
-            Some(_) => KEY,
-            None => "log.dir",
+        let key = match self.0.fixed.text(broker_keys::LOG_DIRS.name) {
+            Some(_) => broker_keys::LOG_DIRS,
+            None => broker_keys::LOG_DIR,
         };
         let dirs: Vec<PathBuf> = self.items(key).iter().map(PathBuf::from).collect();
         if dirs.is_empty() {
@@ -655,127 +623,122 @@ impl Typed<'_> {
         }
         for (at, dir) in dirs.iter().enumerate() {
             if dirs.iter().take(at).any(|earlier| earlier == dir) {
-                return Err(conflict(KEY, format!("{} is given twice", dir.display())));
+                return Err(conflict(
+                    broker_keys::LOG_DIRS,
+                    format!("{} is given twice", dir.display()),
+                ));
             }
         }
         Ok(StorageConfig {
             dirs,
-            retention_check_interval: self.millis("log.retention.check.interval.ms"),
-            stall: self.millis("log.dir.stall.ms"),
-            failure_timeout: self.millis("log.dir.failure.timeout.ms"),
-            dirty_bytes_max: self.number("log.flush.dirty.bytes").unwrap_or(u64::MAX),
-            dirty_max: self.millis("log.flush.dirty.ms"),
-            recovery_threads: self
-                .number("num.recovery.threads.per.data.dir")
-                .unwrap_or(1),
+            retention_check_interval: self.millis(broker_keys::LOG_RETENTION_CHECK_INTERVAL_MS),
+            stall: self.millis(broker_keys::LOG_DIR_STALL_MS),
+            failure_timeout: self.millis(broker_keys::LOG_DIR_FAILURE_TIMEOUT_MS),
+            dirty_bytes_max: self.u64(broker_keys::LOG_FLUSH_DIRTY_BYTES),
+            dirty_max: self.millis(broker_keys::LOG_FLUSH_DIRTY_MS),
+            recovery_threads: self.u32(broker_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR),
             producer_id_expiration_check_interval: self
-                .millis("producer.id.expiration.check.interval.ms"),
+                .millis(broker_keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS),
         })
     }
 
     fn quota_windows(&self) -> QuotaWindows {
-        let count = |key| self.number::<u32>(key).unwrap_or(0).max(1);
+        // These settings accept any number. One below 1 counts as 1.
+        let count = |key| self.number::<u32>(key).unwrap_or(1).max(1);
         let seconds = |key| Duration::from_secs(count(key).into());
-        let first = seconds("quota.window.size.seconds");
+        let first = seconds(security_keys::QUOTA_WINDOW_SIZE_SECONDS);
         QuotaWindows {
             first,
-            saved: first * (count("quota.window.num") - 1).max(1),
-            mutations: seconds("controller.quota.window.size.seconds")
-                * count("controller.quota.window.num"),
+            saved: first * (count(security_keys::QUOTA_WINDOW_NUM) - 1).max(1),
+            mutations: seconds(security_keys::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS)
+                * count(security_keys::CONTROLLER_QUOTA_WINDOW_NUM),
         }
     }
 
     fn network(&self) -> NetworkConfig {
         NetworkConfig {
-            request_size_max: self.number("socket.request.max.bytes").unwrap_or(u32::MAX),
-            idle_max: self.millis_or_never("connections.max.idle.ms"),
-            listen_backlog: self
-                .number("socket.listen.backlog.size")
-                .unwrap_or(u32::MAX),
-            send_buffer_size: self.number("socket.send.buffer.bytes"),
-            receive_buffer_size: self.number("socket.receive.buffer.bytes"),
-            bytes_in_flight_max: self.number("queued.max.request.bytes"),
-            cores: self.number("num.network.threads"),
+            request_size_max: self.u32(broker_keys::SOCKET_REQUEST_MAX_BYTES),
+            idle_max: self.millis_or_never(broker_keys::CONNECTIONS_MAX_IDLE_MS),
+            listen_backlog: self.u32(broker_keys::SOCKET_LISTEN_BACKLOG_SIZE),
+            send_buffer_size: self.number(broker_keys::SOCKET_SEND_BUFFER_BYTES),
+            receive_buffer_size: self.number(broker_keys::SOCKET_RECEIVE_BUFFER_BYTES),
+            bytes_in_flight_max: self.number(broker_keys::QUEUED_MAX_REQUEST_BYTES),
+            cores: self.number(broker_keys::NUM_NETWORK_THREADS),
         }
     }
 
     fn replica(&self) -> ReplicaConfig {
         ReplicaConfig {
-            lag_max: self.millis("replica.lag.time.max.ms"),
-            fetch_size_max: self.number("replica.fetch.max.bytes").unwrap_or(u32::MAX),
-            fetch_response_size_max: self
-                .number("replica.fetch.response.max.bytes")
-                .unwrap_or(u32::MAX),
-            fetch_size_min: self.number("replica.fetch.min.bytes").unwrap_or(0),
+            lag_max: self.millis_or_unlimited(broker_keys::REPLICA_LAG_TIME_MAX_MS),
+            fetch_size_max: self.u32(broker_keys::REPLICA_FETCH_MAX_BYTES),
+            fetch_response_size_max: self.u32(broker_keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
+            // A negative minimum is always reached.
+            fetch_size_min: self
+                .number(broker_keys::REPLICA_FETCH_MIN_BYTES)
+                .unwrap_or(0),
+            // A negative count also starts one thread.
             fetcher_count: self
-                .number("num.replica.fetchers")
+                .number(broker_keys::NUM_REPLICA_FETCHERS)
                 .unwrap_or(1)
                 .clamp(1, 64),
-            fetch_wait_max: self.millis("replica.fetch.wait.max.ms"),
-            request_timeout: self.millis("request.timeout.ms"),
+            fetch_wait_max: self.millis_or_unlimited(broker_keys::REPLICA_FETCH_WAIT_MAX_MS),
+            request_timeout: self.millis_or_unlimited(broker_keys::REQUEST_TIMEOUT_MS),
         }
     }
 
     fn broker(&self) -> BrokerConfig {
         BrokerConfig {
-            auto_create_topics: self.flag("auto.create.topics.enable"),
-            delete_topics: self.flag("delete.topic.enable"),
-            fetch_size_max: self.number("fetch.max.bytes").unwrap_or(u32::MAX),
-            fetch_sessions_max: self
-                .number("max.incremental.fetch.session.cache.slots")
-                .unwrap_or(0),
-            telemetry_size_max: self.number("telemetry.max.bytes").unwrap_or(1),
+            auto_create_topics: self.flag(broker_keys::AUTO_CREATE_TOPICS_ENABLE),
+            delete_topics: self.flag(broker_keys::DELETE_TOPIC_ENABLE),
+            fetch_size_max: self.u32(broker_keys::FETCH_MAX_BYTES),
+            fetch_sessions_max: self.u32(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
+            telemetry_size_max: self.u32(broker_keys::TELEMETRY_MAX_BYTES),
             reads_nearby: self
-                .text("replica.selector.class")
+                .text(broker_keys::REPLICA_SELECTOR_CLASS)
                 .is_some_and(|class| class == RACK_AWARE_SELECTOR),
-            described_partitions_max: self
-                .number("max.request.partition.size.limit")
-                .unwrap_or(u32::MAX),
-            partitions_default: self.number("num.partitions").unwrap_or(1),
-            replication_factor_default: self.number("default.replication.factor"),
+            described_partitions_max: self.u32(broker_keys::MAX_REQUEST_PARTITION_SIZE_LIMIT),
+            partitions_default: self.i32(broker_keys::NUM_PARTITIONS),
+            replication_factor_default: self.number(broker_keys::DEFAULT_REPLICATION_FACTOR),
         }
     }
 
     fn group(&self) -> GroupConfig {
-        let retention_minutes = self.number("offsets.retention.minutes").unwrap_or(u64::MAX);
+        let retention_minutes = self.u64(broker_keys::OFFSETS_RETENTION_MINUTES);
         GroupConfig {
-            session_timeout_min: self.millis("group.min.session.timeout.ms"),
-            session_timeout_max: self.millis("group.max.session.timeout.ms"),
-            initial_rebalance_delay: self.millis("group.initial.rebalance.delay.ms"),
-            size_max: self.number("group.max.size").unwrap_or(usize::MAX),
-            offset_metadata_bytes_max: self
-                .number("offset.metadata.max.bytes")
-                .unwrap_or(usize::MAX),
+            session_timeout_min: self.millis(broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS),
+            session_timeout_max: self.millis(broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+            initial_rebalance_delay: self.millis(broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+            size_max: self.usize(broker_keys::GROUP_MAX_SIZE),
+            offset_metadata_bytes_max: self.usize(broker_keys::OFFSET_METADATA_MAX_BYTES),
             offsets_retention: Duration::from_secs(retention_minutes.saturating_mul(60)),
-            offsets_retention_check_interval: self.millis("offsets.retention.check.interval.ms"),
-            commit_timeout: self.millis("offsets.commit.timeout.ms"),
+            offsets_retention_check_interval: self
+                .millis(broker_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+            commit_timeout: self.millis(broker_keys::OFFSETS_COMMIT_TIMEOUT_MS),
             consumer: self.consumer_group(),
             share: ShareGroupConfig::read(self),
             topic: CoordinatorTopicConfig {
-                partitions: self.number("offsets.topic.num.partitions").unwrap_or(1),
-                replication_factor: self.number("offsets.topic.replication.factor"),
-                segment_bytes: self
-                    .number("offsets.topic.segment.bytes")
-                    .unwrap_or(u32::MAX),
+                partitions: self.i32(broker_keys::OFFSETS_TOPIC_NUM_PARTITIONS),
+                replication_factor: self.number(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
+                segment_bytes: self.u32(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES),
             },
         }
     }
 
     fn consumer_group(&self) -> ConsumerGroupConfig {
-        let protocols = self.items("group.coordinator.rebalance.protocols");
-        let assignors = self.items("group.consumer.assignors");
+        let protocols = self.items(broker_keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS);
+        let assignors = self.items(broker_keys::GROUP_CONSUMER_ASSIGNORS);
         let assignor = |name: &String| match name.as_str() {
             "range" | "org.apache.kafka.coordinator.group.assignor.RangeAssignor" => {
                 Assignor::Range
             }
             _ => Assignor::Uniform,
         };
-        let migration = self.text("group.consumer.migration.policy");
+        let migration = self.text(broker_keys::GROUP_CONSUMER_MIGRATION_POLICY);
         ConsumerGroupConfig {
             is_enabled: protocols.iter().any(|name| name == "consumer"),
-            session_timeout: self.millis("group.consumer.session.timeout.ms"),
-            heartbeat_interval: self.millis("group.consumer.heartbeat.interval.ms"),
-            size_max: self.number("group.consumer.max.size").unwrap_or(usize::MAX),
+            session_timeout: self.millis(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+            heartbeat_interval: self.millis(broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
+            size_max: self.usize(broker_keys::GROUP_CONSUMER_MAX_SIZE),
             assignors: assignors.iter().map(assignor).collect(),
             migration: match migration.as_deref() {
                 Some("disabled") => MigrationPolicy::Disabled,
@@ -783,23 +746,28 @@ impl Typed<'_> {
                 Some("downgrade") => MigrationPolicy::Downgrade,
                 _ => MigrationPolicy::Bidirectional,
             },
-            regex_refresh_interval: self.millis("group.consumer.regex.refresh.interval.ms"),
-            assignment_interval: self.millis("group.consumer.assignment.interval.ms"),
-            session_timeout_bounds: self.millis("group.consumer.min.session.timeout.ms")
-                ..=self.millis("group.consumer.max.session.timeout.ms"),
-            heartbeat_interval_bounds: self.millis("group.consumer.min.heartbeat.interval.ms")
-                ..=self.millis("group.consumer.max.heartbeat.interval.ms"),
-            assignment_interval_bounds: self.millis("group.consumer.min.assignment.interval.ms")
-                ..=self.millis("group.consumer.max.assignment.interval.ms"),
+            regex_refresh_interval: self
+                .millis(broker_keys::GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS),
+            assignment_interval: self.millis(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+            session_timeout_bounds: self.millis(broker_keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS)
+                ..=self.millis(broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS),
+            heartbeat_interval_bounds: self
+                .millis(broker_keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS)
+                ..=self.millis(broker_keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS),
+            assignment_interval_bounds: self
+                .millis(broker_keys::GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS)
+                ..=self.millis(broker_keys::GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS),
         }
     }
 
     fn controller(&self) -> ControllerConfig {
         ControllerConfig {
-            session_timeout: self.millis("broker.session.timeout.ms"),
-            heartbeat_interval: self.millis("broker.heartbeat.interval.ms"),
-            rebalances_leaders: self.flag("auto.leader.rebalance.enable"),
-            balance_interval: self.seconds("leader.imbalance.check.interval.seconds"),
+            session_timeout: self.millis_or_unlimited(broker_keys::BROKER_SESSION_TIMEOUT_MS),
+            heartbeat_interval: self.millis_or_unlimited(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS),
+            rebalances_leaders: self.flag(broker_keys::AUTO_LEADER_REBALANCE_ENABLE),
+            balance_interval: Duration::from_secs(
+                self.u64(broker_keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS),
+            ),
         }
     }
 }

@@ -10,9 +10,9 @@ use std::path::Path;
 use regex::Regex;
 
 use crate::key::list_items;
-use crate::{ConfigError, file};
+use crate::{ConfigError, file, security_keys};
 
-const KEY: &str = "config.providers";
+const KEY: &str = security_keys::CONFIG_PROVIDERS.name;
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// Strimzi's own provider for variables, from before Kafka had one.
 const STRIMZI_ENV: &str = "io.strimzi.kafka.EnvVarConfigProvider";
@@ -51,7 +51,8 @@ pub(crate) fn is_own_key(key: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// Resolves the placeholders in the brokers and the security settings of a client's properties. Other settings are not read, and stay as they are.
+/// Resolves the placeholders in the brokers and the security settings of a client's properties. Other settings are not read,
+/// and stay as they are.
 ///
 /// # Errors
 /// A placeholder cannot be resolved.
@@ -178,7 +179,7 @@ impl Providers<'_> {
             let pattern = pattern.map_err(|_| {
                 format!(
                     "uses {KEY}.{alias}.{ALLOWED}, which is not a regular \
-                 expression without lookaround"
+                     expression without lookaround"
                 )
             })?;
             if !pattern.is_match(name) {

@@ -2,20 +2,14 @@
 
 use std::time::Duration;
 
+use crate::key::ConfigKey;
 use crate::listener::conflict;
 use crate::live::rate;
-use crate::node::Typed;
-use crate::{ConfigError, Secret};
+use crate::typed::Typed;
+use crate::{ConfigError, Secret, remote_keys, security_keys};
 
 /// The key that names the object store.
-pub const REMOTE_STORAGE_URL: &str = "remote.storage.url";
-
-/// Kafka's switch for tiered storage. In ottla it follows from the URL.
-pub(super) const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
-
-const ENDPOINT: &str = "remote.storage.endpoint";
-const SOURCE_URL: &str = "restore.source.url";
-const SOURCE_ENDPOINT: &str = "restore.source.endpoint";
+pub const REMOTE_STORAGE_URL: &str = remote_keys::REMOTE_STORAGE_URL.name;
 
 /// The object store behind tiered storage and backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,60 +115,63 @@ impl RemoteConfig {
         // Templates and containers give an empty value for a setting that they leave unset.
         let text = |key| typed.text(key).filter(|text| !text.is_empty());
         let config = Self {
-            url: text(REMOTE_STORAGE_URL),
-            endpoint: text(ENDPOINT),
-            region: text("remote.storage.region"),
-            access_key: text("remote.storage.access.key").map(Secret::from),
-            secret_key: text("remote.storage.secret.key").map(Secret::from),
-            request_timeout: typed.millis("remote.storage.request.timeout.ms"),
-            cache_bytes: typed.number("remote.storage.cache.bytes").unwrap_or(0),
-            sweep_interval: typed.millis("remote.storage.sweep.interval.ms"),
-            round_interval: typed.millis("remote.log.manager.task.interval.ms"),
-            allows_legacy_certificates: typed.flag("ssl.allow.legacy.certificates"),
+            url: text(remote_keys::REMOTE_STORAGE_URL),
+            endpoint: text(remote_keys::REMOTE_STORAGE_ENDPOINT),
+            region: text(remote_keys::REMOTE_STORAGE_REGION),
+            access_key: text(remote_keys::REMOTE_STORAGE_ACCESS_KEY).map(Secret::from),
+            secret_key: text(remote_keys::REMOTE_STORAGE_SECRET_KEY).map(Secret::from),
+            request_timeout: typed.millis(remote_keys::REMOTE_STORAGE_REQUEST_TIMEOUT_MS),
+            cache_bytes: typed.u64(remote_keys::REMOTE_STORAGE_CACHE_BYTES),
+            sweep_interval: typed.millis(remote_keys::REMOTE_STORAGE_SWEEP_INTERVAL_MS),
+            round_interval: typed.millis(remote_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
+            allows_legacy_certificates: typed.flag(security_keys::SSL_ALLOW_LEGACY_CERTIFICATES),
             source: RestoreSource {
-                url: text(SOURCE_URL),
-                endpoint: text(SOURCE_ENDPOINT),
-                region: text("restore.source.region"),
-                access_key: text("restore.source.access.key").map(Secret::from),
-                secret_key: text("restore.source.secret.key").map(Secret::from),
+                url: text(remote_keys::RESTORE_SOURCE_URL),
+                endpoint: text(remote_keys::RESTORE_SOURCE_ENDPOINT),
+                region: text(remote_keys::RESTORE_SOURCE_REGION),
+                access_key: text(remote_keys::RESTORE_SOURCE_ACCESS_KEY).map(Secret::from),
+                secret_key: text(remote_keys::RESTORE_SOURCE_SECRET_KEY).map(Secret::from),
             },
             backup: BackupConfig {
-                is_enabled: typed.flag("backup.enable"),
-                verify_rate: typed.number("backup.verify.bytes.per.second").unwrap_or(0),
-                interval: typed.millis("backup.interval.ms"),
-                retention: typed
-                    .number("backup.retention.ms")
-                    .map(Duration::from_millis),
-                passphrase: text("backup.passphrase").map(Secret::from),
+                is_enabled: typed.flag(remote_keys::BACKUP_ENABLE),
+                verify_rate: typed.u64(remote_keys::BACKUP_VERIFY_BYTES_PER_SECOND),
+                interval: typed.millis(remote_keys::BACKUP_INTERVAL_MS),
+                retention: typed.millis_or_never(remote_keys::BACKUP_RETENTION_MS),
+                passphrase: text(remote_keys::BACKUP_PASSPHRASE).map(Secret::from),
             },
         };
+        let switch = remote_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
         config
-            .check(typed.0.fixed.text(SYSTEM_ENABLE))
+            .check(typed.0.fixed.text(switch.name))
             .map_err(|(key, reason)| conflict(key, reason.to_owned()))?;
         Ok(config)
     }
 
     /// The reasons never quote a value, because a malformed address may contain a password.
-    fn check(&self, switch: Option<&str>) -> Result<(), (&'static str, &'static str)> {
+    fn check(&self, switch: Option<&str>) -> Result<(), (&'static ConfigKey, &'static str)> {
         const NO_STORE: &str = "this needs an object store: set remote.storage.url to s3://BUCKET, \
              gs://BUCKET, az://CONTAINER or file:///PATH";
         if let Some(endpoint) = &self.endpoint {
-            check_endpoint(endpoint).map_err(|reason| (ENDPOINT, reason))?;
+            check_endpoint(endpoint)
+                .map_err(|reason| (remote_keys::REMOTE_STORAGE_ENDPOINT, reason))?;
         }
         if let Some(endpoint) = &self.source.endpoint {
-            check_endpoint(endpoint).map_err(|reason| (SOURCE_ENDPOINT, reason))?;
+            check_endpoint(endpoint)
+                .map_err(|reason| (remote_keys::RESTORE_SOURCE_ENDPOINT, reason))?;
         }
         if let Some(url) = &self.source.url {
-            check_url(url).map_err(|reason| (SOURCE_URL, reason))?;
+            check_url(url).map_err(|reason| (remote_keys::RESTORE_SOURCE_URL, reason))?;
         }
         match (&self.url, switch) {
             (Some(_), Some("false")) => Err((
-                SYSTEM_ENABLE,
+                remote_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE,
                 "it is false although remote.storage.url is set: remove one of the two",
             )),
-            (Some(url), _) => check_url(url).map_err(|reason| (REMOTE_STORAGE_URL, reason)),
-            (None, Some("true")) => Err((SYSTEM_ENABLE, NO_STORE)),
-            (None, _) if self.backup.is_enabled => Err(("backup.enable", NO_STORE)),
+            (Some(url), _) => {
+                check_url(url).map_err(|reason| (remote_keys::REMOTE_STORAGE_URL, reason))
+            }
+            (None, Some("true")) => Err((remote_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE, NO_STORE)),
+            (None, _) if self.backup.is_enabled => Err((remote_keys::BACKUP_ENABLE, NO_STORE)),
             (None, _) => Ok(()),
         }
     }
@@ -186,12 +183,13 @@ impl LiveRemoteConfig {
         let count = |key| typed.number::<usize>(key).unwrap_or(1).max(1);
         let limit = |key| rate(typed, key).filter(|rate| *rate > 0);
         Self {
-            uploads: count("remote.log.manager.copier.thread.pool.size"),
-            downloads: count("remote.log.reader.threads"),
-            upload_rate: limit("remote.log.manager.copy.max.bytes.per.second"),
-            download_rate: limit("remote.log.manager.fetch.max.bytes.per.second"),
-            follows_from_uploaded: typed.flag("follower.fetch.last.tiered.offset.enable"),
-            lookup_timeout: typed.millis("remote.list.offsets.request.timeout.ms"),
+            uploads: count(remote_keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE),
+            downloads: count(remote_keys::REMOTE_LOG_READER_THREADS),
+            upload_rate: limit(remote_keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND),
+            download_rate: limit(remote_keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND),
+            follows_from_uploaded: typed
+                .flag(remote_keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE),
+            lookup_timeout: typed.millis(remote_keys::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS),
         }
     }
 }

@@ -15,7 +15,7 @@ use super::jaas::{JvmOptions, Options};
 use super::listener::conflict;
 use super::security::{Lookup, Secret, classes};
 use super::tls::TlsConfig;
-use super::{ConfigError, jaas};
+use super::{ConfigError, jaas, security_keys};
 use accounts::Accounts;
 
 pub use token::TokenConfig;
@@ -84,16 +84,16 @@ impl SaslConfig {
         listener: &str,
         accounts: &Accounts<'_>,
     ) -> Result<Self, ConfigError> {
-        const KEY: &str = "sasl.enabled.mechanisms";
         let mut config = Self::default();
-        for name in settings.items(KEY) {
+        for name in settings.items(security_keys::SASL_ENABLED_MECHANISMS) {
             let Some(mechanism) = Mechanism::parse(&name) else {
                 config.unsupported.push(name);
                 continue;
             };
             let settings = settings.under(mechanism.name());
             classes::check(&settings, classes::OF_MECHANISMS)?;
-            let session = Duration::from_millis(settings.number("connections.max.reauth.ms")?);
+            let session =
+                Duration::from_millis(settings.number(security_keys::CONNECTIONS_MAX_REAUTH_MS)?);
             config.mechanisms.push((
                 mechanism,
                 Some(session).filter(|session| !session.is_zero()),
@@ -114,7 +114,7 @@ impl SaslConfig {
         }
         if config.mechanisms.is_empty() {
             return Err(conflict(
-                KEY,
+                security_keys::SASL_ENABLED_MECHANISMS,
                 format!(
                     "the listener {listener} needs one of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER"
                 ),
@@ -127,7 +127,10 @@ impl SaslConfig {
 fn plain_users(options: Options) -> Result<BTreeMap<String, Secret>, ConfigError> {
     let user = |(name, password): (String, String)| {
         let user = name.strip_prefix("user_")?.to_owned();
-        Some(check_password(jaas::KEY, &password).map(|()| (user, password.into())))
+        Some(
+            check_password(security_keys::SASL_JAAS_CONFIG.name, &password)
+                .map(|()| (user, password.into())),
+        )
     };
     options.into_iter().filter_map(user).collect()
 }
@@ -151,47 +154,53 @@ pub(crate) fn check_password(key: &str, password: &str) -> Result<(), ConfigErro
 /// As in Kafka, the listener's own `ssl.*` settings do not apply. Those among the JAAS options do, and Java's default trust store.
 fn issuer_tls(options: &Options, jvm: &JvmOptions) -> Result<TlsConfig, ConfigError> {
     let has_trust = options.keys().any(|key| key.starts_with("ssl.truststore."));
-    let given = |key: &str| match key {
-        "ssl.truststore.location" if !has_trust => {
-            jvm.get("javax.net.ssl.trustStore").map(str::to_owned)
+    let of_jvm = |property| jvm.get(property).map(str::to_owned);
+    let given = |key: &str| {
+        if !has_trust && key == security_keys::SSL_TRUSTSTORE_LOCATION.name {
+            return of_jvm("javax.net.ssl.trustStore");
         }
-        "ssl.truststore.password" if !has_trust => jvm
-            .get("javax.net.ssl.trustStorePassword")
-            .map(str::to_owned),
+        if !has_trust && key == security_keys::SSL_TRUSTSTORE_PASSWORD.name {
+            return of_jvm("javax.net.ssl.trustStorePassword");
+        }
         // Kafka always checks the issuer's host name.
-        "ssl.endpoint.identification.algorithm" => None,
-        _ => options.get(key).cloned(),
+        if key == security_keys::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM.name {
+            return None;
+        }
+        options.get(key).cloned()
     };
     TlsConfig::resolve(&Lookup::new(&given))
 }
 
 impl TokenConfig {
     fn resolve(settings: &Lookup<'_>) -> Result<Self, ConfigError> {
-        const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-        const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
-        const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
-        let Some(jwks_url) = settings.text(URL) else {
+        let Some(jwks_url) = settings.value(security_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL)
+        else {
             let reason = "OAUTHBEARER accepts signed tokens only: set this to the URL of the issuer's key set (JWKS)";
-            return Err(conflict(URL, reason.to_owned()));
+            return Err(conflict(
+                security_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL,
+                reason.to_owned(),
+            ));
         };
-        let (audiences, issuer) = (settings.items(AUDIENCE), settings.text(ISSUER));
+        let audiences = settings.items(security_keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE);
+        let issuer = settings.value(security_keys::SASL_OAUTHBEARER_EXPECTED_ISSUER);
         for (key, is_missing, waiver) in [
             (
-                AUDIENCE,
+                security_keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
                 audiences.is_empty(),
-                "sasl.oauthbearer.allow.unverified.audience",
+                security_keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE,
             ),
             (
-                ISSUER,
+                security_keys::SASL_OAUTHBEARER_EXPECTED_ISSUER,
                 issuer.is_none(),
-                "sasl.oauthbearer.allow.unverified.issuer",
+                security_keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER,
             ),
         ] {
             if is_missing && !settings.flag(waiver) {
                 return Err(conflict(
                     key,
                     format!(
-                        "OAUTHBEARER needs this setting: set it, or skip the check with {waiver}=true"
+                        "OAUTHBEARER needs this setting: set it, or skip the check with {}=true",
+                        waiver.name
                     ),
                 ));
             }
@@ -199,15 +208,15 @@ impl TokenConfig {
         Ok(Self {
             jwks_url,
             jwks_refresh: Duration::from_millis(
-                settings.number("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
+                settings.number(security_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS)?,
             ),
             audiences,
             issuer,
             subject_claim: settings
-                .text("sasl.oauthbearer.sub.claim.name")
+                .value(security_keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME)
                 .unwrap_or_default(),
             clock_skew: Duration::from_secs(
-                settings.number("sasl.oauthbearer.clock.skew.seconds")?,
+                settings.number(security_keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS)?,
             ),
         })
     }
@@ -223,7 +232,9 @@ impl PasswordLogin {
         settings: &Lookup<'_>,
         mechanism: Mechanism,
     ) -> Result<Option<Self>, ConfigError> {
-        let line = settings.under(mechanism.name()).text(jaas::KEY);
+        let line = settings
+            .under(mechanism.name())
+            .value(security_keys::SASL_JAAS_CONFIG);
         let options = line.as_deref().map(jaas::options).transpose()?;
         let of_librdkafka =
             |name: &str| Some((name.to_owned(), settings.text(&format!("sasl.{name}"))?));

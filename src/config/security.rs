@@ -9,12 +9,15 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::key::ConfigKey;
 use super::listener::conflict;
-use super::node::Typed;
 use super::sasl::accounts::{Accounts, Role};
 use super::sasl::{Mechanism, PasswordLogin, SaslConfig, check_password};
 use super::tls::{ClientAuth, QUORUM_CHOICES, TlsConfig};
-use super::{ConfigError, Layers, Listener, SecurityProtocol, StaticConfig};
+use super::typed::Typed;
+use super::{
+    ConfigError, Layers, Listener, SecurityProtocol, StaticConfig, broker_keys, security_keys,
+};
 
 pub use lookup::Lookup;
 
@@ -132,8 +135,11 @@ impl SecurityConfig {
     ) -> Result<Self, ConfigError> {
         let given = |name: &str| values.text(name).map(str::to_owned);
         let settings = Lookup::new(&given);
-        let secret_file = settings.text("cluster.secret.file").map(PathBuf::from);
-        let allows_unauthenticated_nodes = settings.flag("cluster.allow.unauthenticated.nodes");
+        let secret_file = settings
+            .value(security_keys::CLUSTER_SECRET_FILE)
+            .map(PathBuf::from);
+        let allows_unauthenticated_nodes =
+            settings.flag(security_keys::CLUSTER_ALLOW_UNAUTHENTICATED_NODES);
         let needs_login = listeners.has_peers && secret_file.is_none();
         check_names_and_classes(values, &settings, listeners)?;
         let client = |listener: &Listener| {
@@ -143,7 +149,7 @@ impl SecurityConfig {
                 Role::Clients
             };
             let login = (needs_login && role == Role::Brokers)
-                .then_some("sasl.mechanism.inter.broker.protocol");
+                .then_some(security_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL);
             self::listener(
                 values,
                 &settings,
@@ -156,7 +162,7 @@ impl SecurityConfig {
             .iter()
             .map(client)
             .collect::<Result<_, _>>()?;
-        let login = needs_login.then_some("sasl.mechanism.controller.protocol");
+        let login = needs_login.then_some(security_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL);
         let (name, protocol) = listeners.quorum;
         let mut quorum = listener(values, &settings, (name, protocol, Role::Quorum), login)?;
         if needs_login
@@ -167,7 +173,7 @@ impl SecurityConfig {
             require_node_certificates(&settings.of_listener(name), name, tls)?;
         }
         let https = listeners.has_https.then(|| https(&settings));
-        let receive_size = settings.number("sasl.server.max.receive.size")?;
+        let receive_size = settings.number(security_keys::SASL_SERVER_MAX_RECEIVE_SIZE)?;
         Ok(Self {
             first_users: first_users(values, &clients),
             listeners: clients,
@@ -177,13 +183,13 @@ impl SecurityConfig {
             allows_unauthenticated_nodes,
             authorizer: authorizer(&settings),
             administrator: administrator(&settings)?,
-            audit: match settings.text("audit.log").as_deref() {
+            audit: match settings.value(security_keys::AUDIT_LOG).as_deref() {
                 None | Some("off") => None,
                 Some("journal") => Some(AuditTarget::Journal),
                 Some(path) => Some(AuditTarget::File(path.into())),
             },
             failure_delay: Duration::from_millis(
-                settings.number("connection.failed.authentication.delay.ms")?,
+                settings.number(security_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS)?,
             ),
             login_frame_bytes: u32::try_from(receive_size).unwrap_or(u32::MAX),
         })
@@ -200,7 +206,8 @@ fn check_names_and_classes(
         .chain([listeners.quorum.0, HTTP_LISTENER])
         .map(str::to_owned)
         .collect();
-    let declared = Typed(Layers::of_static(values)).text("listener.security.protocol.map");
+    let declared =
+        Typed(Layers::of_static(values)).text(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP);
     astray::check(values, &names, &declared.unwrap_or_default())?;
     classes::check(settings, classes::OF_NODES)?;
     classes::check_authorizer(settings)
@@ -212,19 +219,21 @@ fn require_node_certificates(
     listener: &str,
     tls: &mut TlsConfig,
 ) -> Result<(), ConfigError> {
-    const KEY: &str = "ssl.client.auth";
-    if tls.client_auth != ClientAuth::Required && settings.is_own(KEY) {
+    if tls.client_auth != ClientAuth::Required && settings.is_own(security_keys::SSL_CLIENT_AUTH) {
         let reason = format!(
             "anybody could act as a node on the quorum's port: set it to required; or, {QUORUM_CHOICES}"
         );
-        return Err(ConfigError::refused(&settings.name_of(KEY), reason));
+        return Err(ConfigError::refused(
+            &settings.name_of(security_keys::SSL_CLIENT_AUTH),
+            reason,
+        ));
     }
     if tls.trust.is_none() {
         let reason = format!(
             "the quorum's listener {listener} asks nodes for a certificate: name a file with the \
              certificates that sign them; or, {QUORUM_CHOICES}"
         );
-        return Err(conflict("ssl.truststore.location", reason));
+        return Err(conflict(security_keys::SSL_TRUSTSTORE_LOCATION, reason));
     }
     tls.client_auth = ClientAuth::Required;
     Ok(())
@@ -235,7 +244,7 @@ fn first_users(values: &StaticConfig, listeners: &[ListenerSecurity]) -> Vec<(St
     let mut mechanisms = listeners.iter().flat_map(|one| &one.sasl.mechanisms);
     let has_scram = mechanisms.any(|(one, _)| matches!(one, Mechanism::Scram(_)));
     let between_brokers = values
-        .text("sasl.mechanism.inter.broker.protocol")
+        .text(security_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name)
         .and_then(Mechanism::parse);
     let users = values.bitnami_users.as_ref().filter(|_| has_scram);
     users
@@ -248,7 +257,7 @@ fn listener(
     values: &StaticConfig,
     settings: &Lookup<'_>,
     (name, protocol, role): (&str, SecurityProtocol, Role),
-    login: Option<&'static str>,
+    login: Option<&ConfigKey>,
 ) -> Result<ListenerSecurity, ConfigError> {
     let settings = settings.of_listener(name);
     classes::check(&settings, classes::OF_LISTENERS)?;
@@ -261,7 +270,7 @@ fn listener(
         values.jvm.check_tls()?;
         let mut tls = TlsConfig::resolve(&settings)?;
         // KIP-684: the setting for all listeners does not apply to those with SASL.
-        if protocol.has_sasl() && !settings.is_own("ssl.client.auth") {
+        if protocol.has_sasl() && !settings.is_own(security_keys::SSL_CLIENT_AUTH) {
             tls.client_auth = ClientAuth::None;
         }
         security.tls = Some(tls.check_server(name)?);
@@ -279,10 +288,10 @@ fn listener(
 fn own_login(
     settings: &Lookup<'_>,
     listener: &str,
-    key: &'static str,
+    key: &ConfigKey,
     accounts: &Accounts<'_>,
 ) -> Result<PasswordLogin, ConfigError> {
-    let mechanism = settings.text(key).and_then(|name| Mechanism::parse(&name));
+    let mechanism = settings.value(key).and_then(|name| Mechanism::parse(&name));
     let login = mechanism.map(|mechanism| PasswordLogin::of_node(settings, mechanism, accounts));
     login.transpose()?.flatten().ok_or_else(|| {
         conflict(
@@ -300,34 +309,38 @@ fn own_login(
 fn https(settings: &Lookup<'_>) -> Result<TlsConfig, ConfigError> {
     let settings = settings.of_listener(HTTP_LISTENER);
     let mut tls = TlsConfig::resolve(&settings)?;
-    if tls.client_auth == ClientAuth::Required && !settings.is_own("ssl.client.auth") {
+    if tls.client_auth == ClientAuth::Required && !settings.is_own(security_keys::SSL_CLIENT_AUTH) {
         tls.client_auth = ClientAuth::Requested;
     }
     tls.check_server(HTTP_LISTENER)
 }
 
 fn authorizer(settings: &Lookup<'_>) -> Option<AuthorizerConfig> {
-    settings.text("authorizer.class.name")?;
-    let names = settings.text("super.users").unwrap_or_default();
+    settings.value(security_keys::AUTHORIZER_CLASS_NAME)?;
+    let names = settings
+        .value(security_keys::SUPER_USERS)
+        .unwrap_or_default();
     let names = names
         .split(';')
         .map(str::trim)
         .filter(|name| !name.is_empty());
     Some(AuthorizerConfig {
         super_users: names.map(str::to_owned).collect(),
-        allows_without_acl: settings.flag("allow.everyone.if.no.acl.found"),
+        allows_without_acl: settings.flag(security_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
     })
 }
 
 fn administrator(settings: &Lookup<'_>) -> Result<Option<FirstAdministrator>, ConfigError> {
-    const PASSWORD: &str = "admin.password";
     let file = settings
-        .text("admin.password.file")
+        .value(security_keys::ADMIN_PASSWORD_FILE)
         .map(|path| PasswordSource::File(path.into()));
-    let given = settings.secret(PASSWORD);
-    check_password(PASSWORD, given.as_ref().map_or("", Secret::expose))?;
+    let given = settings.secret(security_keys::ADMIN_PASSWORD);
+    check_password(
+        security_keys::ADMIN_PASSWORD.name,
+        given.as_ref().map_or("", Secret::expose),
+    )?;
     let password = file.or_else(|| given.map(PasswordSource::Given));
-    let both = settings.text("admin.user").zip(password);
+    let both = settings.value(security_keys::ADMIN_USER).zip(password);
     Ok(both.map(|(user, password)| FirstAdministrator { user, password }))
 }
 

@@ -6,29 +6,17 @@ use std::time::Duration;
 
 use ottla_metadata::record::{SHARE_GROUPS_SINCE, SHARE_RETRIES_SINCE};
 
-use crate::group_keys::GroupConfigError;
+use crate::group_keys::{self, GroupConfigError, GroupKey};
+use crate::key::ConfigKey;
 use crate::listener::conflict;
-use crate::node::Typed;
-use crate::{ConfigError, Layers, Overrides, StaticConfig};
+use crate::typed::Typed;
+use crate::{ConfigError, Layers, Overrides, StaticConfig, share_keys, topic_keys};
 
-pub(super) const ASSIGNMENT: &str = "share.assignment.mode";
-pub(super) const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 /// The group setting that names the dead-letter topic.
-pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-pub(super) const OFFSET_RESET: &str = "share.auto.offset.reset";
-pub(super) const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
-pub(super) const HEARTBEAT_INTERVAL: &str = "share.heartbeat.interval.ms";
-pub(super) const ISOLATION_LEVEL: &str = "share.isolation.level";
-pub(super) const LOCKS_MAX: &str = "share.partition.max.record.locks";
-pub(super) const LOCK_DURATION: &str = "share.record.lock.duration.ms";
-pub(super) const RENEW: &str = "share.renew.acknowledge.enable";
-pub(super) const RETRY_DELAY: &str = "share.retry.delay.ms";
-pub(super) const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";
-pub(super) const RETRY_DELAY_MAX_DEFAULT: &str = "3600000";
-pub(super) const SESSION_TIMEOUT: &str = "share.session.timeout.ms";
+pub const DEAD_LETTER_TOPIC: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.key.name;
 
 /// The topic setting that allows dead letters in a topic.
-pub const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+pub const TAKES_DEAD_LETTERS: &str = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.key.name;
 
 /// Whether a group's setting is one of share groups.
 pub fn is_key(name: &str) -> bool {
@@ -37,16 +25,22 @@ pub fn is_key(name: &str) -> bool {
 
 /// The feature level that a setting of share groups needs, or `None` for any other setting.
 pub fn level_of(name: &str) -> Option<u16> {
-    match name {
-        ASSIGNMENT | RETRY_DELAY | RETRY_DELAY_MAX => Some(SHARE_RETRIES_SINCE),
-        _ => is_key(name).then_some(SHARE_GROUPS_SINCE),
+    let of_retries = [
+        group_keys::SHARE_ASSIGNMENT_MODE,
+        group_keys::SHARE_RETRY_DELAY_MS,
+        group_keys::SHARE_RETRY_DELAY_MAX_MS,
+    ];
+    if of_retries.iter().any(|it| it.key.name == name) {
+        return Some(SHARE_RETRIES_SINCE);
     }
+    is_key(name).then_some(SHARE_GROUPS_SINCE)
 }
 
 /// Whether a group divides its partitions among its members, as in Kafka, instead of giving each member all of them. It does so below
 /// the level that has the setting, because it could not opt out there. A new cluster has the level 0 for a moment.
 pub fn divides_partitions(own: Option<&Overrides>, level: u16) -> bool {
-    (1..SHARE_RETRIES_SINCE).contains(&level) || text(own, ASSIGNMENT) == "divided"
+    (1..SHARE_RETRIES_SINCE).contains(&level)
+        || text(own, group_keys::SHARE_ASSIGNMENT_MODE) == "divided"
 }
 
 /// A number that a group may choose within the broker's bounds.
@@ -59,17 +53,18 @@ struct Bounded {
 }
 
 impl Bounded {
-    fn read(typed: &Typed<'_>, key: &'static str) -> Self {
-        let number = |prefix| {
-            typed
-                .number(&key.replacen("share.", prefix, 1))
-                .unwrap_or(0)
-        };
+    fn read(
+        typed: &Typed<'_>,
+        of_group: &GroupKey,
+        default: &ConfigKey,
+        min: &ConfigKey,
+        max: &ConfigKey,
+    ) -> Self {
         Self {
-            key,
-            default: number("group.share."),
-            min: number("group.share.min."),
-            max: number("group.share.max."),
+            key: of_group.key.name,
+            default: typed.u32(default),
+            min: typed.u32(min),
+            max: typed.u32(max),
         }
     }
 
@@ -123,13 +118,43 @@ impl Default for ShareGroupConfig {
 impl ShareGroupConfig {
     pub(super) fn read(typed: &Typed<'_>) -> Self {
         Self {
-            size_max: typed.number("group.share.max.size").unwrap_or(0),
-            sessions_max: typed.number("group.share.max.share.sessions").unwrap_or(0),
-            session_timeout: Bounded::read(typed, SESSION_TIMEOUT),
-            heartbeat_interval: Bounded::read(typed, HEARTBEAT_INTERVAL),
-            lock_duration: Bounded::read(typed, LOCK_DURATION),
-            delivery_limit: Bounded::read(typed, DELIVERY_LIMIT),
-            locks_max: Bounded::read(typed, LOCKS_MAX),
+            size_max: typed.usize(share_keys::GROUP_SHARE_MAX_SIZE),
+            sessions_max: typed.usize(share_keys::GROUP_SHARE_MAX_SHARE_SESSIONS),
+            session_timeout: Bounded::read(
+                typed,
+                group_keys::SHARE_SESSION_TIMEOUT_MS,
+                share_keys::GROUP_SHARE_SESSION_TIMEOUT_MS,
+                share_keys::GROUP_SHARE_MIN_SESSION_TIMEOUT_MS,
+                share_keys::GROUP_SHARE_MAX_SESSION_TIMEOUT_MS,
+            ),
+            heartbeat_interval: Bounded::read(
+                typed,
+                group_keys::SHARE_HEARTBEAT_INTERVAL_MS,
+                share_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS,
+                share_keys::GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS,
+                share_keys::GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS,
+            ),
+            lock_duration: Bounded::read(
+                typed,
+                group_keys::SHARE_RECORD_LOCK_DURATION_MS,
+                share_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS,
+                share_keys::GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS,
+                share_keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS,
+            ),
+            delivery_limit: Bounded::read(
+                typed,
+                group_keys::SHARE_DELIVERY_COUNT_LIMIT,
+                share_keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT,
+                share_keys::GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT,
+                share_keys::GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT,
+            ),
+            locks_max: Bounded::read(
+                typed,
+                group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS,
+                share_keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS,
+                share_keys::GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS,
+                share_keys::GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS,
+            ),
         }
     }
 
@@ -139,7 +164,7 @@ impl ShareGroupConfig {
         }
         let reason = "must be less than group.share.session.timeout.ms, or members time out between their heartbeats";
         Err(conflict(
-            "group.share.heartbeat.interval.ms",
+            share_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS,
             reason.to_owned(),
         ))
     }
@@ -147,9 +172,12 @@ impl ShareGroupConfig {
     /// The rules of a group that has these settings of its own.
     pub fn rules(&self, own: Option<&Overrides>) -> ShareRules {
         let millis = |number: Bounded| Duration::from_millis(number.value(own).into());
-        let delay = |key: &str, default: &str| {
-            let value = own.and_then(|own| own.get(key));
-            Duration::from_millis(value.map_or(default, String::as_str).parse().unwrap_or(0))
+        let delay = |entry: &GroupKey| {
+            let given = own.and_then(|own| own.get(entry.key.name));
+            let text = given.map(String::as_str).or(entry.key.default);
+            // A value that another release has stored, and that is no number, delays nothing.
+            text.and_then(|text| text.parse().ok())
+                .map_or(Duration::ZERO, Duration::from_millis)
         };
         ShareRules {
             session_timeout: millis(self.session_timeout),
@@ -157,11 +185,11 @@ impl ShareGroupConfig {
             lock_duration: millis(self.lock_duration),
             delivery_limit: i8::try_from(self.delivery_limit.value(own)).unwrap_or(i8::MAX),
             locks_max: self.locks_max.value(own).into(),
-            is_read_committed: text(own, ISOLATION_LEVEL) == "read_committed",
-            may_renew: text(own, RENEW) != "false",
-            has_dead_letters: !text(own, DEAD_LETTER_TOPIC).is_empty(),
-            retry_delay: delay(RETRY_DELAY, "0"),
-            retry_delay_max: delay(RETRY_DELAY_MAX, RETRY_DELAY_MAX_DEFAULT),
+            is_read_committed: text(own, group_keys::SHARE_ISOLATION_LEVEL) == "read_committed",
+            may_renew: text(own, group_keys::SHARE_RENEW_ACKNOWLEDGE_ENABLE) != "false",
+            has_dead_letters: !text(own, group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME).is_empty(),
+            retry_delay: delay(group_keys::SHARE_RETRY_DELAY_MS),
+            retry_delay_max: delay(group_keys::SHARE_RETRY_DELAY_MAX_MS),
         }
     }
 
@@ -190,33 +218,42 @@ impl ShareGroupConfig {
                 });
             }
         }
-        let (topic, rules) = (text(own, DEAD_LETTER_TOPIC), self.rules(own));
-        let (key, rule) = if self.session_timeout.value(own) <= self.heartbeat_interval.value(own) {
+        let topic = text(own, group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME);
+        let rules = self.rules(own);
+        let (entry, rule) = if self.session_timeout.value(own) <= self.heartbeat_interval.value(own)
+        {
             (
-                SESSION_TIMEOUT,
+                group_keys::SHARE_SESSION_TIMEOUT_MS,
                 "must be greater than share.heartbeat.interval.ms",
             )
         } else if OffsetReset::of(own).is_none() {
             (
-                OFFSET_RESET,
+                group_keys::SHARE_AUTO_OFFSET_RESET,
                 "must be earliest, latest, or by_duration: followed by an ISO 8601 duration such as PT12H",
             )
         } else if rules.retry_delay > rules.retry_delay_max {
             (
-                RETRY_DELAY,
+                group_keys::SHARE_RETRY_DELAY_MS,
                 "must not exceed share.retry.delay.max.ms. Raise that setting too.",
             )
         } else if topic.starts_with("__") {
-            (DEAD_LETTER_TOPIC, "must not start with '__'")
+            (
+                group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
+                "must not start with '__'",
+            )
         } else {
             return Ok(());
         };
-        Err(GroupConfigError::Rule { key, rule })
+        Err(GroupConfigError::Rule {
+            key: entry.key.name,
+            rule,
+        })
     }
 }
 
-fn text<'a>(own: Option<&'a Overrides>, key: &str) -> &'a str {
-    own.and_then(|own| own.get(key)).map_or("", String::as_str)
+fn text<'a>(own: Option<&'a Overrides>, entry: &GroupKey) -> &'a str {
+    own.and_then(|own| own.get(entry.key.name))
+        .map_or("", String::as_str)
 }
 
 /// Where a group starts in a partition that it has not read before.
@@ -231,7 +268,7 @@ pub enum OffsetReset {
 impl OffsetReset {
     /// The choice of a group with these settings; `None` if it is malformed.
     pub fn of(own: Option<&Overrides>) -> Option<Self> {
-        match text(own, OFFSET_RESET) {
+        match text(own, group_keys::SHARE_AUTO_OFFSET_RESET) {
             "" | "latest" => Some(Self::Latest),
             "earliest" => Some(Self::Earliest),
             other => iso_duration(other.strip_prefix("by_duration:")?).map(Self::ByDuration),
@@ -283,12 +320,13 @@ impl DeadLetterConfig {
     pub fn resolve(layers: &Layers<'_>, own: Option<&Overrides>) -> Self {
         let typed = Typed(*layers);
         Self {
-            topic: text(own, DEAD_LETTER_TOPIC).to_owned(),
-            copies_record: text(own, COPY_RECORD) == "true",
+            topic: text(own, group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME).to_owned(),
+            copies_record: text(own, group_keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE)
+                == "true",
             prefix: typed
-                .text("errors.deadletterqueue.topic.name.prefix")
+                .text(share_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX)
                 .unwrap_or_default(),
-            creates_topic: typed.flag("errors.deadletterqueue.auto.create.topics.enable"),
+            creates_topic: typed.flag(share_keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE),
         }
     }
 }
@@ -317,13 +355,13 @@ mod tests {
     fn a_groups_settings_keep_to_the_brokers_bounds() {
         let node = ShareGroupConfig::default();
         let own = |key: &str, value: &str| Overrides::from([(key.to_owned(), value.to_owned())]);
-        assert_eq!(node.check(&own(DELIVERY_LIMIT, "10")), Ok(()));
+        assert_eq!(node.check(&own("share.delivery.count.limit", "10")), Ok(()));
         for (key, value) in [
-            (DELIVERY_LIMIT, "11"),
-            (LOCKS_MAX, "4001"),
-            (LOCK_DURATION, "14999"),
-            (OFFSET_RESET, "none"),
-            (RETRY_DELAY, "3600001"),
+            ("share.delivery.count.limit", "11"),
+            ("share.partition.max.record.locks", "4001"),
+            ("share.record.lock.duration.ms", "14999"),
+            ("share.auto.offset.reset", "none"),
+            ("share.retry.delay.ms", "3600001"),
             (DEAD_LETTER_TOPIC, "__x"),
         ] {
             assert!(
@@ -334,7 +372,8 @@ mod tests {
             );
         }
         assert_eq!(
-            node.rules(Some(&own(DELIVERY_LIMIT, "20"))).delivery_limit,
+            node.rules(Some(&own("share.delivery.count.limit", "20")))
+                .delivery_limit,
             10
         );
     }

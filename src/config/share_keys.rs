@@ -1,137 +1,69 @@
 //! The broker settings of share groups, with Kafka 4.4's names, defaults and ranges.
 
-use crate::key::{ConfigKey, Kind, Update, Valid, dynamic};
+use crate::declare::{key, keys};
+use crate::key::{ConfigKey, Kind, Valid};
 
 pub(super) fn find(name: &str) -> Option<ConfigKey> {
     SHARE_KEYS.iter().find(|key| key.name == name).copied()
 }
 
-const fn number(
-    name: &'static str,
-    default: &'static str,
-    valid: Valid,
-    doc: &'static str,
-) -> ConfigKey {
-    ConfigKey {
-        valid,
-        update: Update::ReadOnly,
-        ..dynamic(name, Kind::Int, default, doc)
-    }
-}
+keys! {
+    pub(super) static SHARE_KEYS: &[ConfigKey];
 
-pub(super) static SHARE_KEYS: &[ConfigKey] = &[
-    dynamic(
-        "errors.deadletterqueue.auto.create.topics.enable",
-        Kind::Boolean,
-        "false",
-        "Whether the broker creates a share group's dead-letter topic if it is missing.",
-    ),
-    dynamic(
-        "errors.deadletterqueue.topic.name.prefix",
-        Kind::String,
-        "dlq.",
-        "The prefix that the name of a dead-letter topic must have. An empty prefix allows every name.",
-    ),
-    number(
-        "group.share.delivery.count.limit",
-        "5",
-        Valid::Between(2, 10),
-        "The maximum number of times that a share group delivers a record.",
-    ),
-    number(
-        "group.share.heartbeat.interval.ms",
-        "5000",
-        Valid::AtLeast(1),
-        "How often a member of a share group sends a heartbeat.",
-    ),
-    number(
-        "group.share.max.delivery.count.limit",
-        "10",
-        Valid::Between(5, 25),
-        "The highest `share.delivery.count.limit` that a group may set.",
-    ),
-    number(
-        "group.share.max.heartbeat.interval.ms",
-        "15000",
-        Valid::AtLeast(1),
-        "The highest `share.heartbeat.interval.ms` that a group may set.",
-    ),
-    number(
-        "group.share.max.partition.max.record.locks",
-        "4000",
-        Valid::Between(2000, 10000),
-        "The highest `share.partition.max.record.locks` that a group may set.",
-    ),
-    number(
-        "group.share.max.record.lock.duration.ms",
-        "60000",
-        Valid::Between(30000, 3_600_000),
-        "The highest `share.record.lock.duration.ms` that a group may set.",
-    ),
-    number(
-        "group.share.max.session.timeout.ms",
-        "60000",
-        Valid::AtLeast(1),
-        "The highest `share.session.timeout.ms` that a group may set.",
-    ),
-    number(
-        "group.share.max.share.sessions",
-        "2000",
-        Valid::AtLeast(1),
-        "The maximum number of share sessions on a broker. A member has one on each broker that it reads from.",
-    ),
-    number(
-        "group.share.max.size",
-        "200",
-        Valid::Between(1, 1000),
-        "The maximum number of members of a share group.",
-    ),
-    number(
-        "group.share.min.delivery.count.limit",
-        "2",
-        Valid::Between(2, 5),
-        "The lowest `share.delivery.count.limit` that a group may set.",
-    ),
-    number(
-        "group.share.min.heartbeat.interval.ms",
-        "5000",
-        Valid::AtLeast(1),
-        "The lowest `share.heartbeat.interval.ms` that a group may set.",
-    ),
-    number(
-        "group.share.min.partition.max.record.locks",
-        "100",
-        Valid::Between(100, 2000),
-        "The lowest `share.partition.max.record.locks` that a group may set.",
-    ),
-    number(
-        "group.share.min.record.lock.duration.ms",
-        "15000",
-        Valid::Between(1000, 30000),
-        "The lowest `share.record.lock.duration.ms` that a group may set.",
-    ),
-    number(
-        "group.share.min.session.timeout.ms",
-        "45000",
-        Valid::AtLeast(1),
-        "The lowest `share.session.timeout.ms` that a group may set.",
-    ),
-    number(
-        "group.share.partition.max.record.locks",
-        "2000",
-        Valid::Between(100, 10000),
-        "A share group delivers no new batch of a partition while this many of its records are unfinished.",
-    ),
-    number(
-        "group.share.record.lock.duration.ms",
-        "30000",
-        Valid::Between(1000, 3_600_000),
-        "How long a member of a share group may hold a record before it is delivered again.",
-    ),
-    number(
-        "group.share.session.timeout.ms",
-        "45000",
-        Valid::AtLeast(1),
-        "A member of a share group is removed after this time without a heartbeat.",
-    ),
-];
+    pub(crate) ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE = key("errors.deadletterqueue.auto.create.topics.enable", Kind::Boolean)
+        .default("false").dynamic()
+        .doc("Whether the broker creates a share group's dead-letter topic if it is missing.");
+    pub(crate) ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX = key("errors.deadletterqueue.topic.name.prefix", Kind::String)
+        .default("dlq.").dynamic()
+        .doc("The prefix that the name of a dead-letter topic must have. An empty prefix allows every name.");
+    pub(crate) GROUP_SHARE_DELIVERY_COUNT_LIMIT = key("group.share.delivery.count.limit", Kind::Int)
+        .default("5").valid(Valid::Between(2, 10))
+        .doc("The maximum number of times that a share group delivers a record.");
+    pub(crate) GROUP_SHARE_HEARTBEAT_INTERVAL_MS = key("group.share.heartbeat.interval.ms", Kind::Int)
+        .default("5000").valid(Valid::AtLeast(1))
+        .doc("How often a member of a share group sends a heartbeat.");
+    pub(crate) GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT = key("group.share.max.delivery.count.limit", Kind::Int)
+        .default("10").valid(Valid::Between(5, 25))
+        .doc("The highest `share.delivery.count.limit` that a group may set.");
+    pub(crate) GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS = key("group.share.max.heartbeat.interval.ms", Kind::Int)
+        .default("15000").valid(Valid::AtLeast(1))
+        .doc("The highest `share.heartbeat.interval.ms` that a group may set.");
+    pub(crate) GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS = key("group.share.max.partition.max.record.locks", Kind::Int)
+        .default("4000").valid(Valid::Between(2000, 10000))
+        .doc("The highest `share.partition.max.record.locks` that a group may set.");
+    pub(crate) GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS = key("group.share.max.record.lock.duration.ms", Kind::Int)
+        .default("60000").valid(Valid::Between(30000, 3_600_000))
+        .doc("The highest `share.record.lock.duration.ms` that a group may set.");
+    pub(crate) GROUP_SHARE_MAX_SESSION_TIMEOUT_MS = key("group.share.max.session.timeout.ms", Kind::Int)
+        .default("60000").valid(Valid::AtLeast(1))
+        .doc("The highest `share.session.timeout.ms` that a group may set.");
+    pub(crate) GROUP_SHARE_MAX_SHARE_SESSIONS = key("group.share.max.share.sessions", Kind::Int)
+        .default("2000").valid(Valid::AtLeast(1))
+        .doc("The maximum number of share sessions on a broker. A member has one on each broker that it reads from.");
+    pub(crate) GROUP_SHARE_MAX_SIZE = key("group.share.max.size", Kind::Int).default("200").valid(Valid::Between(1, 1000))
+        .doc("The maximum number of members of a share group.");
+    pub(crate) GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT = key("group.share.min.delivery.count.limit", Kind::Int)
+        .default("2").valid(Valid::Between(2, 5))
+        .doc("The lowest `share.delivery.count.limit` that a group may set.");
+    pub(crate) GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS = key("group.share.min.heartbeat.interval.ms", Kind::Int)
+        .default("5000").valid(Valid::AtLeast(1))
+        .doc("The lowest `share.heartbeat.interval.ms` that a group may set.");
+    pub(crate) GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS = key("group.share.min.partition.max.record.locks", Kind::Int)
+        .default("100").valid(Valid::Between(100, 2000))
+        .doc("The lowest `share.partition.max.record.locks` that a group may set.");
+    pub(crate) GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS = key("group.share.min.record.lock.duration.ms", Kind::Int)
+        .default("15000").valid(Valid::Between(1000, 30000))
+        .doc("The lowest `share.record.lock.duration.ms` that a group may set.");
+    pub(crate) GROUP_SHARE_MIN_SESSION_TIMEOUT_MS = key("group.share.min.session.timeout.ms", Kind::Int)
+        .default("45000").valid(Valid::AtLeast(1))
+        .doc("The lowest `share.session.timeout.ms` that a group may set.");
+    pub(crate) GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS = key("group.share.partition.max.record.locks", Kind::Int)
+        .default("2000").valid(Valid::Between(100, 10000))
+        .doc("A share group delivers no new batch of a partition while this many of its records are unfinished.");
+    pub(crate) GROUP_SHARE_RECORD_LOCK_DURATION_MS = key("group.share.record.lock.duration.ms", Kind::Int)
+        .default("30000").valid(Valid::Between(1000, 3_600_000))
+        .doc("How long a member of a share group may hold a record before it is delivered again.");
+    pub(crate) GROUP_SHARE_SESSION_TIMEOUT_MS = key("group.share.session.timeout.ms", Kind::Int)
+        .default("45000").valid(Valid::AtLeast(1))
+        .doc("A member of a share group is removed after this time without a heartbeat.");
+}

@@ -49,8 +49,8 @@ const IMAGE: &str = "OTTLA_IMAGE_";
 /// What the official images, and Bitnami's, call the id of a new cluster.
 const CLUSTER_IDS: &[&str] = &["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
-const LISTENERS: &str = "listeners";
-const ADVERTISED: &str = "advertised.listeners";
+const LISTENERS: &str = broker_keys::LISTENERS.name;
+const ADVERTISED: &str = broker_keys::ADVERTISED_LISTENERS.name;
 
 /// Who gave a value.
 #[derive(Clone, Debug, PartialEq, Eq)]

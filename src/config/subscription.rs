@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use crate::key::{ConfigKey, Kind, ValueError, dynamic, list_items};
+use crate::declare::key;
+use crate::key::{ConfigKey, Kind, ValueError, list_items};
 use crate::pattern::Pattern;
 use crate::{Overrides, suggest};
 
@@ -18,24 +19,18 @@ pub const INTERVAL_MS_DEFAULT: u32 = 300_000;
 const INTERVALS_MS: RangeInclusive<u32> = 100..=3_600_000;
 
 static KEYS: [ConfigKey; 3] = [
-    dynamic(
-        INTERVAL,
-        Kind::Int,
-        "300000",
-        "How often a client pushes its metrics.",
+    key(INTERVAL, Kind::Int)
+        .default("300000")
+        .dynamic()
+        .doc("How often a client pushes its metrics."),
+    key(MATCH, Kind::List).default("").dynamic().doc(
+        "Which clients push: a list of SELECTOR=PATTERN, all of which \
+         must match. Empty for all clients.",
     ),
-    dynamic(
-        MATCH,
-        Kind::List,
-        "",
-        "Which clients push: a list of SELECTOR=PATTERN, all of which must match. Empty for all clients.",
-    ),
-    dynamic(
-        METRICS,
-        Kind::List,
-        "",
-        "Prefixes of the names of the metrics that are pushed, or * for all.",
-    ),
+    key(METRICS, Kind::List)
+        .default("")
+        .dynamic()
+        .doc("Prefixes of the names of the metrics that are pushed, or * for all."),
 ];
 
 /// Every config of a subscription, by name.

@@ -1,17 +1,22 @@
 //! The key that a typo probably meant.
 
-use crate::security_keys::{LISTENER_PREFIX, access_keys};
+use crate::security_keys::{self, LISTENER_PREFIX, access_keys};
 use crate::{broker_keys, topic_keys};
 
 /// The keys without which a node lets in more than its operator meant, and no client notices.
-const AUTHORIZER: &str = "authorizer.class.name";
-const CLIENT_AUTH: &str = "ssl.client.auth";
+const AUTHORIZER: &str = security_keys::AUTHORIZER_CLASS_NAME.name;
+const CLIENT_AUTH: &str = security_keys::SSL_CLIENT_AUTH.name;
 
 /// What an error message adds when a key was probably meant.
 pub(super) fn hint(suggestion: Option<&str>) -> String {
+    let directories = [
+        broker_keys::LOG_DIR.name,
+        broker_keys::LOG_DIRS.name,
+        broker_keys::METADATA_LOG_DIR.name,
+    ];
     match suggestion {
         // Kafka has ignored the misspelt key, so the data is elsewhere. Correcting it would start the node with an empty directory.
-        Some("log.dir" | "log.dirs" | "metadata.log.dir") => {
+        Some(key) if directories.contains(&key) => {
             "; remove it, and check where the node's data is with `ottla node config`".to_owned()
         }
         Some(key) => format!("; did you mean {key}?"),

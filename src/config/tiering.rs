@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use ottla_metadata::remote::TIERING;
-
 use crate::key::ValueError;
 use crate::topic::Typed;
-use crate::{Layers, Overrides, TopicConfigError};
+use crate::{Layers, Overrides, TopicConfigError, topic_keys};
 
 /// The value of `local.retention.*` that stands for the total retention.
 const AS_TOTAL: i64 = -2;
@@ -36,7 +34,9 @@ pub struct Tiering {
 impl Tiering {
     /// Whether a topic with these canonical overrides is tiered. The key has no broker default.
     pub fn is_enabled(overrides: &Overrides) -> bool {
-        overrides.get(TIERING).is_some_and(|value| value == "true")
+        overrides
+            .get(topic_keys::REMOTE_STORAGE_ENABLE.key.name)
+            .is_some_and(|value| value == "true")
     }
 
     /// Whether a topic key is a limit that only a tiered topic obeys.
@@ -48,7 +48,8 @@ impl Tiering {
         layers.topic.filter(|topic| Self::is_enabled(topic))?;
         let typed = Typed(layers);
         let deletes = typed.cleanup().delete;
-        let (time, size) = (Limits::of(&typed, "ms"), Limits::of(&typed, "bytes"));
+        let time = Limits::of_time(&typed);
+        let size = Limits::of_size(&typed);
         let limit = |value: i64| u64::try_from(value).ok().filter(|_| value != i64::MAX);
         let duration = |value| limit(value).map(Duration::from_millis);
         Some(Self {
@@ -56,7 +57,7 @@ impl Tiering {
             retention_size: limit(size.total).filter(|_| deletes),
             local_retention: duration(time.effective_local()),
             local_retention_size: limit(size.effective_local()),
-            is_copying: !typed.flag("remote.log.copy.disable"),
+            is_copying: !typed.flag(topic_keys::REMOTE_LOG_COPY_DISABLE),
             copy_lag: duration(time.effective_lag()),
             copy_lag_size: limit(size.effective_lag()),
         })
@@ -69,7 +70,7 @@ impl Tiering {
     pub fn check(layers: &Layers<'_>, was_enabled: bool) -> Result<(), TopicConfigError> {
         let typed = Typed(layers);
         if !layers.topic.is_some_and(Self::is_enabled) {
-            if was_enabled && !typed.flag("remote.log.delete.on.disable") {
+            if was_enabled && !typed.flag(topic_keys::REMOTE_LOG_DELETE_ON_DISABLE) {
                 return Err(TopicConfigError::TieringTurnedOff);
             }
             return Ok(());
@@ -77,11 +78,11 @@ impl Tiering {
         if typed.cleanup().compact {
             return Err(TopicConfigError::TieredAndCompacted);
         }
-        let both = ["bytes", "ms"].map(|unit| Limits::of(&typed, unit));
+        let both = [Limits::of_size(&typed), Limits::of_time(&typed)];
         both.iter().try_for_each(Limits::check_local)?;
         both.iter().try_for_each(Limits::check_lag)?;
         match both.iter().find(|it| it.effective_local() != it.total) {
-            Some(&Limits { unit, .. }) if typed.flag("remote.log.copy.disable") => {
+            Some(&Limits { unit, .. }) if typed.flag(topic_keys::REMOTE_LOG_COPY_DISABLE) => {
                 Err(TopicConfigError::LocalRetentionWithoutCopying { unit })
             }
             _ => Ok(()),
@@ -99,13 +100,21 @@ struct Limits {
 }
 
 impl Limits {
-    fn of(typed: &Typed<'_>, unit: &'static str) -> Self {
-        let value = |stem| typed.long(&format!("{stem}.{unit}"));
+    fn of_time(typed: &Typed<'_>) -> Self {
         Self {
-            unit,
-            total: value("retention"),
-            local: value("local.retention"),
-            lag: value("remote.copy.lag"),
+            unit: "ms",
+            total: typed.long(topic_keys::RETENTION_MS),
+            local: typed.long(topic_keys::LOCAL_RETENTION_MS),
+            lag: typed.long(topic_keys::REMOTE_COPY_LAG_MS),
+        }
+    }
+
+    fn of_size(typed: &Typed<'_>) -> Self {
+        Self {
+            unit: "bytes",
+            total: typed.long(topic_keys::RETENTION_BYTES),
+            local: typed.long(topic_keys::LOCAL_RETENTION_BYTES),
+            lag: typed.long(topic_keys::REMOTE_COPY_LAG_BYTES),
         }
     }
 

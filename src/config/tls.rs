@@ -14,25 +14,25 @@ pub const QUORUM_CHOICES: &str = "to do without client certificates, give all no
      port, or set cluster.allow.unauthenticated.nodes=true";
 
 /// The settings that say where a listener's certificates are. `kafka-configs` can change them for one listener of one node.
-const STORE_KEYS: [&str; 11] = [
-    "ssl.key.location",
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.location",
-    "ssl.keystore.password",
-    "ssl.keystore.type",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "ssl.truststore.type",
+const STORE_KEYS: [&ConfigKey; 11] = [
+    security_keys::SSL_KEY_LOCATION,
+    security_keys::SSL_KEY_PASSWORD,
+    security_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN,
+    security_keys::SSL_KEYSTORE_KEY,
+    security_keys::SSL_KEYSTORE_LOCATION,
+    security_keys::SSL_KEYSTORE_PASSWORD,
+    security_keys::SSL_KEYSTORE_TYPE,
+    security_keys::SSL_TRUSTSTORE_CERTIFICATES,
+    security_keys::SSL_TRUSTSTORE_LOCATION,
+    security_keys::SSL_TRUSTSTORE_PASSWORD,
+    security_keys::SSL_TRUSTSTORE_TYPE,
 ];
 
 /// The listener and the key in `listener.name.LISTENER.KEY`, if the key says where certificates are.
 pub fn store_key(name: &str) -> Option<(&str, ConfigKey)> {
     let (listener, key) = name.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
-    let key = security_keys::find(key).filter(|_| STORE_KEYS.contains(&key))?;
-    Some((listener, key))
+    let key = STORE_KEYS.into_iter().find(|it| it.name == key)?;
+    Some((listener, *key))
 }
 
 /// Where certificates or a key come from.
@@ -91,9 +91,11 @@ impl TlsConfig {
     /// # Errors
     /// A value that is none of its key's.
     pub fn resolve(settings: &Lookup<'_>) -> Result<Self, ConfigError> {
-        const CLIENT_AUTH: &str = "ssl.client.auth";
-        for key in ["ssl.keystore.type", "ssl.truststore.type"] {
-            let kind = settings.text(key).map(|kind| kind.to_ascii_uppercase());
+        for key in [
+            security_keys::SSL_KEYSTORE_TYPE,
+            security_keys::SSL_TRUSTSTORE_TYPE,
+        ] {
+            let kind = settings.value(key).map(|kind| kind.to_ascii_uppercase());
             if let Some(kind) = kind.filter(|kind| !["JKS", "PEM", "PKCS12"].contains(&&**kind)) {
                 return Err(conflict(
                     key,
@@ -103,41 +105,49 @@ impl TlsConfig {
         }
         let chain = store(
             settings,
-            "ssl.keystore.certificate.chain",
-            "ssl.keystore.location",
+            security_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN,
+            security_keys::SSL_KEYSTORE_LOCATION,
         )?;
-        let key = store(settings, "ssl.keystore.key", "ssl.key.location")?;
+        let key = store(
+            settings,
+            security_keys::SSL_KEYSTORE_KEY,
+            security_keys::SSL_KEY_LOCATION,
+        )?;
         // If a listener's key store replaces the chain that is given as text, it replaces the key that is given as text too.
         let is_replaced = matches!(chain, Some(Store::File(_)))
-            && settings.secret("ssl.keystore.certificate.chain").is_some();
+            && settings
+                .secret(security_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN)
+                .is_some();
         let key = key.filter(|key| !is_replaced || matches!(key, Store::File(_)));
-        let client_auth = settings.text(CLIENT_AUTH).unwrap_or_default();
-        let identification = settings.raw("ssl.endpoint.identification.algorithm");
+        let client_auth = settings
+            .value(security_keys::SSL_CLIENT_AUTH)
+            .unwrap_or_default();
+        let identification = settings.raw(security_keys::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM);
         Ok(Self {
             identity: chain.into_iter().chain(key).collect(),
-            identity_password: settings.secret("ssl.keystore.password"),
+            identity_password: settings.secret(security_keys::SSL_KEYSTORE_PASSWORD),
             trust: store(
                 settings,
-                "ssl.truststore.certificates",
-                "ssl.truststore.location",
+                security_keys::SSL_TRUSTSTORE_CERTIFICATES,
+                security_keys::SSL_TRUSTSTORE_LOCATION,
             )?,
-            trust_password: settings.secret("ssl.truststore.password"),
-            key_password: settings.secret("ssl.key.password"),
+            trust_password: settings.secret(security_keys::SSL_TRUSTSTORE_PASSWORD),
+            key_password: settings.secret(security_keys::SSL_KEY_PASSWORD),
             client_auth: match client_auth.to_ascii_lowercase().as_str() {
                 "" | "none" => ClientAuth::None,
                 "requested" => ClientAuth::Requested,
                 "required" => ClientAuth::Required,
                 other => {
                     let reason = format!("{other} is not one of none, requested and required");
-                    return Err(conflict(CLIENT_AUTH, reason));
+                    return Err(conflict(security_keys::SSL_CLIENT_AUTH, reason));
                 }
             },
-            protocols: settings.items("ssl.enabled.protocols"),
-            cipher_suites: settings.items("ssl.cipher.suites"),
-            allows_legacy: settings.flag("ssl.allow.legacy.certificates"),
+            protocols: settings.items(security_keys::SSL_ENABLED_PROTOCOLS),
+            cipher_suites: settings.items(security_keys::SSL_CIPHER_SUITES),
+            allows_legacy: settings.flag(security_keys::SSL_ALLOW_LEGACY_CERTIFICATES),
             verifies_host: identification.is_none_or(|name| !name.trim().is_empty()),
             mapping_rules: settings
-                .text("ssl.principal.mapping.rules")
+                .value(security_keys::SSL_PRINCIPAL_MAPPING_RULES)
                 .unwrap_or_else(|| "DEFAULT".to_owned()),
         })
     }
@@ -162,7 +172,7 @@ impl TlsConfig {
     pub(super) fn check_server(self, listener: &str) -> Result<Self, ConfigError> {
         if self.identity.is_empty() {
             return Err(conflict(
-                "ssl.keystore.location",
+                security_keys::SSL_KEYSTORE_LOCATION,
                 format!(
                     "the listener {listener} has TLS: name a PEM, PKCS12 or JKS file with its certificate and key"
                 ),
@@ -171,7 +181,7 @@ impl TlsConfig {
         // With the system's authorities, anybody could buy a certificate that logs in.
         if self.client_auth != ClientAuth::None && self.trust.is_none() {
             return Err(conflict(
-                "ssl.truststore.location",
+                security_keys::SSL_TRUSTSTORE_LOCATION,
                 format!(
                     "the listener {listener} asks for client certificates: name a file with the certificates that sign them"
                 ),
@@ -184,13 +194,15 @@ impl TlsConfig {
 /// The PEM text of one setting or the file of another, whichever is given under the more specific name.
 fn store(
     settings: &Lookup<'_>,
-    text_key: &'static str,
-    file_key: &'static str,
+    text_key: &ConfigKey,
+    file_key: &ConfigKey,
 ) -> Result<Option<Store>, ConfigError> {
     let text = settings
         .secret(text_key)
-        .map(|text| Store::Text(text_key, text));
-    let file = settings.text(file_key).map(|path| Store::File(path.into()));
+        .map(|text| Store::Text(text_key.name, text));
+    let file = settings
+        .value(file_key)
+        .map(|path| Store::File(path.into()));
     if text.is_none() || file.is_none() {
         return Ok(text.or(file));
     }
@@ -199,7 +211,10 @@ fn store(
         Ordering::Greater => Ok(file),
         Ordering::Equal => Err(conflict(
             file_key,
-            format!("would have no effect beside {text_key}: remove one of them"),
+            format!(
+                "would have no effect beside {}: remove one of them",
+                text_key.name
+            ),
         )),
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::key::{Effect, ValueError};
+use crate::topic_keys::TopicKey;
 use crate::{Layers, Overrides, Tiering, broker_keys, suggest, topic_keys};
 
 /// What happens to old segments. Neither keeps everything.
@@ -242,56 +243,59 @@ impl TopicConfig {
     /// The effective configuration of a topic.
     pub fn resolve(layers: &Layers<'_>) -> Self {
         let typed = Typed(layers);
+        let node = crate::typed::Typed(*layers);
         let tiering = Tiering::resolve(layers);
         let mut cleanup = typed.cleanup();
         // A broker's default can change to compaction after the topic was tiered.
         cleanup.compact &= tiering.is_none();
         Self {
             origin: TopicOrigin::Clients,
-            segment_size: typed.number("segment.bytes"),
-            segment_age_max: typed.millis("segment.ms"),
-            segment_jitter_max: typed.millis("segment.jitter.ms"),
-            index_size_max: typed.number("segment.index.bytes"),
-            index_interval: typed.number("index.interval.bytes"),
-            preallocate: typed.flag("preallocate"),
-            file_delete_delay: typed.millis("file.delete.delay.ms"),
-            retention: typed.limit("retention.ms").map(Duration::from_millis),
-            retention_size: typed.limit("retention.bytes"),
-            flush_messages: typed.limit("flush.messages"),
-            flush_interval: typed.limit("flush.ms").map(Duration::from_millis),
-            flush_on_ack: typed.flag("flush.on.ack"),
-            is_delete_protected: typed.flag("delete.protection"),
+            segment_size: typed.number(topic_keys::SEGMENT_BYTES),
+            segment_age_max: typed.millis(topic_keys::SEGMENT_MS),
+            segment_jitter_max: typed.millis(topic_keys::SEGMENT_JITTER_MS),
+            index_size_max: typed.number(topic_keys::SEGMENT_INDEX_BYTES),
+            index_interval: typed.number(topic_keys::INDEX_INTERVAL_BYTES),
+            preallocate: typed.flag(topic_keys::PREALLOCATE),
+            file_delete_delay: typed.millis(topic_keys::FILE_DELETE_DELAY_MS),
+            retention: typed
+                .limit(topic_keys::RETENTION_MS)
+                .map(Duration::from_millis),
+            retention_size: typed.limit(topic_keys::RETENTION_BYTES),
+            flush_messages: typed.limit(topic_keys::FLUSH_MESSAGES),
+            flush_interval: typed.limit(topic_keys::FLUSH_MS).map(Duration::from_millis),
+            flush_on_ack: typed.flag(topic_keys::FLUSH_ON_ACK),
+            is_delete_protected: typed.flag(topic_keys::DELETE_PROTECTION),
             cleanup,
             needs_keys: cleanup.compact,
             tiering,
-            delete_retention: typed.millis("delete.retention.ms"),
-            compaction_lag_min: typed.millis("min.compaction.lag.ms"),
-            compaction_lag_max: typed.millis("max.compaction.lag.ms"),
+            delete_retention: typed.millis(topic_keys::DELETE_RETENTION_MS),
+            compaction_lag_min: typed.millis(topic_keys::MIN_COMPACTION_LAG_MS),
+            compaction_lag_max: typed.millis(topic_keys::MAX_COMPACTION_LAG_MS),
             cleanable_dirty_ratio_min: typed
-                .text("min.cleanable.dirty.ratio")
+                .text(topic_keys::MIN_CLEANABLE_DIRTY_RATIO)
                 .parse()
                 .unwrap_or(0.5),
             compression: typed.compression(),
-            batch_size_max: typed.number("max.message.bytes"),
-            record_size_max: typed.number("max.decompressed.message.bytes"),
-            timestamp_type: match typed.text("message.timestamp.type").as_str() {
+            batch_size_max: typed.number(topic_keys::MAX_MESSAGE_BYTES),
+            record_size_max: typed.number(topic_keys::MAX_DECOMPRESSED_MESSAGE_BYTES),
+            timestamp_type: match typed.text(topic_keys::MESSAGE_TIMESTAMP_TYPE).as_str() {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
             },
             timestamp_before_max: typed
-                .limit("message.timestamp.before.max.ms")
+                .limit(topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS)
                 .map(Duration::from_millis),
             timestamp_after_max: typed
-                .limit("message.timestamp.after.max.ms")
+                .limit(topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS)
                 .map(Duration::from_millis),
-            validate_records: match typed.text("validate.records").as_str() {
+            validate_records: match typed.text(topic_keys::VALIDATE_RECORDS).as_str() {
                 "auto" => ValidateRecords::Auto,
                 "header" => ValidateRecords::Header,
                 _ => ValidateRecords::Full,
             },
             min_insync_replicas: min_insync_replicas(layers),
-            unclean_leader_election: typed.flag("unclean.leader.election.enable"),
-            producer_id_expiration: producer_id_expiration(layers),
+            unclean_leader_election: typed.flag(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE),
+            producer_id_expiration: node.millis(broker_keys::PRODUCER_ID_EXPIRATION_MS),
         }
     }
 
@@ -324,15 +328,11 @@ impl TopicConfig {
             };
             checked.insert(name.clone(), entry.key.normalise(value)?);
         }
-        let number = |name: &str, default: u64| {
-            checked
-                .get(name)
-                .and_then(|text| text.parse::<u64>().ok())
-                .unwrap_or(default)
-        };
-        let min = number("min.compaction.lag.ms", 0);
-        let max = number("max.compaction.lag.ms", u64::MAX);
-        if min > max {
+        let millis = |entry: &TopicKey| checked.get(entry.key.name)?.parse::<u64>().ok();
+        if let Some(min) = millis(topic_keys::MIN_COMPACTION_LAG_MS)
+            && let Some(max) = millis(topic_keys::MAX_COMPACTION_LAG_MS)
+            && min > max
+        {
             return Err(TopicConfigError::CompactionLag { min, max });
         }
         Ok(checked)
@@ -360,49 +360,38 @@ impl TopicConfig {
     }
 }
 
-fn producer_id_expiration(layers: &Layers<'_>) -> Duration {
-    let key = broker_keys::find("producer.id.expiration.ms");
-    let given = key.and_then(|key| layers.broker_value(&key).0?.parse().ok());
-    Duration::from_millis(given.unwrap_or(u64::MAX))
-}
-
 pub fn min_insync_replicas(layers: &Layers<'_>) -> MinInsyncReplicas {
-    let given = topic_keys::find("min.insync.replicas")
-        .and_then(|entry| layers.topic_answers(entry).into_iter().next())
-        .and_then(|answer| answer.text.parse().ok());
+    let answers = layers.topic_answers(topic_keys::MIN_INSYNC_REPLICAS);
+    let given = answers.first().and_then(|answer| answer.text.parse().ok());
     given.map_or(MinInsyncReplicas::Derived, MinInsyncReplicas::Given)
 }
 
-/// Typed access by name. Stored texts went through the registry; one that doesn't parse (written
-/// by another version) reads as the key's default, never as a panic.
+/// Typed access to the settings of a topic. Stored texts went through the registry; one that doesn't parse
+/// (written by another version) reads as the key's default, never as a panic.
 pub(super) struct Typed<'a>(pub(super) &'a Layers<'a>);
 
 impl Typed<'_> {
-    fn text(&self, name: &str) -> String {
-        topic_keys::find(name)
-            .and_then(|entry| self.0.topic_value(entry).0)
-            .unwrap_or_default()
+    fn text(&self, entry: &TopicKey) -> String {
+        self.0.topic_value(entry).0.unwrap_or_default()
     }
 
-    pub(super) fn long(&self, name: &str) -> i64 {
-        let default = || {
-            let default = topic_keys::find(name).and_then(|entry| entry.key.default);
-            default.and_then(|text| text.parse().ok()).unwrap_or(0)
-        };
-        self.text(name).parse().unwrap_or_else(|_| default())
+    pub(super) fn long(&self, entry: &TopicKey) -> i64 {
+        let value = self.text(entry).parse().ok();
+        let default = || entry.key.default?.parse().ok();
+        value.or_else(default).unwrap_or(0)
     }
 
-    fn number(&self, name: &str) -> u32 {
-        u32::try_from(self.long(name)).unwrap_or(0)
+    fn number(&self, entry: &TopicKey) -> u32 {
+        u32::try_from(self.long(entry)).unwrap_or(0)
     }
 
-    fn millis(&self, name: &str) -> Duration {
-        Duration::from_millis(u64::try_from(self.long(name)).unwrap_or(0))
+    fn millis(&self, entry: &TopicKey) -> Duration {
+        Duration::from_millis(u64::try_from(self.long(entry)).unwrap_or(0))
     }
 
     /// Negative numbers and the largest one mean "no limit".
-    fn limit(&self, name: &str) -> Option<u64> {
-        let value = self.long(name);
+    fn limit(&self, entry: &TopicKey) -> Option<u64> {
+        let value = self.long(entry);
         if value == i64::MAX {
             None
         } else {
@@ -410,12 +399,12 @@ impl Typed<'_> {
         }
     }
 
-    pub(super) fn flag(&self, name: &str) -> bool {
-        self.text(name) == "true"
+    pub(super) fn flag(&self, entry: &TopicKey) -> bool {
+        self.text(entry) == "true"
     }
 
     pub(super) fn cleanup(&self) -> Cleanup {
-        let text = self.text("cleanup.policy");
+        let text = self.text(topic_keys::CLEANUP_POLICY);
         let words = super::key::list_items(&text);
         Cleanup {
             delete: words.contains(&"delete"),
@@ -424,16 +413,18 @@ impl Typed<'_> {
     }
 
     fn compression(&self) -> Compression {
-        match self.text("compression.type").as_str() {
+        match self.text(topic_keys::COMPRESSION_TYPE).as_str() {
             "uncompressed" => Compression::Uncompressed,
-            "gzip" => Compression::Gzip(u8::try_from(self.long("compression.gzip.level")).ok()),
+            "gzip" => {
+                Compression::Gzip(u8::try_from(self.long(topic_keys::COMPRESSION_GZIP_LEVEL)).ok())
+            }
             "snappy" => Compression::Snappy,
-            "lz4" => {
-                Compression::Lz4(u8::try_from(self.long("compression.lz4.level")).unwrap_or(9))
-            }
-            "zstd" => {
-                Compression::Zstd(i32::try_from(self.long("compression.zstd.level")).unwrap_or(3))
-            }
+            "lz4" => Compression::Lz4(
+                u8::try_from(self.long(topic_keys::COMPRESSION_LZ4_LEVEL)).unwrap_or(9),
+            ),
+            "zstd" => Compression::Zstd(
+                i32::try_from(self.long(topic_keys::COMPRESSION_ZSTD_LEVEL)).unwrap_or(3),
+            ),
             _ => Compression::Producer,
         }
     }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use super::broker_keys;
 use super::group::CoordinatorTopicConfig;
-use super::node::Typed;
+use super::typed::Typed;
 
 /// `transaction.*` of the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,19 +24,16 @@ pub struct TransactionConfig {
 impl TransactionConfig {
     pub(super) fn of(typed: &Typed<'_>) -> Self {
         Self {
-            timeout_max: typed.millis("transaction.max.timeout.ms"),
-            id_expiration: typed.millis("transactional.id.expiration.ms"),
-            is_verifying: typed.flag("transaction.partition.verification.enable"),
+            timeout_max: typed.millis(broker_keys::TRANSACTION_MAX_TIMEOUT_MS),
+            id_expiration: typed.millis(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS),
+            is_verifying: typed.flag(broker_keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE),
             topic: CoordinatorTopicConfig {
-                partitions: typed
-                    .number("transaction.state.log.num.partitions")
-                    .unwrap_or(1),
-                replication_factor: typed.number("transaction.state.log.replication.factor"),
-                segment_bytes: typed
-                    .number("transaction.state.log.segment.bytes")
-                    .unwrap_or(u32::MAX),
+                partitions: typed.i32(broker_keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
+                replication_factor: typed
+                    .number(broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+                segment_bytes: typed.u32(broker_keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES),
             },
-            topic_min_isr: typed.number("transaction.state.log.min.isr").unwrap_or(1),
+            topic_min_isr: typed.i32(broker_keys::TRANSACTION_STATE_LOG_MIN_ISR),
         }
     }
 }

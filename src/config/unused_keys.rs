@@ -6,22 +6,23 @@
 //! At run time, those that Kafka accepts are stored and reported too, so that a tool's request does not fail because of them. The
 //! others are refused, and so are all security settings.
 //!
-//! What decides who belongs to a cluster or where data lies is never ignored: it takes effect, or is refused. Neither is a Java class that decides about
-//! access: see `security/classes`.
+//! What decides who belongs to a cluster or where data lies is never ignored: it takes effect, or is refused. Neither is a Java class
+//! that decides about access: see `security/classes`.
 
-use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
+use crate::declare::{key, keys};
+use crate::key::{ConfigKey, Kind};
 
 /// The unused key called `name`.
 pub(super) fn find(name: &str) -> Option<ConfigKey> {
-    let at = UNUSED_KEYS
-        .binary_search_by(|key| key.name.cmp(name))
-        .ok()?;
-    UNUSED_KEYS.get(at).copied()
+    match UNUSED_KEYS.binary_search_by(|key| key.name.cmp(name)) {
+        Ok(at) => UNUSED_KEYS.get(at).copied(),
+        Err(_) => CLASS_KEYS.iter().find(|key| key.name == name).copied(),
+    }
 }
 
-/// Every unused key, by name.
+/// Every unused key.
 pub(super) fn all() -> impl Iterator<Item = ConfigKey> {
-    UNUSED_KEYS.iter().copied()
+    UNUSED_KEYS.iter().chain(CLASS_KEYS).copied()
 }
 
 /// The keys that Kafka can change at run time, and whose changes ottla stores without acting on them. Three numbers of threads among
@@ -54,28 +55,47 @@ impl ConfigKey {
     }
 }
 
+/// Any value of the kind is legal, because range checks would refuse files for the sake of values that mean nothing here.
 const fn unused(name: &'static str, kind: Kind, default: Option<&'static str>) -> ConfigKey {
-    ConfigKey {
-        name,
-        kind,
-        default,
-        // Range checks would refuse files for the sake of values that mean nothing here.
-        valid: Valid::Any,
-        update: Update::ReadOnly,
-        effect: Effect::Unused,
-        doc: "A key of Apache Kafka that ottla stores and does not use.",
-    }
+    let declaration = match default {
+        Some(default) => key(name, kind).default(default),
+        None => key(name, kind),
+    };
+    declaration
+        .unused()
+        .doc("A key of Apache Kafka that ottla stores and does not use.")
+}
+
+keys! {
+    /// The settings whose values `security/classes` checks, because they name Java code that decides about access.
+    static CLASS_KEYS: &[ConfigKey];
+
+    pub(crate) ALTER_CONFIG_POLICY_CLASS_NAME = unused("alter.config.policy.class.name", Kind::Class, None);
+    pub(crate) CLIENT_QUOTA_CALLBACK_CLASS = unused("client.quota.callback.class", Kind::Class, None);
+    pub(crate) CREATE_TOPIC_POLICY_CLASS_NAME = unused("create.topic.policy.class.name", Kind::Class, None);
+    pub(crate) PRINCIPAL_BUILDER_CLASS =
+        unused("principal.builder.class", Kind::Class, Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"));
+    pub(crate) SASL_CLIENT_CALLBACK_HANDLER_CLASS = unused("sasl.client.callback.handler.class", Kind::Class, None);
+    pub(crate) SASL_LOGIN_CALLBACK_HANDLER_CLASS = unused("sasl.login.callback.handler.class", Kind::Class, None);
+    pub(crate) SASL_LOGIN_CLASS = unused("sasl.login.class", Kind::Class, None);
+    pub(crate) SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS =
+        unused("sasl.oauthbearer.jwt.validator.class", Kind::Class,
+            Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"));
+    pub(crate) SASL_SERVER_CALLBACK_HANDLER_CLASS = unused("sasl.server.callback.handler.class", Kind::Class, None);
+    pub(crate) SECURITY_PROVIDERS = unused("security.providers", Kind::String, None);
+    pub(crate) SSL_ENGINE_FACTORY_CLASS = unused("ssl.engine.factory.class", Kind::Class, None);
+    pub(crate) SSL_KEYMANAGER_ALGORITHM = unused("ssl.keymanager.algorithm", Kind::String, Some("SunX509"));
+    pub(crate) SSL_PROVIDER = unused("ssl.provider", Kind::String, None);
+    pub(crate) SSL_TRUSTMANAGER_ALGORITHM = unused("ssl.trustmanager.algorithm", Kind::String, Some("PKIX"));
 }
 
 #[rustfmt::skip]
 static UNUSED_KEYS: &[ConfigKey] = &[
     unused("add.partitions.to.txn.retry.backoff.max.ms", Kind::Int, Some("100")),
     unused("add.partitions.to.txn.retry.backoff.ms", Kind::Int, Some("20")),
-    unused("alter.config.policy.class.name", Kind::Class, None),
     unused("alter.log.dirs.replication.quota.window.num", Kind::Int, Some("11")),
     unused("alter.log.dirs.replication.quota.window.size.seconds", Kind::Int, Some("1")),
     unused("background.threads", Kind::Int, Some("10")),
-    unused("client.quota.callback.class", Kind::Class, None),
     unused("controlled.shutdown.enable", Kind::Boolean, Some("true")),
     unused("controller.performance.always.log.threshold.ms", Kind::Long, Some("2000")),
     unused("controller.performance.sample.period.ms", Kind::Long, Some("60000")),
@@ -89,7 +109,6 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("controller.quorum.request.timeout.ms", Kind::Int, Some("2000")),
     unused("controller.quorum.retry.backoff.ms", Kind::Int, Some("20")),
     unused("controller.socket.timeout.ms", Kind::Int, Some("30000")),
-    unused("create.topic.policy.class.name", Kind::Class, None),
     unused("delegation.token.expiry.check.interval.ms", Kind::Long, Some("3600000")),
     unused("delegation.token.expiry.time.ms", Kind::Long, Some("86400000")),
     unused("delegation.token.max.lifetime.ms", Kind::Long, Some("604800000")),
@@ -152,7 +171,6 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("num.replica.alter.log.dirs.threads", Kind::Int, None),
     unused("offsets.load.buffer.size", Kind::Int, Some("5242880")),
     unused("offsets.topic.compression.codec", Kind::Int, Some("0")),
-    unused("principal.builder.class", Kind::Class, Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")),
     unused("producer.purgatory.purge.interval.requests", Kind::Int, Some("1000")),
     unused("queued.max.requests", Kind::Int, Some("500")),
     unused("remote.fetch.max.wait.ms", Kind::Int, Some("500")),
@@ -169,7 +187,8 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("remote.log.manager.task.retry.jitter", Kind::Double, Some("0.2")),
     unused("remote.log.manager.thread.pool.size", Kind::Int, Some("2")),
     unused("remote.log.metadata.custom.metadata.max.bytes", Kind::Int, Some("128")),
-    unused("remote.log.metadata.manager.class.name", Kind::String, Some("org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager")),
+    unused("remote.log.metadata.manager.class.name", Kind::String,
+        Some("org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager")),
     unused("remote.log.metadata.manager.class.path", Kind::String, None),
     unused("remote.log.metadata.manager.impl.prefix", Kind::String, Some("rlmm.config.")),
     unused("remote.log.metadata.manager.listener.name", Kind::String, None),
@@ -183,15 +202,12 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("replica.socket.timeout.ms", Kind::Int, Some("30000")),
     unused("replication.quota.window.num", Kind::Int, Some("11")),
     unused("replication.quota.window.size.seconds", Kind::Int, Some("1")),
-    unused("sasl.client.callback.handler.class", Kind::Class, None),
     unused("sasl.kerberos.kinit.cmd", Kind::String, Some("/usr/bin/kinit")),
     unused("sasl.kerberos.min.time.before.relogin", Kind::Long, Some("60000")),
     unused("sasl.kerberos.principal.to.local.rules", Kind::List, Some("DEFAULT")),
     unused("sasl.kerberos.service.name", Kind::String, None),
     unused("sasl.kerberos.ticket.renew.jitter", Kind::Double, Some("0.05")),
     unused("sasl.kerberos.ticket.renew.window.factor", Kind::Double, Some("0.8")),
-    unused("sasl.login.callback.handler.class", Kind::Class, None),
-    unused("sasl.login.class", Kind::Class, None),
     unused("sasl.login.connect.timeout.ms", Kind::Int, None),
     unused("sasl.login.read.timeout.ms", Kind::Int, None),
     unused("sasl.login.refresh.buffer.seconds", Kind::Short, Some("300")),
@@ -216,12 +232,9 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Kind::Long, Some("10000")),
     unused("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Kind::Long, Some("100")),
     unused("sasl.oauthbearer.jwt.retriever.class", Kind::Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever")),
-    unused("sasl.oauthbearer.jwt.validator.class", Kind::Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator")),
     unused("sasl.oauthbearer.scope", Kind::String, None),
     unused("sasl.oauthbearer.scope.claim.name", Kind::String, Some("scope")),
     unused("sasl.oauthbearer.token.endpoint.url", Kind::String, None),
-    unused("sasl.server.callback.handler.class", Kind::Class, None),
-    unused("security.providers", Kind::String, None),
     unused("server.max.startup.time.ms", Kind::Long, Some("9223372036854775807")),
     unused("share.coordinator.append.linger.ms", Kind::Int, Some("-1")),
     unused("share.coordinator.cached.buffer.max.bytes", Kind::Int, Some("1048588")),
@@ -239,12 +252,8 @@ static UNUSED_KEYS: &[ConfigKey] = &[
     unused("share.fetch.purgatory.purge.interval.requests", Kind::Int, Some("1000")),
     unused("socket.connection.setup.timeout.max.ms", Kind::Long, Some("30000")),
     unused("socket.connection.setup.timeout.ms", Kind::Long, Some("10000")),
-    unused("ssl.engine.factory.class", Kind::Class, None),
-    unused("ssl.keymanager.algorithm", Kind::String, Some("SunX509")),
     unused("ssl.protocol", Kind::String, Some("TLSv1.3")),
-    unused("ssl.provider", Kind::String, None),
     unused("ssl.secure.random.implementation", Kind::String, None),
-    unused("ssl.trustmanager.algorithm", Kind::String, Some("PKIX")),
     unused("transaction.abort.timed.out.transaction.cleanup.interval.ms", Kind::Int, Some("10000")),
     unused("transaction.remove.expired.transaction.cleanup.interval.ms", Kind::Int, Some("3600000")),
     unused("transaction.state.log.load.buffer.size", Kind::Int, Some("5242880")),

@@ -9,6 +9,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_config::topic_keys;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
 use ottla_platform::sync::Mutex;
 use ottla_storage::pace::TokenBucket;
@@ -30,8 +31,8 @@ impl Side {
     /// The topic's config that names replicas on this side.
     const fn replicas_key(self) -> &'static str {
         match self {
-            Self::Leader => "leader.replication.throttled.replicas",
-            Self::Follower => "follower.replication.throttled.replicas",
+            Self::Leader => topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS.key.name,
+            Self::Follower => topic_keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.key.name,
         }
     }
 }

@@ -6,11 +6,11 @@
 use std::path::{Component, Path};
 
 use ottla_config::key::list_items;
-use ottla_config::{Secret, StaticConfig};
+use ottla_config::{Secret, StaticConfig, broker_keys};
 
 use super::files::read_secret;
 
-const KEY: &str = "mirror.login.allowlist";
+const KEY: &str = broker_keys::MIRROR_LOGIN_ALLOWLIST.name;
 
 /// The default allows nothing.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::tls::{Store, TlsConfig, store_key};
-use ottla_config::{NodeConfig, Overrides, StaticConfig};
+use ottla_config::{NodeConfig, Overrides, StaticConfig, broker_keys};
 use ottla_metadata::{BrokerId, Publisher};
 use ottla_telemetry::problems::{Code, Problem, Reporter};
 
@@ -133,8 +133,8 @@ impl Renewal {
                 }
             }
             let conditions = Conditions {
-                keeps_subject: !allows("ssl.allow.dn.changes"),
-                keeps_host_names: !allows("ssl.allow.san.changes"),
+                keeps_subject: !allows(broker_keys::SSL_ALLOW_DN_CHANGES.name),
+                keeps_host_names: !allows(broker_keys::SSL_ALLOW_SAN_CHANGES.name),
                 is_between_nodes: one.client.is_some(),
             };
             one.server.check_replacement(config, conditions)?;

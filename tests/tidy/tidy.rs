@@ -14,13 +14,12 @@
 mod platform;
 mod problems;
 mod purity;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-use ottla_config::key::Effect;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -447,43 +446,4 @@ fn sources_hold_no_markers_and_only_ascii() {
         }
     }
     assert_none("markers or bytes outside ASCII", &found);
-}
-
-/// A node said of `security.inter.broker.protocol` that it has no effect, and chose the listener between brokers by it.
-#[test]
-fn settings_are_called_used_if_somebody_reads_them() {
-    const TABLES: &[&str] = &[
-        "src/config/broker_keys.rs",
-        "src/config/security_keys.rs",
-        "src/config/unused_keys.rs",
-        "src/config/topic_keys.rs",
-        "src/config/source.rs",
-        // It only refuses values.
-        "src/config/security/classes.rs",
-    ];
-    /// These read a client's properties, some of which have the names of a broker's.
-    const CLIENT: &[&str] = &[
-        "src/cli/credentials.rs",
-        "src/config/file/librdkafka.rs",
-        "src/config/sasl/token_login.rs",
-    ];
-    let sources = sources(&["src"]);
-    let readers = sources.iter().filter(|(path, _)| {
-        !TABLES.contains(&path.as_str()) && !CLIENT.contains(&path.as_str()) && !is_test_file(path)
-    });
-    let code: String = readers.map(|(_, text)| production_part(text)).collect();
-    let mut found = Vec::new();
-    for key in ottla_config::broker_keys::all() {
-        let topics = ottla_config::topic_keys::TOPIC_KEYS.iter();
-        let mut of_topics = topics.filter(|topic| {
-            let mut synonyms = topic.synonyms.iter();
-            synonyms.any(|synonym| synonym.broker == key.name)
-        });
-        let is_read = code.contains(&format!("\"{}\"", key.name))
-            || of_topics.any(|topic| topic.key.effect == Effect::Used);
-        if is_read != (key.effect == Effect::Used) {
-            found.push(format!("{}: called {:?}", key.name, key.effect));
-        }
-    }
-    assert_none("settings tell the truth", &found);
 }

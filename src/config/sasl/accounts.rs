@@ -6,7 +6,7 @@ use super::Mechanism;
 use crate::jaas::{self, JvmOptions, Options};
 use crate::security::Lookup;
 use crate::source::bitnami::Users;
-use crate::{ConfigError, StaticConfig};
+use crate::{ConfigError, StaticConfig, security_keys};
 
 const SERVER_SECTION: &str = "KafkaServer";
 const CLIENT_SECTION: &str = "KafkaClient";
@@ -47,7 +47,7 @@ impl<'a> Accounts<'a> {
         mechanism: Mechanism,
     ) -> Result<Options, ConfigError> {
         let line = settings
-            .text(jaas::KEY)
+            .value(security_keys::SASL_JAAS_CONFIG)
             .map(|line| jaas::options(&line))
             .transpose()?;
         // Kafka ignores a line that is not the mechanism's own. Without users it is a client's, and must not hide the file's users.
@@ -55,7 +55,7 @@ impl<'a> Accounts<'a> {
         match line {
             Some(line)
                 if mechanism != Mechanism::Plain
-                    || settings.is_own(jaas::KEY)
+                    || settings.is_own(security_keys::SASL_JAAS_CONFIG)
                     || has_users(&line) =>
             {
                 Ok(line)
@@ -74,7 +74,9 @@ impl<'a> Accounts<'a> {
         mechanism: Mechanism,
     ) -> Result<Options, ConfigError> {
         self.jvm.check_jaas()?;
-        let named = settings.text(jaas::FILE_KEY).map(PathBuf::from);
+        let named = settings
+            .value(security_keys::SASL_JAAS_FILE)
+            .map(PathBuf::from);
         let Some(path) = &named.or_else(|| self.jvm.jaas_file()) else {
             return Ok(self
                 .bitnami

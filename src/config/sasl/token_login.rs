@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use super::issuer_tls;
 use crate::jaas::{self, JvmOptions};
+use crate::key::list_items;
 use crate::security::Lookup;
 use crate::tls::TlsConfig;
-use crate::{ConfigError, Secret};
+use crate::{ConfigError, Secret, security_keys};
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Kafka has no such setting.
@@ -47,7 +48,7 @@ impl TokenLogin {
     /// # Errors
     /// The settings are incomplete or contradict each other.
     pub fn resolve(settings: &Lookup<'_>) -> Result<Self, ConfigError> {
-        let line = settings.text(jaas::KEY);
+        let line = settings.value(security_keys::SASL_JAAS_CONFIG);
         let options = line
             .as_deref()
             .map(jaas::options)
@@ -57,7 +58,7 @@ impl TokenLogin {
         let need = |key, option| {
             let reason = format!(
                 "a token endpoint needs this setting, or {option} in {}",
-                jaas::KEY
+                security_keys::SASL_JAAS_CONFIG.name
             );
             find(key, option).ok_or_else(|| ConfigError::refused(key, reason))
         };
@@ -74,7 +75,9 @@ impl TokenLogin {
                     )?
                     .into(),
                     scope: find("sasl.oauthbearer.scope", "scope"),
-                    encodes_header: settings.flag("sasl.oauthbearer.header.urlencode"),
+                    encodes_header: settings
+                        .text("sasl.oauthbearer.header.urlencode")
+                        .is_some_and(|it| it.eq_ignore_ascii_case("true")),
                     tls: issuer_tls(&options, &JvmOptions::default())?,
                 })),
             },
@@ -87,9 +90,11 @@ impl TokenLogin {
         let extensions = options
             .into_iter()
             .filter_map(|(name, value)| Some((name.strip_prefix("extension_")?.to_owned(), value)));
-        let of_librdkafka = settings.items("sasl.oauthbearer.extensions");
-        let of_librdkafka = of_librdkafka
-            .iter()
+        let of_librdkafka = settings
+            .text("sasl.oauthbearer.extensions")
+            .unwrap_or_default();
+        let of_librdkafka = list_items(&of_librdkafka)
+            .into_iter()
             .filter_map(|it| it.split_once('='))
             .map(|(name, value)| (name.to_owned(), value.to_owned()));
         Ok(Self {

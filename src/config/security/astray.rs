@@ -1,7 +1,7 @@
 //! Finds security settings for one listener whose name is slightly wrong. Kafka ignores them, and the listener then asks less of its
 //! clients than the operator believes.
 
-use crate::security_keys::{LISTENER_PREFIX, access_keys};
+use crate::security_keys::{self, LISTENER_PREFIX, access_keys};
 use crate::suggest::distance;
 use crate::{ConfigError, StaticConfig, broker_keys};
 
@@ -77,8 +77,12 @@ fn nearest(given: &str, listeners: &[String]) -> Option<String> {
     // The separators are what the names of variables get wrong.
     let plain = |name: &str| name.to_ascii_lowercase().replace(['_', '-'], ".");
     let typed = plain(given);
-    let keys = access_keys()
-        .filter(|key| !matches!(*key, "super.users" | "cluster.secret.file" | "audit.log"));
+    let of_nodes = [
+        security_keys::SUPER_USERS.name,
+        security_keys::CLUSTER_SECRET_FILE.name,
+        security_keys::AUDIT_LOG.name,
+    ];
+    let keys = access_keys().filter(|key| !of_nodes.contains(key));
     let scoped = keys.flat_map(|key| {
         let mechanisms = MECHANISMS.iter().filter(move |_| !key.starts_with("ssl."));
         mechanisms

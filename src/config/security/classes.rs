@@ -4,12 +4,12 @@
 //! let in somebody whom that class keeps out.
 
 use super::Lookup;
-use crate::ConfigError;
-use crate::key::list_items;
+use crate::key::{ConfigKey, list_items};
+use crate::{ConfigError, security_keys, unused_keys};
 
 /// A setting, the values that ottla has an equivalent of, and what to do about any other.
 pub(crate) struct Plugin {
-    key: &'static str,
+    key: &'static ConfigKey,
     /// A name that ends with a dot stands for a package.
     known: &'static [&'static str],
     instead: &'static str,
@@ -20,51 +20,51 @@ const OWN_LOGIN: &str = "give the nodes a shared secret (--secret-file) or a pas
 
 pub(super) const OF_NODES: &[Plugin] = &[
     Plugin {
-        key: "alter.config.policy.class.name",
+        key: unused_keys::ALTER_CONFIG_POLICY_CLASS_NAME,
         known: &[],
         instead: "use ACLs to limit who may change settings",
     },
     Plugin {
-        key: "client.quota.callback.class",
+        key: unused_keys::CLIENT_QUOTA_CALLBACK_CLASS,
         known: &[],
         instead: "set quotas with `ottla quota`",
     },
     Plugin {
-        key: "create.topic.policy.class.name",
+        key: unused_keys::CREATE_TOPIC_POLICY_CLASS_NAME,
         known: &[],
         instead: "use ACLs to limit who may create topics",
     },
 ];
 
 pub(super) const OF_LISTENERS: &[Plugin] = &[Plugin {
-    key: "principal.builder.class",
+    key: unused_keys::PRINCIPAL_BUILDER_CLASS,
     known: &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
     instead: "name users with ssl.principal.mapping.rules or sasl.oauthbearer.sub.claim.name",
 }];
 
 pub(super) const OF_TLS: &[Plugin] = &[
     Plugin {
-        key: "security.providers",
+        key: unused_keys::SECURITY_PROVIDERS,
         known: &[],
         instead: "use PEM, PKCS12 or JKS files",
     },
     Plugin {
-        key: "ssl.engine.factory.class",
+        key: unused_keys::SSL_ENGINE_FACTORY_CLASS,
         known: &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"],
         instead: "use PEM, PKCS12 or JKS files",
     },
     Plugin {
-        key: "ssl.keymanager.algorithm",
+        key: unused_keys::SSL_KEYMANAGER_ALGORITHM,
         known: &["SunX509", "NewSunX509", "PKIX"],
         instead: "put the node's key into its key store",
     },
     Plugin {
-        key: "ssl.provider",
+        key: unused_keys::SSL_PROVIDER,
         known: &["SunJSSE"],
         instead: "choose with ssl.enabled.protocols and ssl.cipher.suites",
     },
     Plugin {
-        key: "ssl.trustmanager.algorithm",
+        key: unused_keys::SSL_TRUSTMANAGER_ALGORITHM,
         known: &["SunX509", "SunPKIX", "PKIX", "X509", "X.509"],
         instead: "put the authorities into the trust store",
     },
@@ -72,22 +72,22 @@ pub(super) const OF_TLS: &[Plugin] = &[
 
 pub(crate) const OF_MECHANISMS: &[Plugin] = &[
     Plugin {
-        key: "sasl.client.callback.handler.class",
+        key: unused_keys::SASL_CLIENT_CALLBACK_HANDLER_CLASS,
         known: KAFKAS_OWN,
         instead: OWN_LOGIN,
     },
     Plugin {
-        key: "sasl.login.callback.handler.class",
+        key: unused_keys::SASL_LOGIN_CALLBACK_HANDLER_CLASS,
         known: KAFKAS_OWN,
         instead: OWN_LOGIN,
     },
     Plugin {
-        key: "sasl.login.class",
+        key: unused_keys::SASL_LOGIN_CLASS,
         known: KAFKAS_OWN,
         instead: OWN_LOGIN,
     },
     Plugin {
-        key: "sasl.oauthbearer.jwt.validator.class",
+        key: unused_keys::SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS,
         known: &[
             "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
             "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
@@ -95,7 +95,7 @@ pub(crate) const OF_MECHANISMS: &[Plugin] = &[
         instead: "check tokens with the sasl.oauthbearer.expected.* settings",
     },
     Plugin {
-        key: "sasl.server.callback.handler.class",
+        key: unused_keys::SASL_SERVER_CALLBACK_HANDLER_CLASS,
         known: &[
             "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
             "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
@@ -107,7 +107,7 @@ pub(crate) const OF_MECHANISMS: &[Plugin] = &[
 ];
 
 const AUTHORIZER: Plugin = Plugin {
-    key: "authorizer.class.name",
+    key: security_keys::AUTHORIZER_CLASS_NAME,
     known: &[
         "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "kafka.security.authorizer.AclAuthorizer",
@@ -118,7 +118,7 @@ const AUTHORIZER: Plugin = Plugin {
 
 impl Plugin {
     fn check(&self, settings: &Lookup<'_>) -> Result<(), ConfigError> {
-        let Some(class) = settings.text(self.key) else {
+        let Some(class) = settings.value(self.key) else {
             return Ok(());
         };
         let is_it = |known: &&str| {
@@ -141,7 +141,7 @@ pub(crate) fn check(settings: &Lookup<'_>, plugins: &[Plugin]) -> Result<(), Con
 
 /// A value that is no class name, such as `on`, just turns ACLs on.
 pub(super) fn check_authorizer(settings: &Lookup<'_>) -> Result<(), ConfigError> {
-    let class = settings.text(AUTHORIZER.key).unwrap_or_default();
+    let class = settings.value(AUTHORIZER.key).unwrap_or_default();
     let providers = settings
         .text("confluent.authorizer.access.rule.providers")
         .unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Finds a setting under the most specific of its names: with a listener's and a mechanism's prefix, with the listener's, or bare.
 
-use crate::key::list_items;
+use crate::key::{ConfigKey, list_items};
 use crate::listener::conflict;
 use crate::security_keys::{self, LISTENER_PREFIX};
 use crate::{ConfigError, Secret};
@@ -37,56 +37,68 @@ impl<'a> Lookup<'a> {
     }
 
     /// Whether the key is given under the most specific prefix.
-    pub(crate) fn is_own(&self, key: &str) -> bool {
+    pub(crate) fn is_own(&self, key: &ConfigKey) -> bool {
         let prefix = self.prefixes.first().map_or("", String::as_str);
-        (self.given)(&format!("{prefix}{key}")).is_some()
+        (self.given)(&format!("{prefix}{}", key.name)).is_some()
     }
 
     /// The position of the most specific name under which the key has a value; 0 is the most specific.
-    pub(crate) fn level(&self, key: &str) -> Option<usize> {
-        let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{key}"));
+    pub(crate) fn level(&self, key: &ConfigKey) -> Option<usize> {
+        let mut names = self
+            .prefixes
+            .iter()
+            .map(|prefix| format!("{prefix}{}", key.name));
         names.position(|name| (self.given)(&name).is_some())
     }
 
     /// The name under which the key was given.
-    pub(crate) fn name_of(&self, key: &str) -> String {
+    pub(crate) fn name_of(&self, key: &ConfigKey) -> String {
         let prefix = self.level(key).and_then(|level| self.prefixes.get(level));
-        format!("{}{key}", prefix.map_or("", String::as_str))
+        format!("{}{}", prefix.map_or("", String::as_str), key.name)
     }
 
-    /// The value as it was given, or the default.
-    pub(crate) fn raw(&self, key: &str) -> Option<String> {
+    fn raw_by_name(&self, key: &str) -> Option<String> {
         let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{key}"));
         let default = || Some(security_keys::find(key)?.default?.to_owned());
         names.find_map(|name| (self.given)(&name)).or_else(default)
     }
 
-    /// The value without blanks around it; an empty one is none.
+    /// The value of a property of any name, without blanks around it; an empty one is none.
     pub fn text(&self, key: &str) -> Option<String> {
-        let text = self.raw(key)?.trim().to_owned();
+        let text = self.raw_by_name(key)?.trim().to_owned();
         (!text.is_empty()).then_some(text)
     }
 
-    pub(crate) fn secret(&self, key: &str) -> Option<Secret> {
+    /// The value as it was given, or the default.
+    pub(crate) fn raw(&self, key: &ConfigKey) -> Option<String> {
+        self.raw_by_name(key.name)
+    }
+
+    /// Like [`Self::text`], for a declared setting.
+    pub(crate) fn value(&self, key: &ConfigKey) -> Option<String> {
+        self.text(key.name)
+    }
+
+    pub(crate) fn secret(&self, key: &ConfigKey) -> Option<Secret> {
         self.raw(key)
             .filter(|text| !text.is_empty())
             .map(Secret::from)
     }
 
-    pub(crate) fn items(&self, key: &str) -> Vec<String> {
-        let text = self.text(key).unwrap_or_default();
+    pub(crate) fn items(&self, key: &ConfigKey) -> Vec<String> {
+        let text = self.value(key).unwrap_or_default();
         list_items(&text).into_iter().map(str::to_owned).collect()
     }
 
-    pub(crate) fn flag(&self, key: &str) -> bool {
-        self.text(key)
+    pub(crate) fn flag(&self, key: &ConfigKey) -> bool {
+        self.value(key)
             .is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
     /// A negative number is 0.
-    pub(crate) fn number(&self, key: &'static str) -> Result<u64, ConfigError> {
-        let text = self.text(key).unwrap_or_default();
-        let known = security_keys::find(key).and_then(|key| key.normalise(&text).ok());
+    pub(crate) fn number(&self, key: &ConfigKey) -> Result<u64, ConfigError> {
+        let text = self.value(key).unwrap_or_default();
+        let known = key.normalise(&text).ok();
         let number = known.and_then(|text| text.parse::<i64>().ok());
         let number = number.ok_or_else(|| conflict(key, format!("{text:?} is not a number")))?;
         Ok(number.max(0).unsigned_abs())

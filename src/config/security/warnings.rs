@@ -4,14 +4,14 @@ use crate::key::Effect;
 use crate::listener::is_loopback;
 use crate::sasl::Mechanism;
 use crate::security::{HTTP_LISTENER, ListenerSecurity};
-use crate::security_keys::LISTENER_PREFIX;
+use crate::security_keys::{self, LISTENER_PREFIX};
 use crate::tls::{ClientAuth, QUORUM_CHOICES};
 use crate::{Bracketed, NodeConfig, broker_keys, providers};
 
 impl NodeConfig {
     /// The listeners that anybody on the network can use without a login, unless `open.to.all` says that this is meant.
     pub fn open_listeners(&self) -> Vec<String> {
-        if self.values.text("open.to.all") == Some("true") {
+        if self.values.text(security_keys::OPEN_TO_ALL.name) == Some("true") {
             return Vec::new();
         }
         let security = &self.security;
@@ -30,13 +30,14 @@ impl NodeConfig {
         open
     }
 
-    /// Whether a key that was given has an effect. One with a listener's prefix has none unless the listener's name, and the mechanism's, is
-    /// right and in lower case.
+    /// Whether a key that was given has an effect. One with a listener's prefix has none unless the listener's name, and the
+    /// mechanism's, is right and in lower case.
     pub fn is_used(&self, name: &str) -> bool {
         if providers::is_own_key(name) {
             return true;
         }
-        let is_overruled = name == "process.roles" && self.membership.roles_overruled.is_some();
+        let is_overruled =
+            name == broker_keys::PROCESS_ROLES.name && self.membership.roles_overruled.is_some();
         if is_overruled || self.values.overriding_synonym(name).is_some() {
             return false;
         }
@@ -67,7 +68,7 @@ impl NodeConfig {
 
     /// Where `ssl.client.auth` for all listeners does not apply.
     fn client_auth_warnings(&self) -> Vec<String> {
-        const KEY: &str = "ssl.client.auth";
+        const KEY: &str = security_keys::SSL_CLIENT_AUTH.name;
         let Some(given) = self
             .values
             .text(KEY)
@@ -93,16 +94,15 @@ impl NodeConfig {
             .listeners
             .iter()
             .filter(|one| given == "required" && inherits(one, ClientAuth::None));
-        let mut warnings: Vec<_> = with_sasl
-            .map(|one| {
-                format!(
-                    "{KEY}=required does not apply to the SASL listener {}, as in Kafka: set \
-             {}=required to ask its clients for a certificate",
-                    one.name,
-                    own_key(one)
-                )
-            })
-            .collect();
+        let mut warnings = Vec::new();
+        for one in with_sasl {
+            warnings.push(format!(
+                "{KEY}=required does not apply to the SASL listener {}, as in Kafka: set \
+                 {}=required to ask its clients for a certificate",
+                one.name,
+                own_key(one)
+            ));
+        }
         if given != "required" && inherits(&self.security.quorum, ClientAuth::Required) {
             warnings.push(format!(
                 "{KEY}={given} does not apply to the quorum's port, where nodes must \
@@ -125,7 +125,7 @@ impl NodeConfig {
             .map(|name| {
                 format!(
                     "{name} has no effect: its prefix must name a listener of this node, \
-                 and any SASL mechanism, in lower case"
+                     and any SASL mechanism, in lower case"
                 )
             })
             .collect();
@@ -154,7 +154,11 @@ impl NodeConfig {
         }
         warnings.extend(self.client_auth_warnings());
         let Some(authorizer) = &security.authorizer else {
-            let idle = ["super.users", "allow.everyone.if.no.acl.found"].into_iter();
+            let idle = [
+                security_keys::SUPER_USERS.name,
+                security_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name,
+            ]
+            .into_iter();
             let idle = idle.filter(|key| {
                 self.values
                     .text(key)

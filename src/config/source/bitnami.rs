@@ -5,18 +5,18 @@
 use std::path::{Path, PathBuf};
 
 use super::{KAFKA_OF_BITNAMI, Origin, Sources, StaticConfig};
-use crate::jaas::{self, Options};
+use crate::jaas::Options;
 use crate::providers::Providers;
 use crate::sasl::accounts::Role;
 use crate::sasl::check_password;
-use crate::security_keys::LISTENER_PREFIX;
+use crate::security_keys::{self, LISTENER_PREFIX};
 use crate::suggest::distance;
-use crate::{ConfigError, Secret, file};
+use crate::{ConfigError, Secret, broker_keys, file};
 
 const MOUNTED_DIRECTORY: &str = "/bitnami/kafka/config";
 const OWN_DIRECTORY: &str = "/opt/bitnami/kafka/config";
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const CLIENT_AUTH: &str = security_keys::SSL_CLIENT_AUTH.name;
+const MECHANISMS: &str = security_keys::SASL_ENABLED_MECHANISMS.name;
 
 type Account = (String, Secret);
 
@@ -136,7 +136,7 @@ pub(super) fn with_listener_names(key: &str) -> String {
         let rest = key.strip_prefix(&format!("{LISTENER_PREFIX}sasl.{kind}."))?;
         // A listener that is called SASL has keys such as `sasl.ssl.keystore.location`.
         let name = format!("{LISTENER_PREFIX}sasl_{kind}.{rest}");
-        crate::broker_keys::find_given(key)
+        broker_keys::find_given(key)
             .is_none_or(|found| rest.ends_with(found.name))
             .then_some(name)
     });
@@ -169,9 +169,9 @@ pub(super) fn reads(name: &str) -> bool {
 /// Adds the users, and the settings that the image derives where no other source gives them.
 pub(super) fn complete(config: &mut StaticConfig, sources: &Sources) -> Result<(), ConfigError> {
     let has_sasl = [
-        "listeners",
-        "advertised.listeners",
-        "listener.security.protocol.map",
+        broker_keys::LISTENERS.name,
+        broker_keys::ADVERTISED_LISTENERS.name,
+        broker_keys::LISTENER_SECURITY_PROTOCOL_MAP.name,
     ]
     .into_iter()
     .any(|key| {
@@ -220,12 +220,15 @@ impl Gaps<'_> {
             (
                 "KAFKA_CERTIFICATE_PASSWORD",
                 &[
-                    "ssl.key.password",
-                    "ssl.keystore.password",
-                    "ssl.truststore.password",
+                    security_keys::SSL_KEY_PASSWORD.name,
+                    security_keys::SSL_KEYSTORE_PASSWORD.name,
+                    security_keys::SSL_TRUSTSTORE_PASSWORD.name,
                 ],
             ),
-            ("KAFKA_TLS_TRUSTSTORE_FILE", &["ssl.truststore.location"]),
+            (
+                "KAFKA_TLS_TRUSTSTORE_FILE",
+                &[security_keys::SSL_TRUSTSTORE_LOCATION.name],
+            ),
         ] {
             if let Some(value) = variable(sources, name)? {
                 for key in keys {
@@ -279,7 +282,7 @@ impl Gaps<'_> {
             paths.find(|path| path.exists())
         };
         if self.0.jvm.jaas_file().is_none() {
-            self.file(jaas::FILE_KEY, find("kafka_jaas.conf"));
+            self.file(security_keys::SASL_JAAS_FILE.name, find("kafka_jaas.conf"));
         }
         if self.0.bitnami_users.is_some() {
             self.text(MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
@@ -292,15 +295,15 @@ impl Gaps<'_> {
         let store = find(&format!("certs/kafka.keystore.{ending}"));
         let is_images_tls = kind.is_some() || store.is_some();
         if store.is_some() && !self.has("ssl.keystore.") {
-            self.file("ssl.keystore.location", store);
+            self.file(security_keys::SSL_KEYSTORE_LOCATION.name, store);
             self.file(
-                "ssl.key.location",
+                security_keys::SSL_KEY_LOCATION.name,
                 find("certs/kafka.keystore.key").filter(|_| is_pem),
             );
         }
         if !self.has("ssl.truststore.") {
             self.file(
-                "ssl.truststore.location",
+                security_keys::SSL_TRUSTSTORE_LOCATION.name,
                 find(&format!("certs/kafka.truststore.{ending}")),
             );
         }

@@ -4,22 +4,34 @@ use std::path::Path;
 
 use super::{Origin, Sources, StaticConfig};
 use crate::jaas::JvmOptions;
-use crate::{ConfigError, file};
+use crate::{ConfigError, file, security_keys};
 
 /// The directory that the variables name files in.
 const SECRETS: &str = "/etc/kafka/secrets";
 /// Variables that name a store, each with its setting.
 const STORES: [(&str, &str); 2] = [
-    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
-    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+    (
+        "KAFKA_SSL_KEYSTORE_FILENAME",
+        security_keys::SSL_KEYSTORE_LOCATION.name,
+    ),
+    (
+        "KAFKA_SSL_TRUSTSTORE_FILENAME",
+        security_keys::SSL_TRUSTSTORE_LOCATION.name,
+    ),
 ];
 /// Variables that name a file with a password.
 const CREDENTIALS: [(&str, &str); 3] = [
-    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
-    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    (
+        "KAFKA_SSL_KEY_CREDENTIALS",
+        security_keys::SSL_KEY_PASSWORD.name,
+    ),
+    (
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS",
+        security_keys::SSL_KEYSTORE_PASSWORD.name,
+    ),
     (
         "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
-        "ssl.truststore.password",
+        security_keys::SSL_TRUSTSTORE_PASSWORD.name,
     ),
 ];
 /// Where the Apache and Bitnami images look for a configuration file without being told.
