@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ottla_config::agreement::{self, Holders};
-use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig, TopicOrigin};
+use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig, TopicOrigin, broker_keys};
 use ottla_metadata::mirror::Phase;
 use ottla_metadata::publisher::{Published, Subscription};
 use ottla_metadata::{
@@ -89,7 +89,7 @@ fn config_among(
         topic: Some(&overrides),
         ..layers
     });
-    let mut policies = holders.values(image, "log.cleanup.policy");
+    let mut policies = holders.values(image, broker_keys::LOG_CLEANUP_POLICY.name);
     let may_compact = policies.any(|it| it.contains("compact"));
     TopicConfig {
         origin,
@@ -156,11 +156,11 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
         }
         let agreed = |name| agreement::duration(&broker.config_layers(&image, None), &image, name);
         let mut groups = broker.config.group.clone();
-        groups.offsets_retention = agreed("offsets.retention.minutes");
+        groups.offsets_retention = agreed(broker_keys::OFFSETS_RETENTION_MINUTES.name);
         groups.consumer.assignment_interval = broker.live.borrow().assignment_interval;
         broker.coordinators.metadata_changed(&delta, &image, groups);
         let mut transactions = broker.config.transaction.clone();
-        transactions.id_expiration = agreed("transactional.id.expiration.ms");
+        transactions.id_expiration = agreed(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS.name);
         broker
             .transactions
             .metadata_changed(&delta, &image, transactions);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::agreement;
+use ottla_config::{agreement, broker_keys};
 use ottla_controller::command::AlterKeptTopics;
 use ottla_controller::decide::expired_deletions;
 use ottla_metadata::MetadataImage;
@@ -75,7 +75,7 @@ async fn watch_disks(broker: &Arc<Broker>) {
             let percent = agreement::value(
                 &own.config_layers(&image, None),
                 &image,
-                "delete.topic.retention.free.percent",
+                broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT.name,
             );
             let percent = percent.parse().unwrap_or(0);
             // Directories can share a disk, so each round frees room for one of them.

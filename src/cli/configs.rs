@@ -148,15 +148,14 @@ pub(super) fn check_removal<'a>(
 
 /// Tells somebody who sets `flush.messages` or its broker setting, without `flush.on.ack`, that it promises less than in Kafka.
 pub(super) fn note_flush(settings: &[KeyValue]) {
-    let is_waiting = |it: &KeyValue| it.key == "flush.on.ack" && it.value == "true";
+    let is_waiting =
+        |it: &KeyValue| it.key == topic_keys::FLUSH_ON_ACK.key.name && it.value == "true";
     if settings.iter().any(is_waiting) {
         return;
     }
     for KeyValue { key, value } in settings {
-        let is_count = matches!(
-            key.as_str(),
-            "flush.messages" | "log.flush.interval.messages"
-        );
+        let is_count = key == topic_keys::FLUSH_MESSAGES.key.name
+            || key == broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name;
         if is_count && value.parse() != Ok(i64::MAX) {
             say(&format!("note: {}", TopicConfig::flush_notice(key)));
         }

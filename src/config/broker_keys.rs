@@ -15,6 +15,7 @@ use crate::declare::{key, keys};
 use crate::key::{ConfigKey, Kind, Valid};
 use crate::{registry_keys, remote_keys, security_keys, share_keys, unused_keys};
 
+pub use crate::remote_keys::{BACKUP_ENABLE, BACKUP_RETENTION_MS, REMOTE_STORAGE_URL};
 pub use crate::security_keys::{
     MIRROR_LOGIN_ALLOWLIST, SSL_ALLOW_DN_CHANGES, SSL_ALLOW_SAN_CHANGES,
 };
@@ -61,7 +62,7 @@ keys! {
     pub(crate) AUTO_LEADER_REBALANCE_ENABLE = key("auto.leader.rebalance.enable", Kind::Boolean).default("true")
         .doc("Whether the controller moves leadership back to each partition's preferred (first) replica once that replica is in \
               sync again.");
-    pub(crate) BALANCE_ENABLE = key("balance.enable", Kind::Boolean).default("false").dynamic()
+    pub BALANCE_ENABLE = key("balance.enable", Kind::Boolean).default("false").dynamic()
         .doc("Whether the controller spreads replicas, their bytes and preferred leaders evenly over the brokers, a few \
               partitions at a time.");
     pub(crate) BROKER_ASSIGNMENTS = key(ASSIGNMENTS, Kind::String).default("all").valid(Valid::OneOf(Assignments::VALUES)).dynamic()
@@ -73,7 +74,7 @@ keys! {
         .doc("The old name of node.id. If both are set, node.id takes precedence.");
     pub(crate) BROKER_RACK = key("broker.rack", Kind::String)
         .doc("The failure domain of this broker: replicas of a partition are spread over racks.");
-    pub(crate) BROKER_SESSION_TIMEOUT_MS = key("broker.session.timeout.ms", Kind::Int).default("9000")
+    pub BROKER_SESSION_TIMEOUT_MS = key("broker.session.timeout.ms", Kind::Int).default("9000")
         .doc("The controller fences a broker that sends no heartbeat for this long. Unless you set it, a broker that no node can \
               reach is fenced after about a second.");
     pub(crate) BROKER_SIDELINE_ENABLE = key("broker.sideline.enable", Kind::Boolean).default("true").dynamic()
@@ -111,11 +112,11 @@ keys! {
               each other.");
     pub(crate) CORDONED_LOG_DIRS = key("cordoned.log.dirs", Kind::List).default("").dynamic()
         .doc("The data directories of this broker that take no new replicas, or * for all of them.");
-    pub(crate) DEFAULT_REPLICATION_FACTOR = key("default.replication.factor", Kind::Int).valid(Valid::AtLeast(1))
+    pub DEFAULT_REPLICATION_FACTOR = key("default.replication.factor", Kind::Int).valid(Valid::AtLeast(1))
         .doc("The replication factor of a topic that is created without one. The default is the number of brokers, up to 3.");
     pub(crate) DELETE_TOPIC_ENABLE = key("delete.topic.enable", Kind::Boolean).default("true")
         .doc("Whether topics can be deleted.");
-    pub(crate) DELETE_TOPIC_RETENTION_FREE_PERCENT = key("delete.topic.retention.free.percent", Kind::Int)
+    pub DELETE_TOPIC_RETENTION_FREE_PERCENT = key("delete.topic.retention.free.percent", Kind::Int)
         .default("20").valid(Valid::Between(0, 100)).dynamic()
         .doc("When less than this share of a data directory's disk is free, the oldest deleted topics that are kept on it are \
               purged early.");
@@ -217,7 +218,7 @@ keys! {
     pub(crate) LOG_CLEANER_DEDUPE_BUFFER_SIZE = key("log.cleaner.dedupe.buffer.size", Kind::Long)
         .default("134217728").valid(Valid::AtLeast(0)).dynamic()
         .doc("The total memory of all log cleaner threads for deduplicating keys, at 24 bytes per key. A change needs a restart.");
-    pub(crate) LOG_CLEANER_DELETE_RETENTION_MS = key("log.cleaner.delete.retention.ms", Kind::Long)
+    pub LOG_CLEANER_DELETE_RETENTION_MS = key("log.cleaner.delete.retention.ms", Kind::Long)
         .default("86400000").valid(Valid::AtLeast(0)).dynamic()
         .doc("Default of the topic config delete.retention.ms.");
     pub(crate) LOG_CLEANER_ENABLE = key("log.cleaner.enable", Kind::Boolean).default("true")
@@ -236,12 +237,12 @@ keys! {
     pub(crate) LOG_CLEANER_MIN_CLEANABLE_RATIO = key("log.cleaner.min.cleanable.ratio", Kind::Double)
         .default("0.5").valid(Valid::Ratio).dynamic()
         .doc("Default of the topic config min.cleanable.dirty.ratio.");
-    pub(crate) LOG_CLEANER_MIN_COMPACTION_LAG_MS = key("log.cleaner.min.compaction.lag.ms", Kind::Long)
+    pub LOG_CLEANER_MIN_COMPACTION_LAG_MS = key("log.cleaner.min.compaction.lag.ms", Kind::Long)
         .default("0").valid(Valid::AtLeast(0)).dynamic()
         .doc("Default of the topic config min.compaction.lag.ms.");
     pub(crate) LOG_CLEANER_THREADS = key("log.cleaner.threads", Kind::Int).default("1").valid(Valid::AtLeast(0)).dynamic()
         .doc("The number of threads that compact logs. A change needs a restart.");
-    pub(crate) LOG_CLEANUP_POLICY = key("log.cleanup.policy", Kind::List)
+    pub LOG_CLEANUP_POLICY = key("log.cleanup.policy", Kind::List)
         .default("delete").valid(Valid::ListOf(&["compact", "delete"])).dynamic()
         .doc("Default of the topic config cleanup.policy.");
     pub(crate) LOG_DIR = key("log.dir", Kind::List).default("./ottla-data")
@@ -257,7 +258,7 @@ keys! {
         .doc("The background flusher syncs a partition with this many unsynced bytes.");
     pub(crate) LOG_FLUSH_DIRTY_MS = key("log.flush.dirty.ms", Kind::Long).default("60000").valid(Valid::AtLeast(1))
         .doc("The background flusher syncs a partition that has had unsynced bytes for this long.");
-    pub(crate) LOG_FLUSH_INTERVAL_MESSAGES = key("log.flush.interval.messages", Kind::Long)
+    pub LOG_FLUSH_INTERVAL_MESSAGES = key("log.flush.interval.messages", Kind::Long)
         .default("9223372036854775807").valid(Valid::AtLeast(1)).dynamic()
         .doc("Default of the topic config flush.messages.");
     pub(crate) LOG_FLUSH_INTERVAL_MS = key("log.flush.interval.ms", Kind::Long).dynamic()
@@ -280,16 +281,16 @@ keys! {
         .doc("Default of the topic config message.timestamp.type.");
     pub(crate) LOG_PREALLOCATE = key("log.preallocate", Kind::Boolean).default("false").dynamic().unused()
         .doc("Default of the topic config preallocate.");
-    pub(crate) LOG_RETENTION_BYTES = key("log.retention.bytes", Kind::Long).default("-1").dynamic()
+    pub LOG_RETENTION_BYTES = key("log.retention.bytes", Kind::Long).default("-1").dynamic()
         .doc("Default of the topic config retention.bytes.");
     pub(crate) LOG_RETENTION_CHECK_INTERVAL_MS = key("log.retention.check.interval.ms", Kind::Long)
         .default("300000").valid(Valid::AtLeast(1))
         .doc("How often retention looks for segments to remove.");
-    pub(crate) LOG_RETENTION_HOURS = key("log.retention.hours", Kind::Int).default("168")
+    pub LOG_RETENTION_HOURS = key("log.retention.hours", Kind::Int).default("168")
         .doc("Default of the topic config retention.ms, in hours. log.retention.ms and log.retention.minutes take precedence.");
-    pub(crate) LOG_RETENTION_MINUTES = key("log.retention.minutes", Kind::Int)
+    pub LOG_RETENTION_MINUTES = key("log.retention.minutes", Kind::Int)
         .doc("Default of the topic config retention.ms, in minutes. It takes precedence over log.retention.hours.");
-    pub(crate) LOG_RETENTION_MS = key("log.retention.ms", Kind::Long).valid(Valid::NotZero).dynamic()
+    pub LOG_RETENTION_MS = key("log.retention.ms", Kind::Long).valid(Valid::NotZero).dynamic()
         .doc("Default of the topic config retention.ms.");
     pub(crate) LOG_ROLL_HOURS = key("log.roll.hours", Kind::Int).default("168").valid(Valid::AtLeast(1))
         .doc("Default of the topic config segment.ms, in hours.");
@@ -354,12 +355,12 @@ keys! {
     pub(crate) OFFSETS_RETENTION_CHECK_INTERVAL_MS = key("offsets.retention.check.interval.ms", Kind::Long)
         .default("600000").valid(Valid::AtLeast(1))
         .doc("How often the coordinator looks for committed offsets that have expired under offsets.retention.minutes.");
-    pub(crate) OFFSETS_RETENTION_MINUTES = key("offsets.retention.minutes", Kind::Int).default("10080").valid(Valid::AtLeast(1))
+    pub OFFSETS_RETENTION_MINUTES = key("offsets.retention.minutes", Kind::Int).default("10080").valid(Valid::AtLeast(1))
         .doc("How long the offsets of a group without members are kept.");
     pub(crate) OFFSETS_TOPIC_NUM_PARTITIONS = key("offsets.topic.num.partitions", Kind::Int).default("50").valid(Valid::AtLeast(1))
         .doc("The number of partitions with which __consumer_offsets is created. If that number changes later, groups no longer \
               find their offsets.");
-    pub(crate) OFFSETS_TOPIC_REPLICATION_FACTOR = key("offsets.topic.replication.factor", Kind::Short).valid(Valid::AtLeast(1))
+    pub OFFSETS_TOPIC_REPLICATION_FACTOR = key("offsets.topic.replication.factor", Kind::Short).valid(Valid::AtLeast(1))
         .doc("The replication factor with which __consumer_offsets is created. The default is the number of brokers, up to 3.");
     pub(crate) OFFSETS_TOPIC_SEGMENT_BYTES = key("offsets.topic.segment.bytes", Kind::Int)
         .default("104857600").valid(Valid::AtLeast(1_048_576))
@@ -386,7 +387,7 @@ keys! {
         .doc("The maximum number of bytes that a follower requests in one fetch.");
     pub(crate) REPLICA_FETCH_WAIT_MAX_MS = key("replica.fetch.wait.max.ms", Kind::Int).default("500")
         .doc("How long a follower's fetch waits for new records.");
-    pub(crate) REPLICA_LAG_TIME_MAX_MS = key("replica.lag.time.max.ms", Kind::Long).default("30000")
+    pub REPLICA_LAG_TIME_MAX_MS = key("replica.lag.time.max.ms", Kind::Long).default("30000")
         .doc("A follower that has not caught up for this long leaves the ISR.");
     pub(crate) REPLICA_SELECTOR_CLASS = key("replica.selector.class", Kind::String)
         .doc("With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers read from a replica in their client.rack. \
@@ -418,13 +419,13 @@ keys! {
     pub(crate) TRANSACTION_STATE_LOG_NUM_PARTITIONS = key("transaction.state.log.num.partitions", Kind::Int)
         .default("50").valid(Valid::AtLeast(1))
         .doc("The number of partitions with which __transaction_state is created.");
-    pub(crate) TRANSACTION_STATE_LOG_REPLICATION_FACTOR = key("transaction.state.log.replication.factor", Kind::Short)
+    pub TRANSACTION_STATE_LOG_REPLICATION_FACTOR = key("transaction.state.log.replication.factor", Kind::Short)
         .valid(Valid::AtLeast(1))
         .doc("The replication factor with which __transaction_state is created. The default is the number of brokers, up to 3.");
     pub(crate) TRANSACTION_STATE_LOG_SEGMENT_BYTES = key("transaction.state.log.segment.bytes", Kind::Int)
         .default("104857600").valid(Valid::AtLeast(1_048_576))
         .doc("The segment size with which __transaction_state is created.");
-    pub(crate) TRANSACTIONAL_ID_EXPIRATION_MS = key("transactional.id.expiration.ms", Kind::Int)
+    pub TRANSACTIONAL_ID_EXPIRATION_MS = key("transactional.id.expiration.ms", Kind::Int)
         .default("604800000").valid(Valid::AtLeast(1))
         .doc("How long a transactional id without a transaction is kept.");
     pub(crate) UNCLEAN_LEADER_ELECTION_ENABLE = key("unclean.leader.election.enable", Kind::Boolean).default("false").dynamic()

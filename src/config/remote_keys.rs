@@ -11,13 +11,13 @@ pub(super) fn find(name: &str) -> Option<ConfigKey> {
 keys! {
     pub(super) static REMOTE_KEYS: &[ConfigKey];
 
-    pub(crate) BACKUP_ENABLE = key("backup.enable", Kind::Boolean).default("false")
+    pub BACKUP_ENABLE = key("backup.enable", Kind::Boolean).default("false")
         .doc("Whether the cluster backs itself up to remote.storage.url every backup.interval.ms.");
     pub(crate) BACKUP_INTERVAL_MS = key("backup.interval.ms", Kind::Long).default("3600000").valid(Valid::AtLeast(1000))
         .doc("The time between two backups.");
     pub(crate) BACKUP_PASSPHRASE = key("backup.passphrase", Kind::Password)
         .doc("Encrypts the users' credentials and other secrets in a backup. Without it, backups leave them out.");
-    pub(crate) BACKUP_RETENTION_MS = key("backup.retention.ms", Kind::Long)
+    pub BACKUP_RETENTION_MS = key("backup.retention.ms", Kind::Long)
         .default("604800000").valid(Valid::BetweenOr(1000, i64::MAX, -1))
         .doc("How long a backup is kept; -1 means no limit. While backup.enable is true, the newest backup is always kept.");
     pub(crate) BACKUP_VERIFY_BYTES_PER_SECOND = key("backup.verify.bytes.per.second", Kind::Long)
@@ -74,7 +74,7 @@ keys! {
     pub(crate) REMOTE_STORAGE_SWEEP_INTERVAL_MS = key("remote.storage.sweep.interval.ms", Kind::Long)
         .default("3600000").valid(Valid::AtLeast(1))
         .doc("How often objects that neither a topic nor a backup needs are deleted from the object store.");
-    pub(crate) REMOTE_STORAGE_URL = key("remote.storage.url", Kind::String)
+    pub REMOTE_STORAGE_URL = key("remote.storage.url", Kind::String)
         .doc("The object store for tiered topics and backups: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or \
               file:///PATH.");
     pub(crate) RESTORE_SOURCE_ACCESS_KEY = key("restore.source.access.key", Kind::Password)

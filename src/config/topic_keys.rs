@@ -105,7 +105,7 @@ keys! {
     pub(crate) BACKUP_EXCLUDE = key(remote::BACKUP_EXCLUDE, Kind::Boolean).default("false")
         .doc("Whether backups leave out the topic's records. They still hold its settings. Internal topics are always backed up.")
         .for_topics(&[]);
-    pub(crate) CLEANUP_POLICY = key("cleanup.policy", Kind::List).default("delete").valid(Valid::ListOf(&["compact", "delete"]))
+    pub CLEANUP_POLICY = key("cleanup.policy", Kind::List).default("delete").valid(Valid::ListOf(&["compact", "delete"]))
         .doc("What happens to old segments: `delete` removes them when they exceed the retention limits, `compact` keeps the \
               latest record of each key; both may be given. Empty keeps everything.")
         .for_topics(&[synonym(broker_keys::LOG_CLEANUP_POLICY)]);
@@ -115,7 +115,7 @@ keys! {
     pub(crate) COMPRESSION_LZ4_LEVEL = key("compression.lz4.level", Kind::Int).default("9").valid(Valid::Between(1, 17))
         .doc("The lz4 level used when compression.type is lz4.")
         .for_topics(&[synonym(broker_keys::COMPRESSION_LZ4_LEVEL)]);
-    pub(crate) COMPRESSION_TYPE = key("compression.type", Kind::String)
+    pub COMPRESSION_TYPE = key("compression.type", Kind::String)
         .default("producer").valid(Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]))
         .doc("The compression with which the broker stores batches: one of the codecs, `uncompressed`, or `producer`, which \
               keeps what the producer chose.")
@@ -137,10 +137,10 @@ keys! {
         .default(BY_TOPIC).valid(Valid::OneOf(&[BY_TOPIC, BY_RECORD, BY_BOTH]))
         .doc("How the broker finds the subject of a value when it validates schema ids.")
         .for_topics(&[]);
-    pub(crate) DELETE_PROTECTION = key("delete.protection", Kind::Boolean).default("false")
+    pub DELETE_PROTECTION = key("delete.protection", Kind::Boolean).default("false")
         .doc("Whether requests to delete the topic are refused. Retention and DeleteRecords still remove its records.")
         .for_topics(&[]);
-    pub(crate) DELETE_RETENTION_MS = key("delete.retention.ms", Kind::Long).default("86400000").valid(Valid::AtLeast(0))
+    pub DELETE_RETENTION_MS = key("delete.retention.ms", Kind::Long).default("86400000").valid(Valid::AtLeast(0))
         .doc("How long a compacted topic keeps tombstones. A consumer that reads from the start must finish within this time to \
               see every deletion.")
         .for_topics(&[synonym(broker_keys::LOG_CLEANER_DELETE_RETENTION_MS)]);
@@ -150,14 +150,14 @@ keys! {
     pub(crate) FILE_DELETE_DELAY_MS = key("file.delete.delay.ms", Kind::Long).default("60000").valid(Valid::AtLeast(0))
         .doc("How long the files of a deleted segment stay on disk after they left the log.")
         .for_topics(&[synonym(broker_keys::LOG_SEGMENT_DELETE_DELAY_MS)]);
-    pub(crate) FLUSH_MESSAGES = key("flush.messages", Kind::Long).default("9223372036854775807").valid(Valid::AtLeast(1))
+    pub FLUSH_MESSAGES = key("flush.messages", Kind::Long).default("9223372036854775807").valid(Valid::AtLeast(1))
         .doc("An fsync starts after this many records. Unlike in Kafka, acknowledgements do not wait for it: only flush.on.ack \
               does that.")
         .for_topics(&[synonym(broker_keys::LOG_FLUSH_INTERVAL_MESSAGES)]);
     pub(crate) FLUSH_MS = key("flush.ms", Kind::Long).default("9223372036854775807").valid(Valid::AtLeast(0))
         .doc("The log is synced to disk when records are this old and not yet synced.")
         .for_topics(&[synonym(broker_keys::LOG_FLUSH_INTERVAL_MS), synonym(broker_keys::LOG_FLUSH_SCHEDULER_INTERVAL_MS)]);
-    pub(crate) FLUSH_ON_ACK = key("flush.on.ack", Kind::Boolean).default("false")
+    pub FLUSH_ON_ACK = key("flush.on.ack", Kind::Boolean).default("false")
         .doc("A record is acknowledged with acks=all only once every in-sync replica has synced it to disk.")
         .for_topics(&[synonym(broker_keys::FLUSH_ON_ACK)]);
     pub FOLLOWER_REPLICATION_THROTTLED_REPLICAS = key("follower.replication.throttled.replicas", Kind::List)
@@ -179,7 +179,7 @@ keys! {
         .doc("Uploaded segments of a tiered topic are removed from the local disk when their newest record is older than this; \
               -2 follows retention.ms, and -1 is no limit.")
         .for_topics(&[synonym(remote_keys::LOG_LOCAL_RETENTION_MS)]);
-    pub(crate) MAX_COMPACTION_LAG_MS = key("max.compaction.lag.ms", Kind::Long).default("9223372036854775807").valid(Valid::AtLeast(1))
+    pub MAX_COMPACTION_LAG_MS = key("max.compaction.lag.ms", Kind::Long).default("9223372036854775807").valid(Valid::AtLeast(1))
         .doc("The longest time before a record of a compacted topic becomes eligible for compaction.")
         .for_topics(&[synonym(broker_keys::LOG_CLEANER_MAX_COMPACTION_LAG_MS)]);
     pub(crate) MAX_DECOMPRESSED_MESSAGE_BYTES = key("max.decompressed.message.bytes", Kind::Int)
@@ -187,28 +187,28 @@ keys! {
         .doc("The largest size of one record of a compressed batch after decompression, where the broker decompresses. In a \
               compacted topic the records of a batch may take 256 MiB together.")
         .for_topics(&[synonym(broker_keys::MAX_DECOMPRESSED_MESSAGE_BYTES)]);
-    pub(crate) MAX_MESSAGE_BYTES = key("max.message.bytes", Kind::Int).default("1048588").valid(Valid::AtLeast(0))
+    pub MAX_MESSAGE_BYTES = key("max.message.bytes", Kind::Int).default("1048588").valid(Valid::AtLeast(0))
         .doc("The largest record batch accepted, as it arrives (compressed).")
         .for_topics(&[synonym(broker_keys::MESSAGE_MAX_BYTES)]);
-    pub(crate) MESSAGE_TIMESTAMP_AFTER_MAX_MS = key("message.timestamp.after.max.ms", Kind::Long)
+    pub MESSAGE_TIMESTAMP_AFTER_MAX_MS = key("message.timestamp.after.max.ms", Kind::Long)
         .default("3600000").valid(Valid::AtLeast(0))
         .doc("How far a record's timestamp may be ahead of the broker's clock; ignored with LogAppendTime.")
         .for_topics(&[synonym(broker_keys::LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS)]);
-    pub(crate) MESSAGE_TIMESTAMP_BEFORE_MAX_MS = key("message.timestamp.before.max.ms", Kind::Long)
+    pub MESSAGE_TIMESTAMP_BEFORE_MAX_MS = key("message.timestamp.before.max.ms", Kind::Long)
         .default("9223372036854775807").valid(Valid::AtLeast(0))
         .doc("How far a record's timestamp may be behind the broker's clock; ignored with LogAppendTime.")
         .for_topics(&[synonym(broker_keys::LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS)]);
-    pub(crate) MESSAGE_TIMESTAMP_TYPE = key("message.timestamp.type", Kind::String)
+    pub MESSAGE_TIMESTAMP_TYPE = key("message.timestamp.type", Kind::String)
         .default("CreateTime").valid(Valid::OneOf(&["CreateTime", "LogAppendTime"]))
         .doc("Whether a record's timestamp is the producer's (CreateTime) or the broker's at append (LogAppendTime).")
         .for_topics(&[synonym(broker_keys::LOG_MESSAGE_TIMESTAMP_TYPE)]);
     pub(crate) MIN_CLEANABLE_DIRTY_RATIO = key("min.cleanable.dirty.ratio", Kind::Double).default("0.5").valid(Valid::Ratio)
         .doc("The fraction of a log's bytes that must be uncompacted before the cleaner compacts it.")
         .for_topics(&[synonym(broker_keys::LOG_CLEANER_MIN_CLEANABLE_RATIO)]);
-    pub(crate) MIN_COMPACTION_LAG_MS = key("min.compaction.lag.ms", Kind::Long).default("0").valid(Valid::AtLeast(0))
+    pub MIN_COMPACTION_LAG_MS = key("min.compaction.lag.ms", Kind::Long).default("0").valid(Valid::AtLeast(0))
         .doc("A record stays uncompacted at least this long.")
         .for_topics(&[synonym(broker_keys::LOG_CLEANER_MIN_COMPACTION_LAG_MS)]);
-    pub(crate) MIN_INSYNC_REPLICAS = key("min.insync.replicas", Kind::Int).default("1").valid(Valid::AtLeast(1))
+    pub MIN_INSYNC_REPLICAS = key("min.insync.replicas", Kind::Int).default("1").valid(Valid::AtLeast(1))
         .doc("With acks=all a write needs this many in-sync replicas. If it is not set, ottla uses 2 for topics of three or more \
               replicas, and otherwise 1.")
         .for_topics(&[synonym(broker_keys::MIN_INSYNC_REPLICAS)]);
@@ -229,13 +229,13 @@ keys! {
     pub(crate) REMOTE_LOG_DELETE_ON_DISABLE = key("remote.log.delete.on.disable", Kind::Boolean).default("false")
         .doc("Allows you to turn remote.storage.enable off, which deletes the topic's records in the object store.")
         .for_topics(&[]);
-    pub(crate) REMOTE_STORAGE_ENABLE = key(remote::TIERING, Kind::Boolean).default("false")
+    pub REMOTE_STORAGE_ENABLE = key(remote::TIERING, Kind::Boolean).default("false")
         .doc("Whether the topic is tiered: its older records are kept in the object store that the brokers' remote.storage.url names.")
         .for_topics(&[]);
-    pub(crate) RETENTION_BYTES = key("retention.bytes", Kind::Long).default("-1")
+    pub RETENTION_BYTES = key("retention.bytes", Kind::Long).default("-1")
         .doc("The oldest segments are removed while a partition is larger than this; -1 is no limit.")
         .for_topics(&[synonym(broker_keys::LOG_RETENTION_BYTES)]);
-    pub(crate) RETENTION_MS = key("retention.ms", Kind::Long).default("604800000").valid(Valid::AtLeast(-1))
+    pub RETENTION_MS = key("retention.ms", Kind::Long).default("604800000").valid(Valid::AtLeast(-1))
         .doc("Segments whose newest record is older than this are removed; -1 is no limit.")
         .for_topics(&[
             synonym(broker_keys::LOG_RETENTION_MS),
@@ -257,7 +257,7 @@ keys! {
     pub(crate) SEGMENT_MS = key("segment.ms", Kind::Long).default("604800000").valid(Valid::AtLeast(1))
         .doc("The age at which the log rolls to a new segment, even if the current one is not full.")
         .for_topics(&[synonym(broker_keys::LOG_ROLL_MS), in_hours(broker_keys::LOG_ROLL_HOURS)]);
-    pub(crate) UNCLEAN_LEADER_ELECTION_ENABLE = key("unclean.leader.election.enable", Kind::Boolean).default("false")
+    pub UNCLEAN_LEADER_ELECTION_ENABLE = key("unclean.leader.election.enable", Kind::Boolean).default("false")
         .doc("Whether a replica outside the ISR may become the leader as a last resort, which can lose acknowledged records.")
         .for_topics(&[synonym(broker_keys::UNCLEAN_LEADER_ELECTION_ENABLE)]);
     pub(crate) VALIDATE_RECORDS = key("validate.records", Kind::String).default("full").valid(Valid::OneOf(&["auto", "full", "header"]))

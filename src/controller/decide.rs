@@ -34,7 +34,8 @@ use std::time::Duration;
 use ottla_config::group::ConsumerGroupConfig;
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
 use ottla_config::share::ShareGroupConfig;
-use ottla_config::{Layers, MinInsyncReplicas, NodeConfig, StaticConfig, topic_keys};
+use ottla_config::topic_keys::{self, TopicKey};
+use ottla_config::{Layers, MinInsyncReplicas, NodeConfig, StaticConfig};
 use ottla_metadata::image::CLUSTER_ID;
 use ottla_metadata::record::{Record, Resource};
 use ottla_metadata::{ImageVersion, MetadataImage, TopicImage};
@@ -114,13 +115,12 @@ impl Settings {
         }
     }
 
-    fn is_set(&self, image: &MetadataImage, topic: &TopicImage, key: &str) -> bool {
-        let value = |key| self.layers(image, topic).topic_value(key).0;
-        topic_keys::find(key).and_then(value).as_deref() == Some("true")
+    fn is_set(&self, image: &MetadataImage, topic: &TopicImage, key: &TopicKey) -> bool {
+        self.layers(image, topic).topic_value(key).0.as_deref() == Some("true")
     }
 
     fn allows_unclean_election(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
-        self.is_set(image, topic, "unclean.leader.election.enable")
+        self.is_set(image, topic, topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE)
     }
 
     fn min_insync_replicas(&self, image: &MetadataImage, topic: &TopicImage) -> MinInsyncReplicas {

@@ -1,7 +1,9 @@
 //! The settings of a node and of its cluster that do not do what they seem to do. No value that may be a secret is repeated (A3).
 
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
-use ottla_config::{LiveConfig, NodeConfig, Overrides, Tiering, TopicConfig, broker_keys};
+use ottla_config::{
+    LiveConfig, NodeConfig, Overrides, Tiering, TopicConfig, broker_keys, topic_keys,
+};
 use ottla_metadata::MetadataImage;
 use ottla_security::access::is_enforced;
 use ottla_telemetry::problems::{Code, Problem};
@@ -10,7 +12,7 @@ use crate::Broker;
 
 /// Keeps the list short in a cluster whose many topics all have the same unused setting.
 const TOPIC_SETTINGS_MAX: usize = 20;
-const FLUSH_MESSAGES: &str = "flush.messages";
+const FLUSH_MESSAGES: &str = topic_keys::FLUSH_MESSAGES.key.name;
 
 pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let mut found = given_at_start(&broker.config);
@@ -25,7 +27,7 @@ pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     }
     if TopicConfig::resolve(&broker.config_layers(image, None)).acknowledges_before_flush() {
         let cure = "run `ottla broker config set flush.on.ack=true`, or remove the setting";
-        let key = "log.flush.interval.messages";
+        let key = broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name;
         found.push(unsafe_setting(key, &TopicConfig::flush_notice(key), cure));
     }
     found

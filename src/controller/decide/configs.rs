@@ -41,10 +41,10 @@ use crate::decide::{Decision, Settings, check_leaving};
 
 /// Kafka's limit: a value's length was once a 16-bit number.
 const VALUE_SIZE_MAX: usize = 32_767;
-const CLEANUP_POLICY: &str = "cleanup.policy";
-const DEFAULT_CLEANUP_POLICY: &str = "log.cleanup.policy";
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+const CLEANUP_POLICY: &str = topic_keys::CLEANUP_POLICY.key.name;
+const DEFAULT_CLEANUP_POLICY: &str = broker_keys::LOG_CLEANUP_POLICY.name;
+const MIN_INSYNC_REPLICAS: &str = topic_keys::MIN_INSYNC_REPLICAS.key.name;
+const UNCLEAN_ELECTION: &str = topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.key.name;
 
 /// Changes configs.
 pub(super) fn alter(

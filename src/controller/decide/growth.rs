@@ -2,7 +2,7 @@
 //!
 //! A topic grows only if nobody chose its replication factor, and only until an operator changes that factor.
 
-use ottla_config::agreement;
+use ottla_config::{agreement, broker_keys};
 use ottla_metadata::image::{Assignments, BrokerImage, Condition, TopicImage, Vacancy};
 use ottla_metadata::record::{CHECKUPS_SINCE, Record};
 use ottla_metadata::{BrokerId, MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
@@ -114,11 +114,11 @@ fn wanted_factor(image: &MetadataImage, topic: &TopicImage) -> usize {
             .max()
     };
     let own = if **topic.name() == *TRANSACTION_TOPIC {
-        "transaction.state.log.replication.factor"
+        broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name
     } else {
-        "offsets.topic.replication.factor"
+        broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name
     };
     chosen(own)
-        .or_else(|| chosen("default.replication.factor"))
+        .or_else(|| chosen(broker_keys::DEFAULT_REPLICATION_FACTOR.name))
         .map_or(FACTOR, |it: usize| it.min(FACTOR))
 }

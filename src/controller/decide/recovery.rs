@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_config::topic_keys;
 use ottla_metadata::ranking::{self, Candidate};
 use ottla_metadata::record::{REPAIR_SINCE, Record};
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
@@ -47,7 +48,7 @@ impl Policy {
         Self {
             is_unclean_allowed: is_chosen
                 || (follows_topic && settings.allows_unclean_election(image, topic)),
-            is_flushed: follows_topic && settings.is_set(image, topic, "flush.on.ack"),
+            is_flushed: follows_topic && settings.is_set(image, topic, topic_keys::FLUSH_ON_ACK),
         }
     }
 

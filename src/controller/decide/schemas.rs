@@ -1,7 +1,7 @@
 //! The controller's rules for the schema registry: the settings of its topic, and what a downgrade does to it.
 
-use ottla_config::TopicConfigError;
 use ottla_config::registry::{ENABLE, is_topic_setting};
+use ottla_config::{TopicConfigError, topic_keys};
 use ottla_metadata::record::{Record, SCHEMAS_SINCE};
 use ottla_metadata::schemas::is_managed;
 use ottla_metadata::{MetadataImage, Overrides};
@@ -23,11 +23,13 @@ pub(super) fn complete_and_check_topic(
         return Ok(());
     }
     let is_flushed = *new
-        .entry("flush.on.ack".to_owned())
+        .entry(topic_keys::FLUSH_ON_ACK.key.name.to_owned())
         .or_insert_with(|| "true".to_owned())
         == "true";
     let is_suitable = is_flushed
-        && new.get("cleanup.policy").is_some_and(|it| it == "compact")
+        && new
+            .get(topic_keys::CLEANUP_POLICY.key.name)
+            .is_some_and(|it| it == "compact")
         && image
             .topics()
             .by_name(name)

@@ -18,7 +18,7 @@ use crate::decide::partitions::PartitionUpdate;
 use crate::decide::{STEP_RECORDS_MAX, Settings};
 
 /// Whether replicas are spread evenly over the brokers.
-pub(super) const BALANCE: &str = "balance.enable";
+pub(super) const BALANCE: &str = broker_keys::BALANCE_ENABLE.name;
 /// Partitions that move at a time for no other reason than evenness.
 const SPREAD_AT_ONCE: usize = 8;
 
@@ -36,8 +36,8 @@ pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
         cluster: image.cluster_overrides(),
         ..Layers::of_static(&settings.fixed)
     };
-    let key = broker_keys::find(BALANCE);
-    key.is_some_and(|key| layers.broker_value(&key).0.as_deref() == Some("true"))
+    let (value, _) = layers.broker_value(broker_keys::BALANCE_ENABLE);
+    value.as_deref() == Some("true")
 }
 
 /// Begins the moves that are due, up to one step of them.

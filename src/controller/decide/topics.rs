@@ -3,7 +3,7 @@
 //! The topics of one request are decided in its order, each over what the ones before it made, so a
 //! request can't create two topics that collide. A topic and all its partitions are in one entry.
 
-use ottla_config::Overrides;
+use ottla_config::{Overrides, topic_keys};
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
 use ottla_metadata::image::{Assignments, ConfigResource, TopicImage, Vacancy};
 use ottla_metadata::record::{PartitionState, Record};
@@ -426,7 +426,7 @@ fn find(
             .by_id(*id)
             .ok_or(DeleteTopicError::UnknownId)?,
     };
-    if settings.is_set(image, found, "delete.protection") {
+    if settings.is_set(image, found, topic_keys::DELETE_PROTECTION) {
         return Err(DeleteTopicError::Protected);
     }
     Ok(DeletedTopic {

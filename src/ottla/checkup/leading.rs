@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::diagnosis::{BROKEN_FOR, Break, Chart, Lasting, Picture, Symptoms, suspects};
 use super::{Checkups, Reporter, live_nodes, voters};
-use crate::config::agreement;
+use crate::config::{agreement, broker_keys};
 use crate::controller::Command;
 use crate::controller::command::Checkup;
 use crate::metadata::image::Ailment;
@@ -78,9 +78,9 @@ impl Reign {
     ) -> BTreeSet<BrokerId> {
         let may_sideline = checkups.may_sideline(image);
         // An operator who has chosen a session timeout has also chosen how long a follower may be silent.
-        let mut sessions = agreement::values(image, "broker.session.timeout.ms");
+        let mut sessions = agreement::values(image, broker_keys::BROKER_SESSION_TIMEOUT_MS.name);
         let acts_on_silence = may_sideline && sessions.next().is_none();
-        let lags = agreement::values(image, "replica.lag.time.max.ms")
+        let lags = agreement::values(image, broker_keys::REPLICA_LAG_TIME_MAX_MS.name)
             .filter_map(|(_, it)| it.parse().ok());
         let patience = Duration::from_millis(lags.max().unwrap_or(0));
         let ailments = picture.ailments(|id| image.ailment(id).is_some());

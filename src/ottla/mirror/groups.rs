@@ -19,7 +19,7 @@ use super::history;
 use super::local::Local;
 use super::source::explained;
 use super::sync::Syncer;
-use crate::config::agreement;
+use crate::config::{agreement, broker_keys};
 use crate::metadata::record::SHARE_GROUPS_SINCE;
 use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
@@ -237,7 +237,7 @@ impl Groups {
         let retention = agreement::duration(
             &local.broker.config_layers(&image, None),
             &image,
-            "offsets.retention.minutes",
+            broker_keys::OFFSETS_RETENTION_MINUTES.name,
         );
         let rules = Rules {
             bounds,

@@ -258,7 +258,7 @@ impl Plan {
                 .topics()
                 .by_name(name)
                 .filter(|it| config(local, &image, it).cleanup.delete)?;
-            own_setting(local, &image, own, "retention.ms")?
+            own_setting(local, &image, own, topic_keys::RETENTION_MS.key.name)?
                 .parse()
                 .ok()
                 .map(std::time::Duration::from_millis)
@@ -474,7 +474,8 @@ impl Pair<'_> {
             any(&|key| logs.early_there.contains(key)).then_some(Obstacle::LacksStart),
             (compacts != tombstones_last.is_some()
                 || (compacts
-                    && (differs("min.compaction.lag.ms") || differs("delete.retention.ms"))))
+                    && (differs(topic_keys::MIN_COMPACTION_LAG_MS.key.name)
+                        || differs(topic_keys::DELETE_RETENTION_MS.key.name))))
             .then_some(Obstacle::OtherCompaction),
             any(&|key| logs.early_here.contains(key) && at(&logs.starts, key) < at(shared, key))
                 .then_some(Obstacle::Trimmed),

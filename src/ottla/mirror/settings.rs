@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::config::{Layers, Tiering, registry, topic_keys};
+use crate::config::{Layers, Tiering, broker_keys, registry, topic_keys};
 use crate::metadata::mirror::{follows_source, is_about_tiering};
 use crate::metadata::record::{FAILOVER_SINCE, SCHEMAS_SINCE};
 use crate::metadata::remote::TIERING;
@@ -11,17 +11,17 @@ use crate::metadata::{MetadataImage, Overrides};
 
 /// These settings decide which records a topic accepts and keeps, so they are copied even if the topic only inherits them.
 const INHERITED: [&str; 11] = [
-    "cleanup.policy",
-    "compression.type",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
+    topic_keys::CLEANUP_POLICY.key.name,
+    topic_keys::COMPRESSION_TYPE.key.name,
+    topic_keys::DELETE_RETENTION_MS.key.name,
+    topic_keys::MAX_COMPACTION_LAG_MS.key.name,
+    topic_keys::MAX_MESSAGE_BYTES.key.name,
+    topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS.key.name,
+    topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.key.name,
+    topic_keys::MESSAGE_TIMESTAMP_TYPE.key.name,
+    topic_keys::MIN_COMPACTION_LAG_MS.key.name,
+    topic_keys::RETENTION_BYTES.key.name,
+    topic_keys::RETENTION_MS.key.name,
 ];
 
 /// The value that a topic setting has at the source.
@@ -40,8 +40,10 @@ pub(super) fn value<'s>(settings: &'s [Setting], key: &str) -> Option<&'s String
 
 /// `delete.retention.ms`, if these settings make a topic compacted.
 pub(super) fn tombstones_last(settings: &[Setting]) -> Option<Duration> {
-    let millis = value(settings, "delete.retention.ms")?.parse().ok()?;
-    value(settings, "cleanup.policy")?
+    let millis = value(settings, topic_keys::DELETE_RETENTION_MS.key.name)?
+        .parse()
+        .ok()?;
+    value(settings, topic_keys::CLEANUP_POLICY.key.name)?
         .contains("compact")
         .then(|| Duration::from_millis(millis))
 }
@@ -127,7 +129,7 @@ impl Target<'_> {
         if self
             .defaults
             .fixed
-            .text("remote.storage.url")
+            .text(broker_keys::REMOTE_STORAGE_URL.name)
             .is_none_or(str::is_empty)
         {
             Some("set remote.storage.url to tier it here too")
@@ -139,7 +141,10 @@ impl Target<'_> {
 
     /// The controller would refuse a total retention below the local one. With -2, the local retention is the total one.
     fn fit_local_retention(&self, overrides: &mut Overrides) {
-        for total in ["retention.ms", "retention.bytes"] {
+        for total in [
+            topic_keys::RETENTION_MS.key.name,
+            topic_keys::RETENTION_BYTES.key.name,
+        ] {
             let local = format!("local.{total}");
             let number = |key| self.effective(overrides, key)?.parse::<i64>().ok();
             if number(total)

@@ -17,6 +17,7 @@ use super::status::{Gathered, set_aside};
 use super::sync::Syncer;
 use super::topics::is_same_topic;
 use crate::clock;
+use crate::config::topic_keys;
 use crate::metadata::mirror::{Addition, MirrorChange, Phase};
 use crate::metadata::record::FAILOVER_SINCE;
 use crate::metadata::{MetadataImage, TopicId};
@@ -64,8 +65,10 @@ pub(super) async fn retained_below(
 /// The age at which the source deletes a topic's records.
 pub(super) fn source_retention(described: &Described, topic: &str) -> Option<Duration> {
     let settings = described.get(topic)?.as_ref().ok()?;
-    let millis = value(settings, "retention.ms")?.parse().ok()?;
-    value(settings, "cleanup.policy")?
+    let millis = value(settings, topic_keys::RETENTION_MS.key.name)?
+        .parse()
+        .ok()?;
+    value(settings, topic_keys::CLEANUP_POLICY.key.name)?
         .contains("delete")
         .then(|| Duration::from_millis(millis))
 }

@@ -16,13 +16,13 @@ use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, status};
 use crate::clock;
-use crate::config::agreement;
+use crate::config::{agreement, broker_keys};
 use crate::metadata::remote::{RemoteChange, RemoteStore};
 use crate::replica::ReplicaKey;
 
 const NAMED_MAX: usize = 20;
 const RANGES_MAX: usize = 1000;
-const RETENTION: &str = "backup.retention.ms";
+const RETENTION: &str = broker_keys::BACKUP_RETENTION_MS.name;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -232,7 +232,8 @@ pub(super) fn retention(agent: &Agent) -> Retention {
         setting_ms: own.retention.map(status::millis),
         from_ms: broker.clock_jumps.borrow().rewind(now, longest).as_millis(),
         keeps_newest: own.is_enabled
-            || agreement::values(&image, "backup.enable").any(|(_, it)| it == "true"),
+            || agreement::values(&image, broker_keys::BACKUP_ENABLE.name)
+                .any(|(_, it)| it == "true"),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_config::topic_keys;
 use ottla_metadata::record::Record;
 use ottla_metadata::remote::{GENERATION_MARGIN, RemoteStore, Stamp, StoreHistory, TIERING};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionIndex, TopicId};
@@ -117,10 +118,10 @@ pub(super) fn attach(
             .cloned()
             .unwrap_or_default();
         let mut new = old.clone();
+        let is_unlimited = |name: &str| old.get(name).is_some_and(|it| it == "-1");
         // An outdated retention could delete the tier as soon as it is attached. An adopted topic has none.
-        if ["retention.ms", "retention.bytes"]
-            .iter()
-            .all(|key| old.get(*key).is_some_and(|it| it == "-1"))
+        if is_unlimited(topic_keys::RETENTION_MS.key.name)
+            && is_unlimited(topic_keys::RETENTION_BYTES.key.name)
             && image.mirrors().writer_of(topic.id()).is_none()
             && new.insert(TIERING.to_owned(), "true".to_owned()).is_none()
             && configs::check_topic_values(settings, image, topic.name(), &old, &new).is_ok()

@@ -9,7 +9,7 @@ use ottla_storage::LogId;
 use super::records::{KafkaMetadata, TOPIC_RESOURCE};
 use crate::config::cordon::CORDONED_LOG_DIRS;
 use crate::config::layers::MIN_INSYNC_REPLICAS;
-use crate::config::{NodeConfig, TopicConfig, registry};
+use crate::config::{NodeConfig, TopicConfig, broker_keys, registry, topic_keys};
 use crate::controller::command::{
     AlterConfigs, AlterResource, ConfigChange, ConfigOp, NamedResource,
 };
@@ -25,16 +25,16 @@ const GROUP_RESOURCE: i8 = 32;
 
 /// The settings that keep records from being deleted, under their names for topics and for brokers.
 const GUARDING: &[&str] = &[
-    "cleanup.policy",
-    "retention.ms",
-    "retention.bytes",
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
-    "log.cleanup.policy",
-    "log.retention.ms",
-    "log.retention.bytes",
-    "log.cleaner.delete.retention.ms",
-    "log.cleaner.min.compaction.lag.ms",
+    topic_keys::CLEANUP_POLICY.key.name,
+    topic_keys::RETENTION_MS.key.name,
+    topic_keys::RETENTION_BYTES.key.name,
+    topic_keys::DELETE_RETENTION_MS.key.name,
+    topic_keys::MIN_COMPACTION_LAG_MS.key.name,
+    broker_keys::LOG_CLEANUP_POLICY.name,
+    broker_keys::LOG_RETENTION_MS.name,
+    broker_keys::LOG_RETENTION_BYTES.name,
+    broker_keys::LOG_CLEANER_DELETE_RETENTION_MS.name,
+    broker_keys::LOG_CLEANER_MIN_COMPACTION_LAG_MS.name,
 ];
 
 /// Applies the settings of everything but topics. The image has no partitions yet, so no decision has to walk them.
@@ -144,7 +144,7 @@ pub(super) fn of_topic(
         return Vec::new();
     };
     if values
-        .get("remote.storage.enable")
+        .get(topic_keys::REMOTE_STORAGE_ENABLE.key.name)
         .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
     {
         report.refused.push(Finding::new(
@@ -212,17 +212,17 @@ pub(crate) fn warnings(config: &NodeConfig, image: &MetadataImage, file: &str) -
                 .is_some_and(|all| all.contains_key(key))
     };
     let has_own = |values: &Overrides| {
-        values.contains_key("retention.ms")
+        values.contains_key(topic_keys::RETENTION_MS.key.name)
             || values
-                .get("cleanup.policy")
+                .get(topic_keys::CLEANUP_POLICY.key.name)
                 .is_some_and(|it| !it.contains("delete"))
     };
     let mut topics = image.topics().iter().filter(|it| !is_internal(it.name()));
     if config.roles.is_broker
         && ![
-            "log.retention.ms",
-            "log.retention.minutes",
-            "log.retention.hours",
+            broker_keys::LOG_RETENTION_MS.name,
+            broker_keys::LOG_RETENTION_MINUTES.name,
+            broker_keys::LOG_RETENTION_HOURS.name,
         ]
         .into_iter()
         .any(is_set)
@@ -234,7 +234,8 @@ pub(crate) fn warnings(config: &NodeConfig, image: &MetadataImage, file: &str) -
         ));
     }
     let has_groups = image.topics().by_name(GROUP_TOPIC).is_some();
-    if config.roles.is_broker && has_groups && !is_set("offsets.retention.minutes") {
+    if config.roles.is_broker && has_groups && !is_set(broker_keys::OFFSETS_RETENTION_MINUTES.name)
+    {
         warnings.push(format!(
             "the offsets of groups that have been empty for 7 days will expire. If {file} sets \
              offsets.retention.minutes, give the node the same setting."
