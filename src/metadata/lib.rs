@@ -14,6 +14,7 @@ pub mod acl;
 pub mod credential;
 pub mod delta;
 pub mod epochs;
+pub mod feature;
 pub mod ids;
 pub mod image;
 pub mod mirror;

@@ -14,6 +14,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::acl::Acl;
 use crate::credential::{Credential, ScramHash};
+use crate::feature::Feature;
 use crate::mirror::{Mirror, MirrorHistory, MirroredTopic};
 use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
@@ -28,52 +29,29 @@ pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this build works with.
 pub const FEATURE_MIN: u16 = 1;
 /// The highest: the format versions of entries and snapshots are levels of this feature.
-pub const FEATURE_MAX: u16 = 19;
-/// The level from which on consumer groups can have configs.
-pub const GROUP_CONFIGS_SINCE: u16 = 2;
-/// The first level at which every node can send entries of many MiB when it leads the quorum.
-pub const LARGE_ENTRIES_SINCE: u16 = 2;
-/// The level from which on partitions can move to other brokers: every controller and every leader counts their replicas alike.
-pub const REASSIGNMENTS_SINCE: u16 = 3;
-/// The level from which on there are users, ACLs and quotas, and an authorizer is enforced.
-pub const SECURITY_SINCE: u16 = 4;
-/// The level from which on there are transactions: every broker keeps aborted records from `read_committed` consumers.
-pub const TRANSACTIONS_SINCE: u16 = 5;
-/// The level from which on there are subscriptions to clients' metrics.
-pub const CLIENT_METRICS_SINCE: u16 = 6;
-/// The first level at which every broker can describe its logs, so that the controller can elect the most complete one, and at
-/// which the metadata record the unclean elections that an operator or a topic's setting chose.
-pub const REPAIR_SINCE: u16 = 7;
-/// The first level at which a deleted topic can be kept and restored.
-pub const KEPT_TOPICS_SINCE: u16 = 8;
-/// The first level at which nodes can join, have a single role, and be added to or removed from the voters.
-pub const NODES_SINCE: u16 = 9;
-/// The first level at which the metadata name the directories that are full or cordoned.
-pub const DIRECTORY_STATES_SINCE: u16 = 9;
-/// The first level at which the cluster can mirror another one.
-pub const MIRRORS_SINCE: u16 = 10;
-/// The level from which topics can be tiered and backups can be made.
-pub const REMOTE_SINCE: u16 = 11;
-/// The first level at which every broker serves share groups.
-pub const SHARE_GROUPS_SINCE: u16 = 12;
-/// The first level at which brokers store the problems that they could not find again after a restart.
-pub const FINDINGS_SINCE: u16 = 13;
-/// The first level at which all nodes check each other, the controller records what they find, and brokers store their doubts about
-/// logs and clocks.
-pub const CHECKUPS_SINCE: u16 = 14;
+pub const FEATURE_MAX: u16 = Feature::ALL[Feature::ALL.len() - 1].level();
 
-/// The first level at which the cluster stamps its object store, and at which there are pins, partial backups, excluded topics and
-/// restores of single topics.
-pub const STAMPS_SINCE: u16 = 15;
-/// The first level at which a mirror has a history, can keep a topic that it replaces, can tier its topics, and can log in with a
-/// reference to a secret.
-pub const FAILOVER_SINCE: u16 = 16;
-/// The first level at which a share group can have a retry delay, and its progress can have a supplement with counts and changes.
-pub const SHARE_RETRIES_SINCE: u16 = 17;
-/// The first level at which every broker serves the schema registry and checks the schema ids of records.
-pub const SCHEMAS_SINCE: u16 = 18;
-/// The first level at which a running leader hands its partition over, instead of being replaced at once.
-pub const HANDOVERS_SINCE: u16 = 19;
+// The levels under their earlier names, which are public. A new feature needs no constant.
+pub const GROUP_CONFIGS_SINCE: u16 = Feature::GroupConfigs.level();
+pub const LARGE_ENTRIES_SINCE: u16 = Feature::LargeEntries.level();
+pub const REASSIGNMENTS_SINCE: u16 = Feature::Reassignments.level();
+pub const SECURITY_SINCE: u16 = Feature::Security.level();
+pub const TRANSACTIONS_SINCE: u16 = Feature::Transactions.level();
+pub const CLIENT_METRICS_SINCE: u16 = Feature::ClientMetrics.level();
+pub const REPAIR_SINCE: u16 = Feature::Repair.level();
+pub const KEPT_TOPICS_SINCE: u16 = Feature::KeptTopics.level();
+pub const NODES_SINCE: u16 = Feature::Nodes.level();
+pub const DIRECTORY_STATES_SINCE: u16 = Feature::DirectoryStates.level();
+pub const MIRRORS_SINCE: u16 = Feature::Mirrors.level();
+pub const REMOTE_SINCE: u16 = Feature::Remote.level();
+pub const SHARE_GROUPS_SINCE: u16 = Feature::ShareGroups.level();
+pub const FINDINGS_SINCE: u16 = Feature::Findings.level();
+pub const CHECKUPS_SINCE: u16 = Feature::Checkups.level();
+pub const STAMPS_SINCE: u16 = Feature::Stamps.level();
+pub const FAILOVER_SINCE: u16 = Feature::Failover.level();
+pub const SHARE_RETRIES_SINCE: u16 = Feature::ShareRetries.level();
+pub const SCHEMAS_SINCE: u16 = Feature::Schemas.level();
+pub const HANDOVERS_SINCE: u16 = Feature::Handovers.level();
 
 /// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]

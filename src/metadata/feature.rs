@@ -1,0 +1,297 @@
+//! The table of feature levels: the level that each feature needs, and what stands in the way of a downgrade below it. Pure.
+//!
+//! - The meaning of a released level never changes. A new feature gets a new row at the end, with the next level.
+//! - Code asks [`MetadataImage::supports`] before it uses a feature, and refuses with [`Feature::refusal`].
+//! - The controller looks for each [`Usage`] before a downgrade. Records that the cluster can do without, such as the conditions of
+//!   nodes, have no usage: the image forgets them when it applies the lower level.
+
+use std::fmt;
+
+use crate::MetadataImage;
+
+/// Declares [`Feature`] and its columns, so that no feature can lack a row.
+macro_rules! features {
+    ($(
+        $(#[$doc:meta])*
+        $feature:ident: $level:literal, $name:literal, blocked by [$($obstacle:ident),*], loses [$($loss:ident),*];
+    )*) => {
+        /// Something that a cluster may use only from a certain level of `ottla.version` on.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Feature {
+            $($(#[$doc])* $feature,)*
+        }
+
+        impl Feature {
+            /// Every feature, by rising level.
+            pub const ALL: &[Self] = &[$(Self::$feature),*];
+
+            /// The first level that has the feature.
+            #[allow(clippy::match_same_arms, reason = "one arm for each row")]
+            pub const fn level(self) -> u16 {
+                match self {
+                    $(Self::$feature => $level,)*
+                }
+            }
+
+            /// What messages call the feature.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$feature => $name,)*
+                }
+            }
+
+            /// The usages that block every downgrade below the feature's level.
+            #[allow(clippy::match_same_arms, reason = "one arm for each row")]
+            pub const fn obstacles(self) -> &'static [Usage] {
+                match self {
+                    $(Self::$feature => &[$(Usage::$obstacle),*],)*
+                }
+            }
+
+            /// The usages that block a safe downgrade below the feature's level. An unsafe downgrade gives them up.
+            #[allow(clippy::match_same_arms, reason = "one arm for each row")]
+            pub const fn losses(self) -> &'static [Usage] {
+                match self {
+                    $(Self::$feature => &[$(Usage::$loss),*],)*
+                }
+            }
+        }
+    };
+}
+
+features! {
+    /// Consumer groups can have configs.
+    GroupConfigs: 2, "configs of consumer groups", blocked by [], loses [GroupConfigs];
+    /// Every node can send entries of many MiB when it leads the quorum.
+    LargeEntries: 2, "large changes of the metadata", blocked by [], loses [];
+    /// Partitions can move to other brokers: every controller and every leader counts their replicas alike.
+    Reassignments: 3, "reassignments, draining and decommissioning", blocked by [Moves, LimitedBrokers], loses [];
+    /// There are users, ACLs and quotas, and an authorizer is enforced.
+    Security: 4, "users, ACLs and quotas", blocked by [], loses [SecurityRecords];
+    /// Every broker keeps aborted records from `read_committed` consumers.
+    Transactions: 5, "transactions", blocked by [], loses [Transactions];
+    /// There are subscriptions to clients' metrics.
+    ClientMetrics: 6, "subscriptions to clients' metrics", blocked by [], loses [Subscriptions];
+    /// Every broker can describe its logs, so that the controller can elect the most complete one. The metadata record the unclean
+    /// elections that an operator or a topic's setting chose.
+    Repair: 7, "choosing a replica", blocked by [], loses [];
+    /// A deleted topic can be kept and restored.
+    KeptTopics: 8, "restoring deleted topics", blocked by [], loses [KeptTopics];
+    /// Nodes can join, have a single role, and be added to or removed from the voters.
+    Nodes: 9, "joining, separate roles and choosing the voters", blocked by [RecoveredQuorum, NodeRecords], loses [];
+    /// The metadata name the directories that are full or cordoned.
+    DirectoryStates: 9, "cordoned log directories", blocked by [Cordons], loses [];
+    /// The cluster can mirror another one.
+    Mirrors: 10, "mirrors", blocked by [Mirrors], loses [];
+    /// Topics can be tiered, and backups can be made.
+    Remote: 11, "tiered storage and backups", blocked by [ObjectStore], loses [];
+    /// Every broker serves share groups.
+    ShareGroups: 12, "share groups", blocked by [], loses [ShareSettings];
+    /// Brokers store the problems that they could not find again after a restart.
+    Findings: 13, "remembering problems across restarts", blocked by [], loses [];
+    /// All nodes check each other, the controller records what they find, and brokers store their doubts about logs and clocks.
+    Checkups: 14, "working around faulty nodes", blocked by [], loses [SafestSettings];
+    /// The cluster stamps its object store. There are pins, partial backups, excluded topics and restores of single topics.
+    Stamps: 15, "pins, partial backups and restores of single topics", blocked by [Stamps], loses [];
+    /// A mirror has a history, can keep a topic that it replaces, can tier its topics, and can log in with a reference to a secret.
+    Failover: 16, "switching between mirrored clusters", blocked by [TieredMirroredTopics, MirrorLogins], loses [];
+    /// A share group can have a retry delay, and its progress can have a supplement with counts and changes.
+    ShareRetries: 17, "retry delays and assignment modes of share groups", blocked by [], loses [RetrySettings];
+    /// Every broker serves the schema registry and checks the schema ids of records.
+    Schemas: 18, "the schema registry", blocked by [], loses [RegistrySettings];
+    /// A running leader hands its partition over, instead of being replaced at once.
+    Handovers: 19, "handing over leaderships", blocked by [Handovers], loses [];
+}
+
+/// A way in which a cluster depends on a feature. If several stand in the way of a downgrade, the first in this order is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Usage {
+    /// The quorum was recovered, restored or imported.
+    RecoveredQuorum,
+    /// A leader is handing its partition over.
+    Handovers,
+    /// A topic is being restored from a backup, is excluded from backups, or is behind its object store.
+    Stamps,
+    /// A topic that a mirror writes is tiered.
+    TieredMirroredTopics,
+    /// A mirror logs in with a token or a reference to a secret.
+    MirrorLogins,
+    /// A mirror or a mirrored topic exists.
+    Mirrors,
+    /// A backup or a tiered topic exists.
+    ObjectStore,
+    /// The nodes differ in a setting that deletes, and use the value that keeps the most. After a downgrade, each uses its own.
+    SafestSettings,
+    /// Transactions were used. After a downgrade, their records stay, and consumers see the aborted ones.
+    Transactions,
+    /// A node has joined, has one role, or was removed from the voters.
+    NodeRecords,
+    /// A broker has cordoned log directories.
+    Cordons,
+    /// A partition is being reassigned.
+    Moves,
+    /// A broker is drained or decommissioned.
+    LimitedBrokers,
+    /// A group has configs.
+    GroupConfigs,
+    /// A subscription to clients' metrics exists.
+    Subscriptions,
+    /// A group has settings of share groups.
+    ShareSettings,
+    /// A share group has a retry delay or an assignment mode.
+    RetrySettings,
+    /// The schema registry has its topic, or a topic validates schema ids. After a downgrade, the schemas stay in their topic.
+    RegistrySettings,
+    /// A deleted topic is kept or still being restored.
+    KeptTopics,
+    /// Users, ACLs or quotas exist.
+    SecurityRecords,
+}
+
+impl Feature {
+    /// Whether `level` has the feature. The level 0 of a new cluster has none.
+    pub const fn exists_at(self, level: u16) -> bool {
+        level >= self.level()
+    }
+
+    /// Whether a cluster at `level` gets the feature only by an upgrade. This is false for the level 0, which a new cluster leaves by
+    /// itself once all of its first nodes have registered.
+    pub const fn needs_upgrade_from(self, level: u16) -> bool {
+        level != 0 && !self.exists_at(level)
+    }
+
+    /// The message for a cluster that lacks the feature.
+    pub const fn refusal(self) -> LevelTooLow {
+        self.refusal_of(self.name())
+    }
+
+    /// Like [`Self::refusal`], but names the part of the feature that was asked for.
+    pub const fn refusal_of(self, what: &'static str) -> LevelTooLow {
+        LevelTooLow::new(what, self.level())
+    }
+}
+
+impl MetadataImage {
+    /// Whether the cluster may use the feature now.
+    pub fn supports(&self, feature: Feature) -> bool {
+        feature.exists_at(self.feature_level())
+    }
+
+    /// Whether the cluster gets the feature only by an upgrade. A new cluster neither supports a feature nor needs an upgrade for it.
+    pub fn needs_upgrade_for(&self, feature: Feature) -> bool {
+        feature.needs_upgrade_from(self.feature_level())
+    }
+}
+
+/// The wording of every message that advises raising the feature level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LevelTooLow {
+    what: &'static str,
+    needed: u16,
+    current: Option<u16>,
+}
+
+impl LevelTooLow {
+    /// For an error that holds the needed level as a number. Otherwise use [`Feature::refusal`].
+    pub const fn new(what: &'static str, needed: u16) -> Self {
+        Self {
+            what,
+            needed,
+            current: None,
+        }
+    }
+
+    /// Also names the cluster's current level.
+    #[must_use]
+    pub const fn at(mut self, current: u16) -> Self {
+        self.current = Some(current);
+        self
+    }
+}
+
+impl fmt::Display for LevelTooLow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { what, needed, .. } = self;
+        write!(f, "the cluster needs feature level {needed} for {what}")?;
+        if let Some(current) = self.current {
+            write!(f, ", but is at level {current}")?;
+        }
+        f.write_str(": upgrade all nodes, and then run `ottla cluster upgrade`")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record;
+
+    /// Stored metadata and the nodes of other releases rely on these numbers. Only ever append to this list.
+    #[test]
+    fn released_levels_never_change() {
+        let released = [
+            (Feature::GroupConfigs, record::GROUP_CONFIGS_SINCE, 2),
+            (Feature::LargeEntries, record::LARGE_ENTRIES_SINCE, 2),
+            (Feature::Reassignments, record::REASSIGNMENTS_SINCE, 3),
+            (Feature::Security, record::SECURITY_SINCE, 4),
+            (Feature::Transactions, record::TRANSACTIONS_SINCE, 5),
+            (Feature::ClientMetrics, record::CLIENT_METRICS_SINCE, 6),
+            (Feature::Repair, record::REPAIR_SINCE, 7),
+            (Feature::KeptTopics, record::KEPT_TOPICS_SINCE, 8),
+            (Feature::Nodes, record::NODES_SINCE, 9),
+            (Feature::DirectoryStates, record::DIRECTORY_STATES_SINCE, 9),
+            (Feature::Mirrors, record::MIRRORS_SINCE, 10),
+            (Feature::Remote, record::REMOTE_SINCE, 11),
+            (Feature::ShareGroups, record::SHARE_GROUPS_SINCE, 12),
+            (Feature::Findings, record::FINDINGS_SINCE, 13),
+            (Feature::Checkups, record::CHECKUPS_SINCE, 14),
+            (Feature::Stamps, record::STAMPS_SINCE, 15),
+            (Feature::Failover, record::FAILOVER_SINCE, 16),
+            (Feature::ShareRetries, record::SHARE_RETRIES_SINCE, 17),
+            (Feature::Schemas, record::SCHEMAS_SINCE, 18),
+            (Feature::Handovers, record::HANDOVERS_SINCE, 19),
+        ];
+        assert_eq!(Feature::ALL, released.map(|(feature, ..)| feature));
+        for (feature, constant, level) in released {
+            assert_eq!(feature.level(), level, "{feature:?}");
+            assert_eq!(constant, level, "{feature:?}");
+        }
+    }
+
+    #[test]
+    fn levels_rise_without_a_gap_up_to_the_highest() {
+        let mut levels: Vec<u16> = Feature::ALL.iter().map(|it| it.level()).collect();
+        levels.dedup();
+        let expected: Vec<u16> = (record::FEATURE_MIN + 1..=record::FEATURE_MAX).collect();
+        assert_eq!(levels, expected);
+    }
+
+    #[test]
+    fn a_new_cluster_neither_has_a_feature_nor_needs_an_upgrade() {
+        for (level, exists, needs_upgrade) in [
+            (0, false, false),
+            (1, false, true),
+            (9, false, true),
+            (10, true, false),
+            (11, true, false),
+        ] {
+            assert_eq!(Feature::Mirrors.exists_at(level), exists, "{level}");
+            let actual = Feature::Mirrors.needs_upgrade_from(level);
+            assert_eq!(actual, needs_upgrade, "{level}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_the_level_and_the_command() {
+        assert_eq!(
+            Feature::Mirrors.refusal().to_string(),
+            "the cluster needs feature level 10 for mirrors: upgrade all nodes, and then run \
+             `ottla cluster upgrade`"
+        );
+        assert_eq!(
+            Feature::Remote.refusal_of("backups").at(3).to_string(),
+            "the cluster needs feature level 11 for backups, but is at level 3: upgrade all nodes, \
+             and then run `ottla cluster upgrade`"
+        );
+    }
+}
