@@ -1,12 +1,10 @@
-//! The controller's rules for the schema registry: the settings of its topic, and what a downgrade does to it.
+//! The controller's rules for the schema registry: the level that its settings need, and the settings of its topic.
 
-use ottla_config::registry::{ENABLE, is_topic_setting};
+use ottla_config::registry::is_topic_setting;
 use ottla_config::{TopicConfigError, topic_keys};
-use ottla_metadata::record::{Record, SCHEMAS_SINCE};
+use ottla_metadata::record::SCHEMAS_SINCE;
 use ottla_metadata::schemas::is_managed;
 use ottla_metadata::{MetadataImage, Overrides};
-
-use crate::command::{FeatureChange, FeatureErrorKind};
 
 /// Checks the settings that the topic `name` is to have. If it is the registry's topic, they get `flush.on.ack` (G2).
 pub(super) fn complete_and_check_topic(
@@ -37,28 +35,4 @@ pub(super) fn complete_and_check_topic(
     is_suitable
         .then_some(())
         .ok_or(TopicConfigError::RegistryTopic)
-}
-
-/// The facts that remove the settings which the lower levels do not have. The schemas stay in their topic.
-pub(super) fn remove_settings(
-    image: &MetadataImage,
-    change: FeatureChange,
-) -> Result<Vec<Record>, FeatureErrorKind> {
-    let mut removals = Vec::new();
-    for (resource, values) in image.configs().iter() {
-        for (key, value) in values
-            .iter()
-            .filter(|(key, _)| *key == ENABLE || is_topic_setting(key))
-        {
-            if key != ENABLE && value == "true" && change == FeatureChange::SafeDowngrade {
-                return Err(FeatureErrorKind::LosesRegistry);
-            }
-            removals.push(Record::Config {
-                resource: resource.to_record(),
-                key: key.clone(),
-                value: None,
-            });
-        }
-    }
-    Ok(removals)
 }

@@ -18,6 +18,7 @@ mod configs;
 mod damage;
 mod directories;
 mod directory_states;
+mod downgrades;
 mod elections;
 mod features;
 mod handover;

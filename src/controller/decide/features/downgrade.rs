@@ -1,0 +1,266 @@
+//! Looks for the usages that the table of feature levels names, and decides whether a downgrade may go ahead.
+
+use ottla_config::cordon::CORDONED_LOG_DIRS;
+use ottla_config::registry::{self, is_topic_setting};
+use ottla_config::{agreement, share};
+use ottla_metadata::feature::{Feature, Usage};
+use ottla_metadata::image::Assignments;
+use ottla_metadata::record::Record;
+use ottla_metadata::remote::BACKUP_EXCLUDE;
+use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC};
+
+use crate::command::{FeatureChange, FeatureErrorKind};
+
+/// Returns the facts that remove what the level `wanted` cannot represent, or the first reason to refuse the downgrade.
+pub(super) fn prepare(
+    image: &MetadataImage,
+    wanted: u16,
+    change: FeatureChange,
+) -> Result<Vec<Record>, FeatureErrorKind> {
+    let accepts_losses = change == FeatureChange::UnsafeDowngrade;
+    let mut usages = Vec::new();
+    for feature in Feature::ALL.iter().filter(|it| !it.exists_at(wanted)) {
+        usages.extend(feature.obstacles().iter().map(|usage| (*usage, true)));
+        usages.extend(
+            feature
+                .losses()
+                .iter()
+                .map(|usage| (*usage, !accepts_losses)),
+        );
+    }
+    usages.sort_unstable();
+    let mut records = Vec::new();
+    for (usage, is_blocking) in usages {
+        let found = find(image, usage, wanted);
+        if is_blocking && let Some(refusal) = found.refusal {
+            return Err(refusal);
+        }
+        records.extend(found.removals);
+    }
+    Ok(records)
+}
+
+/// What the metadata hold of one usage.
+#[derive(Default)]
+struct Found {
+    /// `None` if the cluster does not depend on it.
+    refusal: Option<FeatureErrorKind>,
+    /// The facts that remove it. A safe downgrade needs them too, for leftovers on which nothing depends.
+    removals: Vec<Record>,
+}
+
+impl Found {
+    /// A usage that no fact removes.
+    const fn fixed(refusal: Option<FeatureErrorKind>) -> Self {
+        Self {
+            refusal,
+            removals: Vec::new(),
+        }
+    }
+
+    fn when(is_used: bool, refusal: FeatureErrorKind) -> Self {
+        Self::fixed(is_used.then_some(refusal))
+    }
+
+    /// A usage that exists if there is anything to remove.
+    fn removable(removals: Vec<Record>, refusal: FeatureErrorKind) -> Self {
+        let is_used = !removals.is_empty();
+        Self {
+            refusal: is_used.then_some(refusal),
+            removals,
+        }
+    }
+}
+
+fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
+    use FeatureErrorKind as E;
+    match usage {
+        Usage::RecoveredQuorum => Found::when(image.is_recovered(), E::Recovered),
+        Usage::Handovers => Found::when(has_handovers(image), E::HandingOver),
+        Usage::Stamps => Found::when(needs_stamps(image), E::NeedsStamps),
+        Usage::TieredMirroredTopics => {
+            Found::when(tiers_mirrored_topic(image), E::TiersMirroredTopic)
+        }
+        Usage::MirrorLogins => Found::when(has_mirror_login(image), E::HasMirrorLogin),
+        Usage::Mirrors => Found::when(has_mirrors(image), E::HasMirrors),
+        Usage::ObjectStore => Found::when(uses_store(image), E::HasRemote),
+        Usage::SafestSettings => {
+            let deleting = agreement::differences(image)
+                .find(|it| it.used.is_some() && it.name != agreement::SIDELINE_ENABLE);
+            Found::fixed(deleting.map(|it| E::SettingsDiffer { setting: it.name }))
+        }
+        Usage::Transactions => {
+            let has_topic = image.topics().by_name(TRANSACTION_TOPIC).is_some();
+            Found::when(has_topic, E::LosesTransactions)
+        }
+        Usage::NodeRecords => {
+            let first = image.nodes().next();
+            Found::fixed(first.map(|(node, _)| E::HasNodeRecord { node }))
+        }
+        Usage::Cordons => {
+            let first = image.brokers().iter().find(|it| has_cordon(image, it.id));
+            Found::fixed(first.map(|it| E::Cordoned { broker: it.id }))
+        }
+        Usage::Moves => {
+            let count = moving(image);
+            Found::when(count > 0, E::Moving { count })
+        }
+        Usage::LimitedBrokers => {
+            let brokers = image.configs().brokers();
+            let limited = brokers.filter(|id| image.assignments(*id) != Assignments::All);
+            let count = limited.count();
+            Found::when(count > 0, E::Limited { count })
+        }
+        Usage::GroupConfigs => {
+            let (count, removals) = all_configs(image, is_group);
+            Found::removable(removals, E::Loses { count })
+        }
+        Usage::Subscriptions => {
+            let (count, removals) =
+                all_configs(image, |it| matches!(it, ConfigResource::ClientMetrics(_)));
+            Found::removable(removals, E::LosesSubscriptions { count })
+        }
+        // The usage of the lower level includes these settings.
+        Usage::ShareSettings if !Feature::GroupConfigs.exists_at(wanted) => Found::default(),
+        Usage::RetrySettings if !Feature::ShareGroups.exists_at(wanted) => Found::default(),
+        Usage::ShareSettings => {
+            Found::removable(share_settings(image, wanted), E::LosesShareGroups)
+        }
+        Usage::RetrySettings => {
+            Found::removable(share_settings(image, wanted), E::LosesRetryDelays)
+        }
+        Usage::RegistrySettings => registry_settings(image),
+        Usage::KeptTopics => kept_topics(image),
+        Usage::SecurityRecords => {
+            Found::removable(image.security_records(false).collect(), E::LosesSecurity)
+        }
+    }
+}
+
+fn has_handovers(image: &MetadataImage) -> bool {
+    let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
+    partitions.any(|(_, partition)| partition.is_handing_over)
+}
+
+/// How many partitions move to other brokers.
+fn moving(image: &MetadataImage) -> usize {
+    let partitions = image.topics().iter().flat_map(|topic| topic.partitions());
+    partitions
+        .filter(|(_, partition)| partition.is_reassigning())
+        .count()
+}
+
+/// A topic that was restored after its mirror's deletion counts too.
+fn has_mirrors(image: &MetadataImage) -> bool {
+    let mirrors = image.mirrors();
+    mirrors.iter().next().is_some()
+        || image
+            .topics()
+            .iter()
+            .any(|it| mirrors.writer_of(it.id()).is_some())
+}
+
+fn tiers_mirrored_topic(image: &MetadataImage) -> bool {
+    let mirrors = image.mirrors();
+    mirrors
+        .iter()
+        .flat_map(|(name, _)| mirrors.topics_of(name))
+        .any(|(id, state)| state.is_read_only() && image.is_tiered(id))
+}
+
+fn needs_stamps(image: &MetadataImage) -> bool {
+    let mut settings = image
+        .topics()
+        .iter()
+        .filter_map(|it| image.topic_overrides(it.id()));
+    image.restoring_topics().next().is_some()
+        || !image.remote().history().overtaken.is_empty()
+        || settings.any(|it| it.contains_key(BACKUP_EXCLUDE))
+}
+
+fn uses_store(image: &MetadataImage) -> bool {
+    let kept = image.deletions().iter().map(|it| it.id);
+    let mut topics = image.topics().iter().map(|it| it.id()).chain(kept);
+    image.remote().backups().next().is_some() || topics.any(|id| image.is_tiered(id))
+}
+
+fn has_mirror_login(image: &MetadataImage) -> bool {
+    let mut mirrors = image.mirrors().iter();
+    mirrors.any(|(_, it)| it.secret.is_version_2())
+}
+
+/// A stopped broker has not yet reported a cordon that was set for it.
+fn has_cordon(image: &MetadataImage, broker: BrokerId) -> bool {
+    let set = image
+        .broker_overrides(broker)
+        .and_then(|it| it.get(CORDONED_LOG_DIRS));
+    set.is_some_and(|it| !it.is_empty()) || !image.directory_states(broker).cordoned.is_empty()
+}
+
+/// The facts that remove the settings of share groups which the level `wanted` does not have.
+fn share_settings(image: &MetadataImage, wanted: u16) -> Vec<Record> {
+    let (_, mut removals) = all_configs(image, is_group);
+    removals.retain(
+        |it| matches!(it, Record::Config { key, .. } if share::level_of(key) > Some(wanted)),
+    );
+    removals
+}
+
+/// Only a topic's setting that is turned on shows that clients depend on the registry.
+fn registry_settings(image: &MetadataImage) -> Found {
+    let mut found = Found::default();
+    for (resource, values) in image.configs().iter() {
+        for (key, value) in values {
+            if is_topic_setting(key) && value == "true" {
+                found.refusal = Some(FeatureErrorKind::LosesRegistry);
+            }
+            if is_topic_setting(key) || key == registry::ENABLE {
+                found.removals.push(removal(resource, key));
+            }
+        }
+    }
+    found
+}
+
+/// Every deletion is forgotten, but only those with a topic or with unwritten markers are a loss.
+fn kept_topics(image: &MetadataImage) -> Found {
+    let all = || image.deletions().iter();
+    let needed = all().filter(|it| it.topic.is_some() || it.unwritten().next().is_some());
+    let count = needed.count();
+    let purges = all().map(|deletion| Record::TopicPurge {
+        id: deletion.id.to_bytes(),
+        purged_at: None,
+    });
+    Found {
+        refusal: (count > 0).then_some(FeatureErrorKind::LosesKeptTopics { count }),
+        removals: purges.collect(),
+    }
+}
+
+/// How many resources of one kind have configs, and the facts that remove these.
+fn all_configs(
+    image: &MetadataImage,
+    is_of_kind: fn(&ConfigResource) -> bool,
+) -> (usize, Vec<Record>) {
+    let mut count = 0;
+    let mut removals = Vec::new();
+    for (resource, values) in image.configs().iter() {
+        if is_of_kind(resource) {
+            count += 1;
+            removals.extend(values.keys().map(|key| removal(resource, key)));
+        }
+    }
+    (count, removals)
+}
+
+const fn is_group(resource: &ConfigResource) -> bool {
+    matches!(resource, ConfigResource::Group(_))
+}
+
+fn removal(resource: &ConfigResource, key: &str) -> Record {
+    Record::Config {
+        resource: resource.to_record(),
+        key: key.to_owned(),
+        value: None,
+    }
+}

@@ -1,0 +1,303 @@
+//! What blocks a downgrade: one case for each usage in the table of feature levels.
+
+use ottla_config::cordon::CORDONED_LOG_DIRS;
+use ottla_metadata::TRANSACTION_TOPIC;
+use ottla_metadata::feature::{Feature, Usage};
+use ottla_metadata::image::{ASSIGNMENTS, COUNTER_MARGIN};
+use ottla_metadata::mirror::{
+    Mirror, MirrorOptions, MirrorState, MirroredTopic, Phase, SourceSecret,
+};
+use ottla_metadata::node::NodeRecord;
+use ottla_metadata::record::{BrokerRegistration, FEATURE_MIN};
+use ottla_metadata::remote::{BACKUP_EXCLUDE, TIERING};
+use ottla_metadata::testing::security_records;
+
+use super::*;
+use FeatureChange::{SafeDowngrade, UnsafeDowngrade};
+use FeatureErrorKind as E;
+
+struct Case {
+    usage: Usage,
+    /// The lowest level that allows it.
+    level: u16,
+    /// Whether an unsafe downgrade gives it up.
+    is_loss: bool,
+    refusal: FeatureErrorKind,
+}
+
+/// In the order in which they are reported.
+fn cases() -> Vec<Case> {
+    let obstacle = |usage, level, refusal| Case {
+        usage,
+        level,
+        is_loss: false,
+        refusal,
+    };
+    let loss = |usage, level, refusal| Case {
+        usage,
+        level,
+        is_loss: true,
+        refusal,
+    };
+    let setting = "log.retention.ms";
+    vec![
+        obstacle(Usage::RecoveredQuorum, 9, E::Recovered),
+        obstacle(Usage::Handovers, 19, E::HandingOver),
+        obstacle(Usage::Stamps, 15, E::NeedsStamps),
+        obstacle(Usage::TieredMirroredTopics, 16, E::TiersMirroredTopic),
+        obstacle(Usage::MirrorLogins, 16, E::HasMirrorLogin),
+        obstacle(Usage::Mirrors, 10, E::HasMirrors),
+        obstacle(Usage::ObjectStore, 11, E::HasRemote),
+        loss(Usage::SafestSettings, 14, E::SettingsDiffer { setting }),
+        loss(Usage::Transactions, 5, E::LosesTransactions),
+        obstacle(Usage::NodeRecords, 9, E::HasNodeRecord { node: broker(3) }),
+        obstacle(Usage::Cordons, 9, E::Cordoned { broker: broker(2) }),
+        obstacle(Usage::Moves, 3, E::Moving { count: 1 }),
+        obstacle(Usage::LimitedBrokers, 3, E::Limited { count: 1 }),
+        loss(Usage::GroupConfigs, 2, E::Loses { count: 1 }),
+        loss(Usage::Subscriptions, 6, E::LosesSubscriptions { count: 1 }),
+        loss(Usage::ShareSettings, 12, E::LosesShareGroups),
+        loss(Usage::RetrySettings, 17, E::LosesRetryDelays),
+        loss(Usage::RegistrySettings, 18, E::LosesRegistry),
+        loss(Usage::KeptTopics, 8, E::LosesKeptTopics { count: 1 }),
+        loss(Usage::SecurityRecords, 4, E::LosesSecurity),
+    ]
+}
+
+/// Three brokers at the highest level, with the topic "t" and these usages.
+fn world_with(usages: &[Usage]) -> World {
+    let mut world = World::with_brokers(settings(), 3).with_replicas(&[1, 2]);
+    world.grants_handovers = false;
+    for usage in usages {
+        begin(&mut world, *usage);
+    }
+    world
+}
+
+fn begin(world: &mut World, usage: Usage) {
+    let id = world.topic("t").id();
+    let of_topic = |key, value| config(Resource::Topic(id.to_bytes()), key, value);
+    let of_group = |key, value| config(Resource::Group("g".to_owned()), key, value);
+    match usage {
+        Usage::RecoveredQuorum => world.apply(vec![registration_after_recovery()]),
+        Usage::Handovers => world.apply(vec![Record::Handover {
+            topic: id.to_bytes(),
+            partition: 0,
+            is_asked: true,
+        }]),
+        Usage::Stamps => world.apply(vec![of_topic(BACKUP_EXCLUDE, "true")]),
+        Usage::TieredMirroredTopics => {
+            world.apply(vec![mirror("{}"), mirrored(id), of_topic(TIERING, "true")]);
+        }
+        Usage::MirrorLogins => world.apply(vec![mirror(r#"{"login":{},"version":2}"#)]),
+        Usage::Mirrors => world.apply(vec![mirror("{}")]),
+        Usage::ObjectStore => world.apply(vec![of_topic(TIERING, "true")]),
+        Usage::SafestSettings => {
+            for node in [1, 2] {
+                let values = [("log.retention.ms".to_owned(), node.to_string())];
+                world.run(Command::Checkup(Checkup::Settings(
+                    broker(node),
+                    values.into(),
+                )));
+            }
+        }
+        Usage::Transactions => {
+            world.create_one(sized(TRANSACTION_TOPIC, 1, 1)).unwrap();
+        }
+        Usage::NodeRecords => {
+            let value = Some(NodeRecord {
+                has_joined: true,
+                ..NodeRecord::default()
+            });
+            world.apply(vec![Record::Node { node: 3, value }]);
+        }
+        Usage::Cordons => world.apply(vec![config(Resource::Broker(2), CORDONED_LOG_DIRS, "*")]),
+        Usage::Moves => reassignments::move_to(world, &[1, 3]),
+        Usage::LimitedBrokers => {
+            world.apply(vec![config(Resource::Broker(4), ASSIGNMENTS, "none")]);
+        }
+        Usage::GroupConfigs => world.apply(vec![of_group("consumer.session.timeout.ms", "50000")]),
+        Usage::Subscriptions => {
+            let resource = Resource::ClientMetrics("s".to_owned());
+            world.apply(vec![config(resource, "metrics", "*")]);
+        }
+        Usage::ShareSettings => world.apply(vec![of_group("share.delivery.count.limit", "3")]),
+        Usage::RetrySettings => world.apply(vec![of_group("share.retry.delay.ms", "3")]),
+        Usage::RegistrySettings => {
+            world.apply(vec![of_topic("confluent.value.schema.validation", "true")]);
+        }
+        Usage::KeptTopics => {
+            world.create_one(sized("kept", 1, 1)).unwrap();
+            world.apply(vec![Record::TopicDeletion {
+                id: world.topic("kept").id().to_bytes(),
+                name: "kept".to_owned(),
+                deleted_at: 0,
+                kept_until: 1,
+                next_broker_epoch: 0,
+                next_producer_id: 0,
+            }]);
+        }
+        Usage::SecurityRecords => world.apply(security_records()),
+    }
+}
+
+fn config(resource: Resource, key: &str, value: &str) -> Record {
+    Record::Config {
+        resource,
+        key: key.to_owned(),
+        value: Some(value.to_owned()),
+    }
+}
+
+fn registration_after_recovery() -> Record {
+    Record::BrokerRegistration(BrokerRegistration {
+        broker: 5,
+        epoch: COUNTER_MARGIN,
+        incarnation: [5; 16],
+        registered_at: 0,
+        endpoints: Vec::new(),
+        rack: None,
+        directories: vec![[5; 16]],
+        feature_min: FEATURE_MIN,
+        feature_max: FEATURE_MAX,
+        fenced: true,
+        in_controlled_shutdown: false,
+    })
+}
+
+fn mirror(secret: &str) -> Record {
+    let options = MirrorOptions {
+        source: vec!["source:9092".to_owned()],
+        topics: Vec::new(),
+        patterns: Vec::new(),
+        exclude: Vec::new(),
+        groups: Vec::new(),
+        copy_groups: false,
+        copy_acls: false,
+        copy_quotas: false,
+        throttle: None,
+        replication_factor: None,
+        sync_interval_ms: 1_000,
+        allow_missed_deletes: false,
+    };
+    let mirror = Mirror {
+        options,
+        secret: SourceSecret(secret.to_owned()),
+        source_cluster: "source".to_owned(),
+        state: MirrorState::Running,
+        promoted: Vec::new(),
+        acls: Vec::new(),
+        quotas: Vec::new(),
+    };
+    Record::of_mirror("m", &mirror)
+}
+
+fn mirrored(id: TopicId) -> Record {
+    let state = MirroredTopic {
+        mirror: "m".to_owned(),
+        source_id: [7; 16],
+        phase: Phase::Following,
+        complete_at: 0,
+        stops: Vec::new(),
+        reversal: None,
+    };
+    Record::of_mirrored_topic(id, &state)
+}
+
+/// The facts of a downgrade, which are not applied.
+fn lower(
+    world: &World,
+    level: u16,
+    change: FeatureChange,
+) -> Result<Vec<Record>, FeatureErrorKind> {
+    let command = UpdateFeatures {
+        updates: vec![FeatureUpdate {
+            feature: FEATURE.to_owned(),
+            level: level.cast_signed(),
+            change,
+        }],
+        validate_only: false,
+    };
+    let decision = update_features(&world.image, &command);
+    decision.outcome.map_err(|error| error.kind)?;
+    Ok(decision.records)
+}
+
+#[test]
+fn each_usage_of_the_table_has_one_case() {
+    let mut of_table: Vec<Usage> = Vec::new();
+    for feature in Feature::ALL {
+        of_table.extend(feature.obstacles());
+        of_table.extend(feature.losses());
+    }
+    of_table.sort_unstable();
+    let of_cases: Vec<Usage> = cases().iter().map(|case| case.usage).collect();
+    assert_eq!(of_cases, of_table);
+}
+
+#[test]
+fn a_usage_blocks_a_downgrade_exactly_below_its_level() {
+    for Case {
+        usage,
+        level,
+        is_loss,
+        refusal,
+    } in cases()
+    {
+        let world = world_with(&[usage]);
+        let just_below = lower(&world, level - 1, SafeDowngrade);
+        assert_eq!(just_below, Err(refusal), "{usage:?}");
+        for wanted in FEATURE_MIN..=FEATURE_MAX {
+            let is_allowed = wanted >= level;
+            let safely = lower(&world, wanted, SafeDowngrade);
+            assert_eq!(safely.is_ok(), is_allowed, "{usage:?} at {wanted}");
+            let unsafely = lower(&world, wanted, UnsafeDowngrade);
+            assert_eq!(
+                unsafely.is_ok(),
+                is_allowed || is_loss,
+                "{usage:?} at {wanted}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_unsafe_downgrade_removes_every_loss_except_transactions() {
+    for Case { usage, level, .. } in cases().into_iter().filter(|case| case.is_loss) {
+        let mut world = world_with(&[usage]);
+        world.apply(lower(&world, level - 1, UnsafeDowngrade).unwrap());
+        let again = lower(&world.at_level(FEATURE_MAX), level - 1, SafeDowngrade);
+        assert_eq!(again.is_err(), usage == Usage::Transactions, "{usage:?}");
+    }
+}
+
+#[test]
+fn a_setting_that_several_levels_lack_is_removed_once() {
+    let world = world_with(&[Usage::RetrySettings]);
+    for wanted in [16, 11, 1] {
+        let records = lower(&world, wanted, UnsafeDowngrade).unwrap();
+        let removals = records
+            .iter()
+            .filter(|it| matches!(it, Record::Config { .. }));
+        assert_eq!(removals.count(), 1, "{wanted}");
+    }
+}
+
+#[test]
+fn of_two_usages_the_earlier_is_reported() {
+    let cases = cases();
+    for (position, earlier) in cases.iter().enumerate() {
+        let alone = world_with(&[earlier.usage]);
+        for later in &cases[position + 1..] {
+            let both = world_with(&[later.usage, earlier.usage]);
+            let wanted = earlier.level.min(later.level) - 1;
+            assert_eq!(
+                lower(&both, wanted, SafeDowngrade).unwrap_err(),
+                lower(&alone, wanted, SafeDowngrade).unwrap_err(),
+                "{:?} and {:?}",
+                earlier.usage,
+                later.usage
+            );
+        }
+    }
+}
