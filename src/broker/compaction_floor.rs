@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::record::REPAIR_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
 use ottla_replica::ReplicaKey;
 use ottla_storage::Offset;
@@ -77,7 +77,7 @@ fn set_floors(
         let Some((key, replicas)) = replicas_of(&image, log.key()) else {
             continue;
         };
-        let is_guarded = image.feature_level() >= REPAIR_SINCE;
+        let is_guarded = image.supports(Feature::Repair);
         let others = replicas.iter().filter(|id| is_guarded && **id != broker.id);
         let cleaned = others
             .clone()

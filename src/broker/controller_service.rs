@@ -13,8 +13,9 @@ use ottla_controller::command::{
     AssignedReplica, Heartbeat, RegisterBroker, ReportDirectories,
 };
 use ottla_controller::{ControllerError, ControllerHandle, QuorumView};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{DirectoryStates, FeatureRange};
-use ottla_metadata::record::{CHECKUPS_SINCE, DIRECTORY_STATES_SINCE, EndpointRecord, FEATURE};
+use ottla_metadata::record::{EndpointRecord, FEATURE};
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Incarnation, Publisher, TopicId};
 use ottla_storage::ids::DirectoryId;
 use ottla_wire::api::ControllerApi;
@@ -131,7 +132,7 @@ impl ControllerService {
             });
         let processes = self.0.processes.get().and_then(Weak::upgrade);
         let Some(processes) =
-            processes.filter(|_| has_same_disk && command.feature.max >= CHECKUPS_SINCE)
+            processes.filter(|_| has_same_disk && Feature::Checkups.exists_at(command.feature.max))
         else {
             return Ok(());
         };
@@ -367,9 +368,7 @@ impl ControllerService {
             cordoned: ids(cordoned),
         };
         let image = self.0.metadata.image();
-        if image.feature_level() < DIRECTORY_STATES_SINCE
-            || *image.directory_states(broker) == states
-        {
+        if !image.supports(Feature::DirectoryStates) || *image.directory_states(broker) == states {
             return;
         }
         let command = ReportDirectories {

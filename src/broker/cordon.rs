@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_config::cordon::covers;
 use ottla_metadata::MetadataImage;
-use ottla_metadata::record::DIRECTORY_STATES_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_storage::DirectoryId;
 
 use crate::Broker;
@@ -26,7 +26,7 @@ pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
     if cordoned.is_empty() && broker.replicas.cordoned().is_empty() {
         return;
     }
-    if !cordoned.is_empty() && (1..DIRECTORY_STATES_SINCE).contains(&image.feature_level()) {
+    if !cordoned.is_empty() && image.needs_upgrade_for(Feature::DirectoryStates) {
         tracing::warn!(
             "cordoned.log.dirs only affects the choice among this broker's directories: the \
              controller keeps assigning replicas to this broker until `ottla cluster upgrade`"
@@ -40,7 +40,7 @@ pub(crate) async fn is_recorded(broker: &Broker) -> bool {
     let mut versions = broker.metadata.versions();
     let is_pending = || {
         let image = broker.metadata.image();
-        image.feature_level() >= DIRECTORY_STATES_SINCE
+        image.supports(Feature::DirectoryStates)
             && image.directory_states(broker.id).cordoned != configured(broker, &image)
     };
     let recorded = async { while is_pending() && versions.changed().await.is_ok() {} };

@@ -13,8 +13,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use ottla_config::SecurityProtocol;
 use ottla_config::security::ListenerSecurity;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::quota::QuotaKey;
-use ottla_metadata::record::{KEPT_TOPICS_SINCE, MIRRORS_SINCE, NODES_SINCE, REMOTE_SINCE};
 use ottla_security::principal;
 use ottla_telemetry::callers::CallerTraffic;
 use ottla_wire::api::ApiKey;
@@ -367,14 +367,14 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
         // A controller of an older release could not say why it can't be.
         ApiKey::ElectReplica => handler::elect_replica::is_level_too_low(cx),
         ApiKey::RestoreTopic | ApiKey::PurgeTopic | ApiKey::DeferTxnMarker => {
-            cx.broker.metadata.load().feature_level() < KEPT_TOPICS_SINCE
+            !cx.broker.metadata.load().supports(Feature::KeptTopics)
         }
         ApiKey::AddRaftVoter
         | ApiKey::RemoveRaftVoter
         | ApiKey::TransferQuorum
-        | ApiKey::DescribeNodes => cx.broker.metadata.load().feature_level() < NODES_SINCE,
-        ApiKey::UpdateMirror => cx.broker.metadata.load().feature_level() < MIRRORS_SINCE,
-        ApiKey::UpdateRemote => cx.broker.metadata.load().feature_level() < REMOTE_SINCE,
+        | ApiKey::DescribeNodes => !cx.broker.metadata.load().supports(Feature::Nodes),
+        ApiKey::UpdateMirror => !cx.broker.metadata.load().supports(Feature::Mirrors),
+        ApiKey::UpdateRemote => !cx.broker.metadata.load().supports(Feature::Remote),
         ApiKey::CreateAcls
         | ApiKey::DeleteAcls
         | ApiKey::AlterClientQuotas

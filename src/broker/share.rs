@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::GroupId;
-use ottla_metadata::record::SHARE_GROUPS_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_platform::sync::Mutex;
 use ottla_replica::{Replica, ReplicaKey};
 use ottla_storage::time::MonoMillis;
@@ -111,7 +111,8 @@ impl From<ErrorCode> for Refusal {
 /// Checks that the cluster has share groups, and that the client may do this to the group.
 pub(crate) fn admit(cx: &Context, operation: Operation, group: &str) -> Result<GroupId, Refusal> {
     // A new cluster has no level, and no coordinators either, until its first nodes have registered.
-    if (1..SHARE_GROUPS_SINCE).contains(&cx.broker.metadata.load().feature_level()) {
+    let level = cx.broker.metadata.load().feature_level();
+    if Feature::ShareGroups.needs_upgrade_from(level) {
         let message = "This cluster's feature level does not support share groups. Upgrade all nodes and run `ottla cluster upgrade`.";
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }

@@ -16,14 +16,14 @@ pub(crate) use verify::{Claim, Unverified, begin_verification, confirm};
 use ottla_config::min_insync_replicas;
 use ottla_coordinator::core::Unserved;
 use ottla_coordinator::transaction::request::{Operation, Request, Response, TxnError};
-use ottla_metadata::record::TRANSACTIONS_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{MetadataImage, PartitionIndex, TRANSACTION_TOPIC};
 
 use super::Broker;
 
 /// Whether every broker of the cluster knows transactions.
 pub(crate) fn are_enabled(image: &MetadataImage) -> bool {
-    image.feature_level() >= TRANSACTIONS_SINCE
+    image.supports(Feature::Transactions)
 }
 
 /// Whether a partition that this broker leads has too few replicas in sync to commit anything. What would wait for that is refused

@@ -22,7 +22,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_metadata::record::{Entry, LARGE_ENTRIES_SINCE, Record};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::record::{Entry, Record};
 use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, Publisher};
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
@@ -44,7 +45,7 @@ use watch::Watch;
 
 /// Bytes of facts in one entry, as estimated before they are encoded.
 pub const GROUP_SIZE_MAX: usize = 1 << 20;
-/// Bytes of one entry below [`LARGE_ENTRIES_SINCE`]. A release of that level gives up on an append after one heartbeat interval.
+/// Bytes of one entry without [`Feature::LargeEntries`]. A release that lacks it gives up on an append after one heartbeat interval.
 pub(crate) const EARLY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
 /// How often a group is decided anew because the image moved on under it.
 const ATTEMPTS_MAX: usize = 3;
@@ -334,10 +335,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     fn entry_size_max(&self, feature_level: u16) -> usize {
         let max = self.quorum.entry_size_max();
-        if feature_level < LARGE_ENTRIES_SINCE {
-            max.min(EARLY_ENTRY_SIZE_MAX)
-        } else {
+        if Feature::LargeEntries.exists_at(feature_level) {
             max
+        } else {
+            max.min(EARLY_ENTRY_SIZE_MAX)
         }
     }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_metadata::record::REPAIR_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{
     BrokerId, MetadataDelta, MetadataImage, PartitionImage, PartitionIndex, TopicId,
 };
@@ -62,7 +62,7 @@ impl Inquiry {
 
     /// Takes in the latest image.
     pub fn follow(&mut self, settings: &Settings, image: &Arc<MetadataImage>) {
-        if image.feature_level() < REPAIR_SINCE {
+        if !image.supports(Feature::Repair) {
             self.image = None;
             self.leaderless.clear();
             return;

@@ -27,7 +27,8 @@ mod users;
 
 use std::collections::BTreeMap;
 
-use crate::record::{FEATURE, Record, SECURITY_SINCE};
+use crate::feature::Feature;
+use crate::record::{FEATURE, Record};
 use crate::{BrokerEpoch, BrokerId, ImageVersion, TopicId};
 
 pub use crate::epochs::ERA_LENGTH as EPOCH_MARGIN;
@@ -220,7 +221,7 @@ impl MetadataImage {
         digest.number(self.topics.digest());
         digest.number(self.configs.digest());
         // Nodes of older releases compute the same digest, and stored snapshots have it.
-        if self.feature_level() >= SECURITY_SINCE {
+        if self.supports(Feature::Security) {
             digest.number(self.users.digest());
             digest.number(self.acls.digest());
             digest.number(self.quotas.digest());

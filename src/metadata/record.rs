@@ -289,19 +289,19 @@ impl Record {
     }
 }
 
-/// What versions below [`SECURITY_SINCE`] can't hold.
+/// What versions without [`Feature::Security`] can't hold.
 const NO_SECURITY: EncodeError = EncodeError::Unknown("users, ACLs or quotas");
-/// What versions below [`CLIENT_METRICS_SINCE`] can't hold.
+/// What versions without [`Feature::ClientMetrics`] can't hold.
 const NO_SUBSCRIPTIONS: EncodeError = EncodeError::Unknown("subscriptions to clients' metrics");
-/// Versions below [`REPAIR_SINCE`] cannot hold this record.
+/// Versions without [`Feature::Repair`] cannot hold this record.
 const NO_UNCLEAN_ELECTIONS: EncodeError = EncodeError::Unknown("records of unclean elections");
-/// Versions below [`KEPT_TOPICS_SINCE`] cannot hold these records.
+/// Versions without [`Feature::KeptTopics`] cannot hold these records.
 const NO_KEPT_TOPICS: EncodeError = EncodeError::Unknown("kept topics");
-/// Versions below [`NODES_SINCE`] cannot hold this record.
+/// Versions without [`Feature::Nodes`] cannot hold this record.
 const NO_NODES: EncodeError = EncodeError::Unknown("records of nodes");
-/// Versions below [`DIRECTORY_STATES_SINCE`] cannot hold this record.
+/// Versions without [`Feature::DirectoryStates`] cannot hold this record.
 const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned directories");
-/// Versions below [`MIRRORS_SINCE`] cannot hold these records.
+/// Versions without [`Feature::Mirrors`] cannot hold these records.
 const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
 const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
 const NO_HISTORIES: EncodeError = EncodeError::Unknown("histories of mirrors");
@@ -312,28 +312,30 @@ const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups")
 /// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 10 only appended variants, so the others have the
 /// same bytes from version 2 on.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
-    if level < SECURITY_SINCE && records.iter().any(Record::is_security) {
+    if !Feature::Security.exists_at(level) && records.iter().any(Record::is_security) {
         return Err(NO_SECURITY);
     }
-    if level < CLIENT_METRICS_SINCE && records.iter().any(Record::is_subscription) {
+    if !Feature::ClientMetrics.exists_at(level) && records.iter().any(Record::is_subscription) {
         return Err(NO_SUBSCRIPTIONS);
     }
-    if level < REPAIR_SINCE && records.iter().any(Record::is_unclean_election) {
+    if !Feature::Repair.exists_at(level) && records.iter().any(Record::is_unclean_election) {
         return Err(NO_UNCLEAN_ELECTIONS);
     }
-    if level < KEPT_TOPICS_SINCE && records.iter().any(Record::is_about_kept_topic) {
+    if !Feature::KeptTopics.exists_at(level) && records.iter().any(Record::is_about_kept_topic) {
         return Err(NO_KEPT_TOPICS);
     }
-    if level < NODES_SINCE && records.iter().any(|it| matches!(it, Record::Node { .. })) {
+    if !Feature::Nodes.exists_at(level)
+        && records.iter().any(|it| matches!(it, Record::Node { .. }))
+    {
         return Err(NO_NODES);
     }
     let has_states = |it: &Record| matches!(it, Record::DirectoryStates { .. });
-    if level < DIRECTORY_STATES_SINCE && records.iter().any(has_states) {
+    if !Feature::DirectoryStates.exists_at(level) && records.iter().any(has_states) {
         return Err(NO_DIRECTORY_STATES);
     }
     let is_mirror =
         |it: &Record| matches!(it, Record::Mirror { .. } | Record::MirroredTopic { .. });
-    if level < MIRRORS_SINCE && records.iter().any(is_mirror) {
+    if !Feature::Mirrors.exists_at(level) && records.iter().any(is_mirror) {
         return Err(NO_MIRRORS);
     }
     let is_remote = |it: &Record| {
@@ -342,20 +344,22 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
             Record::RemoteStore(_) | Record::RemoteLog { .. } | Record::Backup { .. }
         )
     };
-    if level < REMOTE_SINCE && records.iter().any(is_remote) {
+    if !Feature::Remote.exists_at(level) && records.iter().any(is_remote) {
         return Err(NO_REMOTE);
     }
-    if level < CHECKUPS_SINCE && records.iter().any(|it| matches!(it, Record::Condition(_))) {
+    if !Feature::Checkups.exists_at(level)
+        && records.iter().any(|it| matches!(it, Record::Condition(_)))
+    {
         return Err(NO_CONDITIONS);
     }
-    if level < STAMPS_SINCE
+    if !Feature::Stamps.exists_at(level)
         && records
             .iter()
             .any(|it| matches!(it, Record::StoreHistory(_)))
     {
         return Err(NO_STAMPS);
     }
-    if level < FAILOVER_SINCE
+    if !Feature::Failover.exists_at(level)
         && records
             .iter()
             .any(|it| matches!(it, Record::MirrorHistory { .. }))
@@ -363,7 +367,7 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
         return Err(NO_HISTORIES);
     }
     let is_handover = |it: &Record| matches!(it, Record::Handover { .. });
-    if level < HANDOVERS_SINCE && records.iter().any(is_handover) {
+    if !Feature::Handovers.exists_at(level) && records.iter().any(is_handover) {
         return Err(NO_HANDOVERS);
     }
     Ok(())

@@ -25,7 +25,7 @@ use uuid::Uuid;
 use crate::broker::Broker;
 use crate::broker::controller_service::Processes;
 use crate::config::agreement::{self, SIDELINE_ENABLE};
-use crate::metadata::record::CHECKUPS_SINCE;
+use crate::metadata::feature::Feature;
 use crate::metadata::{BrokerId, ImageVersion, Incarnation, MetadataImage, Overrides};
 use crate::quorum::{Carriers, broker_id, member_of};
 use crate::task;
@@ -213,7 +213,7 @@ impl Checkups {
             .any(|it| it == (self.broker.id, &self.settings));
         let seen = self.links().observations();
         Observations {
-            settings: (!is_recorded && image.feature_level() >= CHECKUPS_SINCE)
+            settings: (!is_recorded && image.supports(Feature::Checkups))
                 .then(|| self.settings.clone()),
             is_stale: self.broker.contact.is_stale(),
             is_forked: self.raft.is_forked(),
@@ -223,7 +223,7 @@ impl Checkups {
 
     fn may_sideline(&self, image: &MetadataImage) -> bool {
         let layers = self.broker.config_layers(image, None);
-        image.feature_level() >= CHECKUPS_SINCE
+        image.supports(Feature::Checkups)
             && agreement::value(&layers, image, SIDELINE_ENABLE) == "true"
     }
 

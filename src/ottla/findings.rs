@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
 use crate::broker::Broker;
-use crate::metadata::record::FINDINGS_SINCE;
+use crate::metadata::feature::Feature;
 
 const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 64 << 20;
@@ -56,7 +56,7 @@ impl<T: PartialEq + Serialize + DeserializeOwned + Send + 'static> FindingsFile<
 
     /// Writes the findings if they have changed. Call it at intervals, so that it tries again after a failure or an upgrade.
     pub(crate) async fn save(&mut self, findings: BTreeMap<String, T>) {
-        if findings == self.saved || self.broker.metadata.load().feature_level() < FINDINGS_SINCE {
+        if findings == self.saved || !self.broker.metadata.load().supports(Feature::Findings) {
             return;
         }
         let content = Content {

@@ -1,9 +1,10 @@
 //! The object that describes one backup: the cluster's metadata, and where the records of each partition are (decision 0040).
 
 use ottla_config::{Secret, broker_keys, key};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::Condition;
 use ottla_metadata::mirror::{NO_MIRROR, SourceSecret};
-use ottla_metadata::record::{CHECKUPS_SINCE, Entry, Record, Resource};
+use ottla_metadata::record::{Entry, Record, Resource};
 use ottla_metadata::remote::{BackupRef, GENERATION_MARGIN, Origin, RemoteLog, RemoteStore};
 use ottla_metadata::{MetadataImage, Overrides, PartitionIndex, TRANSACTION_TOPIC, TopicId};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
@@ -112,7 +113,7 @@ impl Backup {
 
     /// Adds the brokers' defaults for topics and groups. They need feature level 14.
     pub fn with_defaults(mut self, defaults: Overrides, level: u16) -> Result<Self> {
-        if level >= CHECKUPS_SINCE {
+        if Feature::Checkups.exists_at(level) {
             let mut records = self.facts()?;
             records.push(
                 Condition::Settings {

@@ -5,7 +5,7 @@
 //! know the store's latest stamp therefore come from disks that had all recorded records.
 
 use futures_util::{StreamExt, TryStreamExt};
-use ottla_metadata::record::STAMPS_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::remote::{RemoteChange, Stamp};
 
 use crate::bucket::Attempts;
@@ -74,7 +74,7 @@ async fn check(bucket: &Bucket, quorum: &dyn Quorum, stamps: &[Stamp]) -> Result
 
 /// Checks the stamps, and makes a new one. Below feature level 15, this does nothing.
 pub async fn renew(bucket: &Bucket, quorum: &dyn Quorum) -> Result<()> {
-    if quorum.image().feature_level() < STAMPS_SINCE {
+    if !quorum.image().supports(Feature::Stamps) {
         return Ok(());
     }
     let store = &*bucket.store;
@@ -107,7 +107,7 @@ pub async fn renew(bucket: &Bucket, quorum: &dyn Quorum) -> Result<()> {
 pub async fn is_in_place(bucket: &Bucket, quorum: &dyn Quorum) -> Result<bool> {
     match recorded(quorum) {
         Some(stamp) => exists(&*bucket.store, &name(stamp)).await,
-        None => Ok(quorum.image().feature_level() < STAMPS_SINCE),
+        None => Ok(!quorum.image().supports(Feature::Stamps)),
     }
 }
 

@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, MutexGuard, Weak, mpsc};
 use std::time::Duration;
 
+use ottla_metadata::feature::Feature;
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
-use ottla_metadata::record::{CHECKUPS_SINCE, REPAIR_SINCE};
 use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_platform::sync::Mutex;
 use ottla_storage::journal::{LogKey, LogState};
@@ -129,9 +129,8 @@ impl Directories {
     }
 
     pub(crate) fn set_feature_level(&self, level: u16) {
-        if self.feature_level.swap(level, Ordering::Relaxed) < CHECKUPS_SINCE
-            && level >= CHECKUPS_SINCE
-        {
+        let before = self.feature_level.swap(level, Ordering::Relaxed);
+        if !Feature::Checkups.exists_at(before) && Feature::Checkups.exists_at(level) {
             self.all().iter().for_each(|dir| dir.store_doubts());
         }
     }
@@ -142,7 +141,7 @@ impl Directories {
 
     /// Whether the metadata record the unclean elections that were chosen.
     pub(crate) fn knows_unclean_elections(&self) -> bool {
-        self.feature_level() >= REPAIR_SINCE
+        Feature::Repair.exists_at(self.feature_level())
     }
 
     /// The replicas that have stopped because their logs break an invariant.

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_config::SecurityConfig;
 use ottla_config::security::AuthorizerConfig;
 use ottla_metadata::acl::Operation;
-use ottla_metadata::record::SECURITY_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{MetadataImage, Publisher};
 use ottla_platform::sync::Mutex;
 
@@ -238,5 +238,5 @@ fn authorizer<'a>(config: &'a AuthorizerConfig, image: &'a MetadataImage) -> Aut
 
 /// Whether the cluster's level lets an authorizer deny.
 pub fn is_enforced(image: &MetadataImage) -> bool {
-    !(1..SECURITY_SINCE).contains(&image.feature_level())
+    !image.needs_upgrade_for(Feature::Security)
 }

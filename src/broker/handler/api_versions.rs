@@ -1,6 +1,7 @@
 //! `ApiVersions`: what this broker serves, from the one table that also dispatches.
 
-use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN, SHARE_GROUPS_SINCE};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN};
 use ottla_security::shortened;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -102,7 +103,7 @@ pub(crate) async fn handle<'r>(
         (
             SHARE_FEATURE,
             SHARE_VERSION,
-            image.feature_level() >= SHARE_GROUPS_SINCE,
+            image.supports(Feature::ShareGroups),
         ),
     ];
     for (name, version, _) in implied.into_iter().filter(|(.., is_enabled)| *is_enabled) {

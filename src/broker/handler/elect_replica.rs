@@ -1,7 +1,7 @@
 //! `ElectReplica`: an operator chooses the leader of a partition, and accepts the loss of the records that it lacks.
 
 use ottla_controller::command::{ElectReplica, ElectReplicaError};
-use ottla_metadata::record::REPAIR_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_storage::LeaderEpoch;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::elect_replica::{ElectReplicaRequest, ElectReplicaResponse};
@@ -12,7 +12,7 @@ use crate::context::Context;
 
 /// Whether the controller may run an older release, which does not know this API.
 pub(crate) fn is_level_too_low(cx: &Context) -> bool {
-    cx.broker.metadata.load().feature_level() < REPAIR_SINCE
+    !cx.broker.metadata.load().supports(Feature::Repair)
 }
 
 pub(crate) async fn handle<'r>(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_controller::command::{AlterKeptTopics, KeptTopicError};
 use ottla_metadata::TopicId;
-use ottla_metadata::record::KEPT_TOPICS_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::ToErrorCode as _;
@@ -27,7 +27,7 @@ pub(super) fn name_of(cx: &Context, id: TopicId) -> Option<Arc<str>> {
 /// Has the controller make a change, and waits until this node's replicas know of it.
 pub(super) async fn alter(cx: &Context, timeout_ms: i32, change: AlterKeptTopics) -> Outcome {
     // Below the level the request was not forwarded, and no topic is kept.
-    if cx.broker.metadata.load().feature_level() < KEPT_TOPICS_SINCE {
+    if !cx.broker.metadata.load().supports(Feature::KeptTopics) {
         return refusal(&KeptTopicError::NotKept);
     }
     let altered = cx.broker.admin.controller.alter_kept_topics(change);

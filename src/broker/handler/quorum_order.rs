@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use ottla_controller::ControllerError;
-use ottla_metadata::record::NODES_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_raft::members::{Order, OrderError};
 use ottla_raft::{DirectoryId, NodeId};
 use ottla_wire::Uuid;
@@ -53,7 +53,7 @@ pub(super) async fn carry_out(
     let result = match cx.unanswered {
         Some(ControllerError::OutcomeUnknown) => Err(OrderError::OutcomeUnknown),
         Some(_) => Err(OrderError::NotLeader),
-        None if image.feature_level() < NODES_SINCE => Err(OrderError::Unsupported),
+        None if !image.supports(Feature::Nodes) => Err(OrderError::Unsupported),
         None => {
             let patience = Duration::from_millis(timeout_ms.try_into().unwrap_or(0));
             let patience = patience.max(PATIENCE_MIN);

@@ -2,7 +2,7 @@
 
 use ottla_coordinator::group::share::StoreShare;
 use ottla_coordinator::share::Stored;
-use ottla_metadata::record::SHARE_RETRIES_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{GROUP_TOPIC, MetadataImage};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::store_share_state::{StoreShareStateRequest, StoreShareStateResponse};
@@ -58,7 +58,7 @@ pub(super) async fn anywhere(broker: &Broker, store: StoreShare) -> Result<Store
 
 /// Whether the cluster's feature level lets the coordinators store a tally.
 pub(crate) fn has_tally(broker: &Broker) -> bool {
-    broker.metadata.load().feature_level() >= SHARE_RETRIES_SINCE
+    broker.metadata.load().supports(Feature::ShareRetries)
 }
 
 /// Version 1 of a progress includes its tally.

@@ -8,7 +8,8 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
-use ottla_metadata::record::{FEATURE, SCHEMAS_SINCE, SECURITY_SINCE};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::record::FEATURE;
 use ottla_wire::messages::api_versions::ApiVersionsRequest;
 use ottla_wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use serde::Serialize;
@@ -79,9 +80,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         dry_run: options.dry_run,
         enforcement: None,
     };
-    let since = SECURITY_SINCE.cast_signed();
+
     // A cluster without a level is new, and enforces already.
-    if (1..since).contains(&upgrade.from) && upgrade.to >= since {
+    if upgrade.adds(Feature::Security) {
         // Checked first, so that the list also tells whether the one who asks may still change the cluster.
         raise(&mut client, upgrade.to, true).await?;
         upgrade.enforcement = Enforcement::ask(&mut client).await?;
@@ -97,8 +98,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         raise(&mut client, upgrade.to, upgrade.dry_run).await?;
     }
     print(&upgrade, options.reporting.format())?;
-    let since = SCHEMAS_SINCE.cast_signed();
-    if !upgrade.dry_run && (1..since).contains(&from) && to >= since {
+
+    if !upgrade.dry_run && upgrade.adds(Feature::Schemas) {
         say(
             "note: this level has a schema registry, which stays off until you run `ottla schema enable`",
         );
@@ -129,6 +130,14 @@ async fn raise(client: &mut Client, level: i16, validate_only: bool) -> Result<(
     }
     answer.check(updated.error_code)?;
     Ok(())
+}
+
+impl Upgrade {
+    /// Whether the cluster gets the feature with this upgrade. A new cluster, which has no level yet, gets it by itself.
+    fn adds(&self, feature: Feature) -> bool {
+        let since = feature.level().cast_signed();
+        (1..since).contains(&self.from) && self.to >= since
+    }
 }
 
 impl Report for Upgrade {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use ottla_client::mirror::{MirrorStatus, Order, PartitionState, login};
 use ottla_client::{Client, Topics};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
 use ottla_metadata::record::FAILOVER_SINCE;
 use ottla_telemetry::listing::listed;
@@ -85,7 +86,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         (&mut there, "the mirror's source"),
     ] {
         ensure!(
-            levels(client).await?.0 >= FAILOVER_SINCE.cast_signed(),
+            levels(client).await?.0 >= Feature::Failover.level().cast_signed(),
             "a switch needs feature level {FAILOVER_SINCE}: upgrade the nodes of {which}, and run `ottla cluster upgrade` against it"
         );
     }

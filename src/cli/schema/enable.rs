@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use anyhow::{Result, ensure};
 use ottla_client::Topics;
 use ottla_config::registry::ENABLE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::record::SCHEMAS_SINCE;
 use ottla_metadata::schemas::{MANAGED, TOPIC, TOPIC_SETTINGS};
 use serde::Serialize;
@@ -38,7 +39,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let (level, _) = levels(&mut client).await?;
     // A cluster without a level is new.
     ensure!(
-        !(1..SCHEMAS_SINCE.cast_signed()).contains(&level),
+        !(1..Feature::Schemas.level().cast_signed()).contains(&level),
         "the registry needs feature level {SCHEMAS_SINCE}, and the cluster works at level {level}: run `ottla cluster upgrade` first"
     );
     let metadata = client.metadata(Topics::All).await?;

@@ -2,8 +2,9 @@
 //!
 //! The sidelining is recorded in the first step, so that no leader adds the broker to an ISR again between two steps.
 
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{Ailment, BrokerImage, Condition};
-use ottla_metadata::record::{CHECKUPS_SINCE, Record};
+use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage};
 
 use super::brokers::{registration, update_partitions};
@@ -17,7 +18,7 @@ pub(super) fn attend(
     checkup: &Checkup,
 ) -> Decision<()> {
     let decided = match *checkup {
-        _ if image.feature_level() < CHECKUPS_SINCE => None,
+        _ if !image.supports(Feature::Checkups) => None,
         Checkup::Silent(id, epoch) => registration(image, id, epoch)
             .ok()
             .map(|_| stop_waiting_for(settings, image, id)),

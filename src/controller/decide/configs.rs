@@ -15,15 +15,13 @@ use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
     TopicConfigError, agreement, broker_keys, group_keys, registry, share, subscription, tls,
 };
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
 };
 use ottla_metadata::mirror::{NO_MIRROR, follows_source, is_about_tiering};
 use ottla_metadata::node::Seat;
-use ottla_metadata::record::{
-    CLIENT_METRICS_SINCE, DIRECTORY_STATES_SINCE, FAILOVER_SINCE, GROUP_CONFIGS_SINCE,
-    REASSIGNMENTS_SINCE, REMOTE_SINCE, Record, SHARE_GROUPS_SINCE, STAMPS_SINCE,
-};
+use ottla_metadata::record::Record;
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{
     BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal, schemas,
@@ -170,40 +168,28 @@ fn alter_one(
         ConfigResource::Group(_) => {
             let new = group_keys::check(&new, &settings.consumer_groups)?;
             settings.share_groups.check(&new)?;
-            let (level, added) = (
-                image.feature_level(),
-                new.keys().filter(|key| !old.contains_key(*key)),
-            );
+            let added = new.keys().filter(|key| !old.contains_key(*key));
             if let Some(needed) = added.filter_map(|key| share::level_of(key)).max()
-                && level < needed
+                && image.feature_level() < needed
             {
-                let what = if needed == SHARE_GROUPS_SINCE {
-                    "Settings of share groups"
+                let feature = if needed == Feature::ShareGroups.level() {
+                    Feature::ShareGroups
                 } else {
-                    "Retry delays and assignment modes of share groups"
+                    Feature::ShareRetries
                 };
                 return Err(AlterConfigsError::Level {
-                    what,
+                    what: feature.name(),
                     needed,
-                    level,
+                    level: image.feature_level(),
                 });
             }
             new
         }
         ConfigResource::ClientMetrics(_) => subscription::check(&new)?,
     };
-    let (level, needed) = (image.feature_level(), DIRECTORY_STATES_SINCE);
     let cordon = new.get(CORDONED_LOG_DIRS);
-    if level < needed
-        && cordon.is_some_and(|it| !it.is_empty())
-        && cordon != old.get(CORDONED_LOG_DIRS)
-    {
-        let what = "Cordoned log directories";
-        return Err(AlterConfigsError::Level {
-            what,
-            needed,
-            level,
-        });
+    if cordon.is_some_and(|it| !it.is_empty()) && cordon != old.get(CORDONED_LOG_DIRS) {
+        require(image, Feature::DirectoryStates)?;
     }
     let facts = difference(&resource, &old, &new);
     if let ConfigResource::Topic(id) = resource
@@ -287,20 +273,23 @@ fn check_default_policy(
     Ok(())
 }
 
+fn require(image: &MetadataImage, feature: Feature) -> Result<(), AlterConfigsError> {
+    if image.supports(feature) {
+        return Ok(());
+    }
+    Err(AlterConfigsError::Level {
+        what: feature.name(),
+        needed: feature.level(),
+        level: image.feature_level(),
+    })
+}
+
 /// Whether the cluster can do without what a broker is not to have any more.
 fn check_assignments(
     (image, earlier): (&MetadataImage, &[Record]),
     facts: &[Record],
 ) -> Result<(), AlterConfigsError> {
-    let (level, needed) = (image.feature_level(), REASSIGNMENTS_SINCE);
-    if level < needed {
-        let what = "Brokers that are drained or decommissioned";
-        return Err(AlterConfigsError::Level {
-            what,
-            needed,
-            level,
-        });
-    }
+    require(image, Feature::Reassignments)?;
     let mut after = image.clone();
     for facts in [earlier, facts] {
         let _ = after.apply_records(facts);
@@ -372,25 +361,17 @@ fn resolve(
             }
         }
         NamedResource::Group(name) if name.is_empty() => Err(AlterConfigsError::GroupName),
-        NamedResource::Group(name) => match image.feature_level() {
-            level if level < GROUP_CONFIGS_SINCE => Err(AlterConfigsError::Level {
-                what: "Configs of consumer groups",
-                needed: GROUP_CONFIGS_SINCE,
-                level,
-            }),
-            _ => Ok(ConfigResource::Group(name.as_str().into())),
-        },
+        NamedResource::Group(name) => {
+            require(image, Feature::GroupConfigs)?;
+            Ok(ConfigResource::Group(name.as_str().into()))
+        }
         NamedResource::ClientMetrics(name) if name.is_empty() => {
             Err(SubscriptionError::NoName.into())
         }
-        NamedResource::ClientMetrics(name) => match image.feature_level() {
-            level if level < CLIENT_METRICS_SINCE => Err(AlterConfigsError::Level {
-                what: "Subscriptions to clients' metrics",
-                needed: CLIENT_METRICS_SINCE,
-                level,
-            }),
-            _ => Ok(ConfigResource::ClientMetrics(name.as_str().into())),
-        },
+        NamedResource::ClientMetrics(name) => {
+            require(image, Feature::ClientMetrics)?;
+            Ok(ConfigResource::ClientMetrics(name.as_str().into()))
+        }
         NamedResource::Loggers(_) => Err(AlterConfigsError::UnsupportedResource { kind: LOGGERS }),
         NamedResource::Other { kind, .. } => {
             Err(AlterConfigsError::UnsupportedResource { kind: *kind })
@@ -487,7 +468,7 @@ pub(super) fn check_topic_values(
     new: &Overrides,
 ) -> Result<Overrides, TopicConfigError> {
     let mut new = TopicConfig::normalise(new)?;
-    if new.contains_key(BACKUP_EXCLUDE) && image.feature_level() < STAMPS_SINCE {
+    if new.contains_key(BACKUP_EXCLUDE) && !image.supports(Feature::Stamps) {
         return Err(TopicConfigError::ExclusionLevel);
     }
     super::schemas::complete_and_check_topic(image, name, &mut new)?;
@@ -502,16 +483,16 @@ pub(super) fn check_topic_values(
             .topics()
             .by_name(name)
             .is_some_and(|it| image.mirrors().writer_of(it.id()).is_some());
-        let (level, needed) = (
-            image.feature_level(),
-            if is_mirrored {
-                FAILOVER_SINCE
-            } else {
-                REMOTE_SINCE
-            },
-        );
-        if level < needed {
-            return Err(TopicConfigError::TieringLevel { needed, level });
+        let feature = if is_mirrored {
+            Feature::Failover
+        } else {
+            Feature::Remote
+        };
+        if !image.supports(feature) {
+            return Err(TopicConfigError::TieringLevel {
+                needed: feature.level(),
+                level: image.feature_level(),
+            });
         }
         if is_internal(name) {
             return Err(TopicConfigError::TieredInternalTopic);

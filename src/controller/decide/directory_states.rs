@@ -4,7 +4,7 @@
 //! metadata, and the next controller finishes the work.
 
 use ottla_metadata::MetadataImage;
-use ottla_metadata::record::DIRECTORY_STATES_SINCE;
+use ottla_metadata::feature::Feature;
 
 use crate::command::{ChangeBrokerError, ReportDirectories};
 use crate::decide::brokers::{registration, update_partitions};
@@ -24,7 +24,7 @@ pub(super) fn report(
     if let Err(error) = registration(image, *broker, *epoch) {
         return Decision::last(Vec::new(), Err(error));
     }
-    if image.feature_level() < DIRECTORY_STATES_SINCE || image.directory_states(*broker) == states {
+    if !image.supports(Feature::DirectoryStates) || image.directory_states(*broker) == states {
         return Decision::last(Vec::new(), Ok(()));
     }
     let report = [states.to_record(*broker)];

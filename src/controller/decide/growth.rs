@@ -3,8 +3,9 @@
 //! A topic grows only if nobody chose its replication factor, and only until an operator changes that factor.
 
 use ottla_config::{agreement, broker_keys};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{Assignments, BrokerImage, Condition, TopicImage, Vacancy};
-use ottla_metadata::record::{CHECKUPS_SINCE, Record};
+use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
 
 use super::Settings;
@@ -26,7 +27,7 @@ pub(super) fn mark(
     let is_registry = topic.name == schemas::TOPIC
         && topic.configs.iter().any(|(key, _)| key == schemas::MANAGED);
     let is_growing = (is_internal(&topic.name) || is_registry) && !is_chosen && factor < FACTOR;
-    (is_growing && image.feature_level() >= CHECKUPS_SINCE).then(|| {
+    (is_growing && image.supports(Feature::Checkups)).then(|| {
         Condition::Growing {
             topic: id.to_bytes(),
             is_growing,

@@ -7,8 +7,9 @@
 use std::time::Duration;
 
 use ottla_config::{DELETED_TOPIC_RETENTION, Layers, agreement};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::Deletion;
-use ottla_metadata::record::{DeferredMarker, KEPT_TOPICS_SINCE, PartitionChange, Record};
+use ottla_metadata::record::{DeferredMarker, PartitionChange, Record};
 use ottla_metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, is_internal,
 };
@@ -39,9 +40,8 @@ pub(super) fn keep(
         fixed: &settings.fixed,
     };
     let retention = agreement::duration(&layers, image, DELETED_TOPIC_RETENTION).max(at_least);
-    let is_kept = image.feature_level() >= KEPT_TOPICS_SINCE
-        && !retention.is_zero()
-        && !is_internal(&topic.name);
+    let is_kept =
+        image.supports(Feature::KeptTopics) && !retention.is_zero() && !is_internal(&topic.name);
     is_kept.then(|| Record::TopicDeletion {
         id: topic.id.to_bytes(),
         name: topic.name.clone(),

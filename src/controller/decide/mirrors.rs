@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use ottla_metadata::acl::Acl;
 use ottla_metadata::epochs::{self, RaiseError, beginning_in};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{
     Addition, DELETE_PROTECTION, MirrorState, MirroredTopic, Phase, SourceTopic,
 };
-use ottla_metadata::record::{FAILOVER_SINCE, MIRRORS_SINCE, Record, Resource};
+use ottla_metadata::record::{FAILOVER_SINCE, Record, Resource};
 use ottla_metadata::{ConfigResource, MetadataImage, TopicId, TopicImage, is_internal};
 use ottla_storage::time::WallMillis;
 
@@ -75,11 +76,11 @@ impl Plan<'_> {
         UpdateMirror { change, .. }: &UpdateMirror,
         draw: &mut Draw,
     ) -> Result<(), MirrorError> {
-        if self.image.feature_level() < MIRRORS_SINCE {
+        if !self.image.supports(Feature::Mirrors) {
             return Err(MirrorError::Level);
         }
         let is_downgraded =
-            self.image.feature_level() < FAILOVER_SINCE && change.addition != Addition::default();
+            !self.image.supports(Feature::Failover) && change.addition != Addition::default();
         if is_downgraded || change.revision != self.image.mirrors().revision() {
             return Err(MirrorError::Outdated);
         }
@@ -196,7 +197,7 @@ impl Plan<'_> {
         let (id, epoch) = (topic.id(), epoch_above(source)?);
         match (&source.first_state, self.image.mirrors().writer_of(id)) {
             (Some(_), None)
-                if self.image.is_tiered(id) && self.image.feature_level() < FAILOVER_SINCE =>
+                if self.image.is_tiered(id) && !self.image.supports(Feature::Failover) =>
             {
                 return Err(MirrorError::Topic {
                     topic: source.name.clone(),

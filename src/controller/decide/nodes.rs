@@ -1,7 +1,8 @@
 //! Keeps the records of nodes. A record that equals the default is not stored.
 
+use ottla_metadata::feature::Feature;
 use ottla_metadata::node::NodeRecord;
-use ottla_metadata::record::{NODES_SINCE, Record};
+use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage};
 
 use crate::command::{AlterNodes, NodeError};
@@ -32,7 +33,7 @@ fn facts(
             Vec::from_iter(features::first_level(settings, image, founders.clone()))
         }
         _ if image.feature_level() == 0 => return Err(NodeError::NotBegun),
-        _ if image.feature_level() < NODES_SINCE => return Err(NodeError::Level),
+        _ if !image.supports(Feature::Nodes) => return Err(NodeError::Level),
         AlterNodes::Describe(node, value) => describe(image, *node, value)?,
         AlterNodes::Reserve(above, value) => {
             let node = unused_id(image, *above).ok_or(NodeError::NoIdLeft)?;

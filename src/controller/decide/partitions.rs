@@ -15,10 +15,11 @@
 mod handover;
 
 use ottla_config::MinInsyncReplicas;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::ids::{DIRECTORY_UNASSIGNED, Location};
 use ottla_metadata::image::Ailment;
 use ottla_metadata::image::{Assignments, RecoveryState};
-use ottla_metadata::record::{PartitionChange, REPAIR_SINCE};
+use ottla_metadata::record::PartitionChange;
 use ottla_metadata::{
     BrokerId, BrokerImage, MetadataImage, PartitionImage, PartitionIndex, TopicId, TopicImage,
     is_internal,
@@ -102,7 +103,7 @@ impl<'a> Candidates<'a> {
     }
 
     fn can_describe_logs(self) -> bool {
-        self.image.feature_level() >= REPAIR_SINCE
+        self.image.supports(Feature::Repair)
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::record::REASSIGNMENTS_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex};
 
 use crate::command::{AlterReassignments, OperationTooLarge, ReassignError, Reassignment};
@@ -73,9 +73,11 @@ fn alter_one(
     wanted: &Reassignment,
     allows_other_factor: bool,
 ) -> Result<Option<Facts>, ReassignError> {
-    let (level, since) = (image.feature_level(), REASSIGNMENTS_SINCE);
-    if level < since {
-        return Err(ReassignError::Level { level, since });
+    if !image.supports(Feature::Reassignments) {
+        return Err(ReassignError::Level {
+            level: image.feature_level(),
+            since: Feature::Reassignments.level(),
+        });
     }
     let found = image
         .topics()

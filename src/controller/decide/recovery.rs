@@ -12,8 +12,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_config::topic_keys;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::ranking::{self, Candidate};
-use ottla_metadata::record::{REPAIR_SINCE, Record};
+use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
 use ottla_storage::ids::LeaderEpoch;
 
@@ -201,7 +202,7 @@ pub(super) fn recover(
 ) -> Decision<()> {
     let mut records = Vec::new();
     let mut seen = BTreeSet::new();
-    let is_possible = image.feature_level() >= REPAIR_SINCE;
+    let is_possible = image.supports(Feature::Repair);
     for logs in command.partitions.iter().filter(|_| is_possible) {
         let topic = image.topics().by_id(logs.topic);
         let found = topic.and_then(|topic| Some((topic, topic.partition(logs.partition)?)));
@@ -236,7 +237,7 @@ fn choose(
     image: &MetadataImage,
     command: &ElectReplica,
 ) -> Result<(Vec<Record>, LeaderEpoch), ElectReplicaError> {
-    if image.feature_level() < REPAIR_SINCE {
+    if !image.supports(Feature::Repair) {
         return Err(ElectReplicaError::Level(image.feature_level()));
     }
     let topic = image.topics().by_name(&command.topic);

@@ -6,8 +6,9 @@
 mod history;
 mod restore;
 
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::Phase;
-use ottla_metadata::record::{REMOTE_SINCE, Record, STAMPS_SINCE};
+use ottla_metadata::record::Record;
 use ottla_metadata::remote::{LogChange, RemoteChange, RemoteLog, RemoteStore};
 use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
 
@@ -32,7 +33,7 @@ fn facts(
     change: &RemoteChange,
     draw: &mut Draw,
 ) -> Result<Vec<Record>, RemoteError> {
-    if image.feature_level() < REMOTE_SINCE {
+    if !image.supports(Feature::Remote) {
         return Err(RemoteError::Level);
     }
     let mut store = image.remote().store().cloned().unwrap_or_default();
@@ -136,7 +137,7 @@ fn facts(
                 value: None,
             }));
         }
-        _ if image.feature_level() < STAMPS_SINCE => return Err(RemoteError::StampsLevel),
+        _ if !image.supports(Feature::Stamps) => return Err(RemoteError::StampsLevel),
         RemoteChange::Stamp { base, next } => return history::stamp(image, *base, *next),
         RemoteChange::Overtake(partitions) => return Ok(history::overtake(image, partitions)),
         RemoteChange::Attach {

@@ -2,7 +2,7 @@
 
 use ottla_config::registry::is_topic_setting;
 use ottla_config::{TopicConfigError, topic_keys};
-use ottla_metadata::record::SCHEMAS_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::schemas::is_managed;
 use ottla_metadata::{MetadataImage, Overrides};
 
@@ -12,7 +12,7 @@ pub(super) fn complete_and_check_topic(
     name: &str,
     new: &mut Overrides,
 ) -> Result<(), TopicConfigError> {
-    if image.feature_level() < SCHEMAS_SINCE
+    if !image.supports(Feature::Schemas)
         && let Some(key) = new.keys().find(|key| is_topic_setting(key))
     {
         return Err(TopicConfigError::SchemasLevel { key: key.clone() });

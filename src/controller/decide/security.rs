@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_metadata::credential::ScramHash;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
-use ottla_metadata::record::{Record, SECURITY_SINCE};
+use ottla_metadata::record::Record;
 use ottla_metadata::{ConfigResource, MetadataImage};
 
 use crate::command::{AlterCredentials, AlterQuotas, SecurityError};
@@ -14,8 +15,8 @@ use crate::decide::{Decision, mirrors};
 fn check_level(image: &MetadataImage) -> Result<(), SecurityError> {
     match image.feature_level() {
         0 => Err(SecurityError::Incomplete),
-        level if level < SECURITY_SINCE => Err(SecurityError::Level(level)),
-        _ => Ok(()),
+        level if Feature::Security.exists_at(level) => Ok(()),
+        level => Err(SecurityError::Level(level)),
     }
 }
 

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 
 use ottla_balance::{Extent, Movable, Place, Room, plan};
 use ottla_config::{Layers, broker_keys};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{Assignments, Vacancy};
-use ottla_metadata::record::{REASSIGNMENTS_SINCE, Record};
+use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
 
 use crate::command::{AlterConfigsError, LogSizes};
@@ -97,7 +98,7 @@ fn moves<'a>(
             .is_some_and(|place| place.room == Room::Leaving)
     };
     let is_due = extent == Extent::Even || places.keys().any(leaves);
-    if image.feature_level() < REASSIGNMENTS_SINCE || !is_due {
+    if !image.supports(Feature::Reassignments) || !is_due {
         return Ok(Vec::new());
     }
     let (mut all, mut topics) = (Vec::new(), Vec::new());

@@ -8,13 +8,11 @@ use std::sync::Arc;
 
 use ottla_storage::time::WallMillis;
 
+use crate::feature::Feature;
 use crate::image::{
     ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, MirrorsImage, Stamp,
 };
-use crate::record::{
-    CHECKUPS_SINCE, DIRECTORY_STATES_SINCE, Entry, FAILOVER_SINCE, FEATURE, FEATURE_MAX,
-    MIRRORS_SINCE, REMOTE_SINCE, REPAIR_SINCE, Record, Resource, STAMPS_SINCE,
-};
+use crate::record::{Entry, FEATURE, FEATURE_MAX, Record, Resource};
 use crate::remote::{StoreHistory, TIERING};
 use crate::{ImageVersion, TopicId};
 
@@ -326,25 +324,26 @@ impl MetadataImage {
         if name == FEATURE && level > FEATURE_MAX {
             return Err(RecordError::Upgrade(level));
         }
-        if name == FEATURE && level < REPAIR_SINCE && self.feature_level() >= REPAIR_SINCE {
+        let lacks = |feature: Feature| name == FEATURE && !feature.exists_at(level);
+        if lacks(Feature::Repair) && self.supports(Feature::Repair) {
             self.topics.forget_unclean_epochs()?;
         }
-        if name == FEATURE && level < DIRECTORY_STATES_SINCE {
+        if lacks(Feature::DirectoryStates) {
             self.directory_states = DirectoryStatesImage::default();
         }
-        if name == FEATURE && level < FAILOVER_SINCE {
+        if lacks(Feature::Failover) {
             self.mirrors.forget_histories();
         }
-        if name == FEATURE && level < STAMPS_SINCE {
+        if lacks(Feature::Stamps) {
             self.remote.set_history(&StoreHistory::default());
         }
-        if name == FEATURE && level < CHECKUPS_SINCE {
+        if lacks(Feature::Checkups) {
             self.conditions = Arc::default();
         }
-        if name == FEATURE && level < MIRRORS_SINCE {
+        if lacks(Feature::Mirrors) {
             self.mirrors = MirrorsImage::default();
         }
-        if name == FEATURE && level < REMOTE_SINCE {
+        if lacks(Feature::Remote) {
             self.remote = super::RemoteImage::default();
         }
         self.features.insert(name.to_owned(), level);

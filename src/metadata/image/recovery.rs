@@ -11,10 +11,11 @@ use std::time::Duration;
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use ottla_storage::time::WallMillis;
 
+use crate::feature::Feature;
 use crate::ids::{DIRECTORY_UNASSIGNED, Incarnation, Location};
 use crate::image::{ASSIGNMENTS, Assignments, MetadataImage, Rejection, TopicImage};
 use crate::node::Seat;
-use crate::record::{FEATURE, NODES_SINCE, PartitionState, Record, Resource};
+use crate::record::{FEATURE, PartitionState, Record, Resource};
 use crate::remote::GENERATION_MARGIN;
 use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, epochs, is_internal};
 
@@ -134,7 +135,7 @@ impl MetadataImage {
         }
         records.push(Record::FeatureLevel {
             name: FEATURE.to_owned(),
-            level: self.feature_level().max(NODES_SINCE),
+            level: self.feature_level().max(Feature::Nodes.level()),
         });
         for topic in self.topics.iter() {
             let must_be_compacted =

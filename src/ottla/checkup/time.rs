@@ -12,7 +12,7 @@ use super::calendar::{Reading, Verdict, WAIT};
 use super::{Checkups, Reporter, live_nodes};
 use crate::findings::FindingsFile;
 use crate::metadata::BrokerId;
-use crate::metadata::record::CHECKUPS_SINCE;
+use crate::metadata::feature::Feature;
 use crate::task;
 use crate::telemetry::clock::{self, Jumps};
 use crate::telemetry::problems::{Code, Problem};
@@ -79,7 +79,7 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
             || Duration::from_millis(confirmed_ms.abs_diff(last.confirmed_ms)) >= STORE_EVERY;
         if is_due
             && verdict == Verdict::Confirmed
-            && broker.metadata.load().feature_level() >= CHECKUPS_SINCE
+            && broker.metadata.load().supports(Feature::Checkups)
         {
             to_store.send_replace(Stored {
                 confirmed_ms,
@@ -105,11 +105,11 @@ fn readings(checkups: &Checkups) -> Vec<Option<Reading>> {
         .filter(|id| *id != checkups.broker.id);
     // An older release never tells its time.
     let may_be_older = |id| {
-        (1..CHECKUPS_SINCE).contains(&image.feature_level())
+        image.needs_upgrade_for(Feature::Checkups)
             && image
                 .brokers()
                 .find(id)
-                .is_none_or(|it| it.feature.max < CHECKUPS_SINCE)
+                .is_none_or(|it| !Feature::Checkups.exists_at(it.feature.max))
     };
     let links = checkups.links();
     let others = others.filter(|id| links.reading(*id).is_some() || !may_be_older(*id));

@@ -16,8 +16,9 @@ use super::{group_settings, history, origin, schemas, topics};
 use crate::clock;
 use crate::controller::decide::check_name;
 use crate::metadata::MetadataImage;
+use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirrorState, SourceSecret};
-use crate::metadata::record::{FAILOVER_SINCE, Record};
+use crate::metadata::record::Record;
 use crate::telemetry::listing::listed;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -313,7 +314,7 @@ fn replaced<'i>(
             .topics_of(name)
             .any(|(id, it)| it.is_read_only() && image.topics().by_id(id).is_some());
     ensure!(
-        is_reversal && is_over && image.feature_level() >= FAILOVER_SINCE,
+        is_reversal && is_over && image.supports(Feature::Failover),
         "a mirror named {name} already exists: change it with `ottla mirror alter`, delete it if it is promoted, or choose another name"
     );
     Ok(Some(old))

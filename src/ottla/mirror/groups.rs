@@ -20,7 +20,7 @@ use super::local::Local;
 use super::source::explained;
 use super::sync::Syncer;
 use crate::config::{agreement, broker_keys};
-use crate::metadata::record::SHARE_GROUPS_SINCE;
+use crate::metadata::feature::Feature;
 use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::list_groups::ListGroupsRequest;
@@ -250,7 +250,7 @@ impl Groups {
         let (mut moved, mut ahead, mut failed) =
             (Vec::new(), Vec::new(), BTreeMap::<String, Vec<_>>::new());
         for (name, group) in self.0.iter().filter(|(_, it)| it.is_about(bounds)) {
-            if group.is_shared && image.feature_level() < SHARE_GROUPS_SINCE {
+            if group.is_shared && !image.supports(Feature::ShareGroups) {
                 status.notes.push(format!(
                     "the share group {name} is not copied: run `ottla cluster upgrade`"
                 ));

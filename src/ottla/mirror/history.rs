@@ -3,8 +3,8 @@
 use ottla_client::mirror::SincePromotion;
 
 use super::local::topics_of;
+use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Addition, Mirror, MirrorHistory, PromotedTopic, follows_source};
-use crate::metadata::record::FAILOVER_SINCE;
 use crate::metadata::{ConfigResource, MetadataImage, Overrides, TopicId};
 use crate::wire::Uuid;
 
@@ -31,7 +31,7 @@ pub(super) fn of(image: &MetadataImage, name: &str) -> MirrorHistory {
 
 /// The part of a change that stores `history`, if that is necessary and possible.
 pub(super) fn stored(image: &MetadataImage, name: &str, history: MirrorHistory) -> Addition {
-    let is_due = image.feature_level() >= FAILOVER_SINCE
+    let is_due = image.supports(Feature::Failover)
         && image
             .mirrors()
             .history(name)

@@ -13,10 +13,10 @@ use super::sync::Syncer;
 use super::{history, promote, verify};
 use crate::controller::command::MirrorError;
 use crate::metadata::MetadataImage;
+use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{
     Mirror, MirrorChange, MirrorOptions, MirrorState, Phase, SourceSecret,
 };
-use crate::metadata::record::MIRRORS_SINCE;
 
 /// The largest order. Most of it is stored in the metadata.
 const ORDER_BYTES_MAX: usize = 4 << 20;
@@ -27,10 +27,7 @@ pub(super) async fn carry_out(
     action: &str,
     order: &[u8],
 ) -> Result<Receipt> {
-    ensure!(
-        local.image().feature_level() >= MIRRORS_SINCE,
-        MirrorError::Level
-    );
+    ensure!(local.image().supports(Feature::Mirrors), MirrorError::Level);
     ensure!(
         order.len() <= ORDER_BYTES_MAX,
         "the options and the TLS stores of a mirror may take {ORDER_BYTES_MAX} bytes at most"

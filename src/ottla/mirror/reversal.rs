@@ -21,8 +21,8 @@ use super::{freeze, groups, origin};
 use crate::broker::apply::topic_config;
 use crate::clock;
 use crate::config::{TopicConfig, topic_keys};
+use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{MirroredTopic, Phase, Promotion, Reversal};
-use crate::metadata::record::FAILOVER_SINCE;
 use crate::metadata::{MetadataImage, PartitionIndex, TopicId, TopicImage};
 
 /// The phase of a topic between the start of its reversal and the cut.
@@ -318,7 +318,7 @@ impl Plan {
         let state = first_state(sync.name, source, promotion.at_ms, reversal);
         match pair.obstacle(sync.local, logs, &self.shared_ends, &state) {
             Some(obstacle @ (Obstacle::Compacted | Obstacle::MissedDeletes))
-                if image.feature_level() < FAILOVER_SINCE =>
+                if !image.supports(Feature::Failover) =>
             {
                 sync.status.notes.push(format!(
                     "topic {name} may stop, because {obstacle}: save what you need, and delete the \
@@ -340,7 +340,7 @@ impl Plan {
     ) -> Result<()> {
         let name = own.name().to_string();
         ensure!(
-            image.feature_level() >= FAILOVER_SINCE,
+            image.supports(Feature::Failover),
             "topic {name} cannot be reversed in place, because {obstacle}: run \
              `ottla cluster upgrade`, so that the reversal can keep it restorable, or save what \
              you need and delete the local topic"
@@ -402,7 +402,7 @@ impl Plan {
                 .any(|key| early_there.contains(&key))
                 .then_some(Obstacle::LacksStart);
             match lacks_start.or_else(|| obstacle_to_cut(local, own, state, promotion)) {
-                Some(obstacle) if image.feature_level() >= FAILOVER_SINCE => {
+                Some(obstacle) if image.supports(Feature::Failover) => {
                     self.keep(&image, own, obstacle)?;
                     replaced.insert(own.id());
                 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::config::{Layers, Tiering, broker_keys, registry, topic_keys};
+use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{follows_source, is_about_tiering};
-use crate::metadata::record::{FAILOVER_SINCE, SCHEMAS_SINCE};
 use crate::metadata::remote::TIERING;
 use crate::metadata::{MetadataImage, Overrides};
 
@@ -87,7 +87,7 @@ impl Target<'_> {
                 ));
                 continue;
             };
-            if registry::is_topic_setting(key) && self.image.feature_level() < SCHEMAS_SINCE {
+            if registry::is_topic_setting(key) && !self.image.supports(Feature::Schemas) {
                 note(format!(
                     "{key}={value} is not copied until you run `ottla cluster upgrade`"
                 ));
@@ -134,7 +134,7 @@ impl Target<'_> {
         {
             Some("set remote.storage.url to tier it here too")
         } else {
-            (self.image.feature_level() < FAILOVER_SINCE)
+            (!self.image.supports(Feature::Failover))
                 .then_some("run `ottla cluster upgrade` to tier it here too")
         }
     }

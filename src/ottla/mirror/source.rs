@@ -14,6 +14,7 @@ use super::settings::{Described, Setting};
 use crate::broker::Broker;
 use crate::config::ConfigSource;
 use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
+use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Mirror, MirrorOptions};
 use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use crate::metadata::record::FAILOVER_SINCE;
@@ -47,8 +48,7 @@ impl Source {
                 .map_err(|expected| anyhow!("the source {it}: {expected}"))
         });
         ensure!(
-            !mirror.secret.is_version_2()
-                || broker.metadata.load().feature_level() >= FAILOVER_SINCE,
+            !mirror.secret.is_version_2() || broker.metadata.load().supports(Feature::Failover),
             "references to secrets and OAUTHBEARER need feature level {FAILOVER_SINCE}: upgrade all nodes, and run `ottla cluster upgrade`"
         );
         let allowlist = Allowlist::of(&broker.config.values);

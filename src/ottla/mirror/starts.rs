@@ -18,8 +18,8 @@ use super::sync::Syncer;
 use super::topics::is_same_topic;
 use crate::clock;
 use crate::config::topic_keys;
+use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Addition, MirrorChange, Phase};
-use crate::metadata::record::FAILOVER_SINCE;
 use crate::metadata::{MetadataImage, TopicId};
 
 /// A new leader at the source can show records again that the old one had deleted, until its next check of the retention. Kafka checks
@@ -143,7 +143,7 @@ impl Syncer<'_> {
         phase: &Phase,
     ) -> Result<()> {
         let image = self.local.image();
-        if ids.is_empty() || image.feature_level() < FAILOVER_SINCE {
+        if ids.is_empty() || !image.supports(Feature::Failover) {
             return Ok(());
         }
         let names: Vec<_> = ids

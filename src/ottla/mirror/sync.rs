@@ -25,8 +25,8 @@ use super::topics::{self, Comparison, is_same_topic};
 use super::{aborts, history, schemas};
 use crate::broker::apply::topic_config;
 use crate::clock;
+use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop};
-use crate::metadata::record::FAILOVER_SINCE;
 use crate::metadata::{MetadataImage, TopicId};
 
 /// The first pause after a round with a problem, or with offsets beyond the first copy of the records. It doubles up to the sync interval.
@@ -241,7 +241,7 @@ impl<'a> Syncer<'a> {
                 missed.last
             );
             let is_open = !missed.is_accepted
-                && image.feature_level() >= FAILOVER_SINCE
+                && image.supports(Feature::Failover)
                 && image.mirrors().writer_of(topic.id()).is_some();
             let way_out = if is_open {
                 "; accept that with `ottla mirror resume`"

@@ -19,8 +19,8 @@ use crate::config::security::PasswordSource;
 use crate::config::{Secret, SecurityConfig};
 use crate::metadata::MetadataImage;
 use crate::metadata::credential::ScramHash;
+use crate::metadata::feature::Feature;
 use crate::metadata::image::{HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
-use crate::metadata::record::SECURITY_SINCE;
 use crate::security::scram::{ITERATIONS, SaltedPassword};
 use crate::security::{files, nonce, principal};
 use crate::wire::messages::alter_user_scram_credentials::{
@@ -63,7 +63,7 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
                     return;
                 };
                 let mut pause = PAUSE;
-                if image.feature_level() >= SECURITY_SINCE {
+                if image.supports(Feature::Security) {
                     let connection = ConnectionContext::of_node(next.principal);
                     Dispatcher::new(broker.clone(), core.clone(), connection)
                         .ask(&next.request)
@@ -86,7 +86,7 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
     };
     let thread = std::thread::Builder::new().name("first-users".to_owned());
     thread.spawn(run).map_err(StartError::Thread)?;
-    if image.feature_level() >= SECURITY_SINCE {
+    if image.supports(Feature::Security) {
         quorum.wait_at_most(PATIENCE, async { drop(is_created.await) });
     }
     Ok(())

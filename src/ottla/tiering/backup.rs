@@ -28,7 +28,7 @@ use super::steps::{self, parsed};
 use super::{Agent, aside, local, status};
 use crate::clock;
 use crate::config::agreement;
-use crate::metadata::record::SCHEMAS_SINCE;
+use crate::metadata::feature::Feature;
 use crate::metadata::remote::{RemoteChange, RemoteLog};
 use crate::metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TRANSACTION_TOPIC, TopicImage, schemas,
@@ -132,7 +132,7 @@ impl Attempt<'_> {
         let coordinators = self.ask(Step::Hold).await?.coordinators;
         self.ask(Step::Cut { is_internal: true }).await?;
         self.ask(Step::Cut { is_internal: false }).await?;
-        if first.feature_level() >= SCHEMAS_SINCE
+        if first.supports(Feature::Schemas)
             && agent.image().topics().by_name(schemas::TOPIC).is_some()
         {
             self.ask(Step::CutSchemas).await?;

@@ -16,7 +16,7 @@ use crate::clock;
 use crate::config::NodeConfig;
 use crate::controller::command::RemoteError;
 use crate::metadata::MetadataImage;
-use crate::metadata::record::{REMOTE_SINCE, STAMPS_SINCE};
+use crate::metadata::feature::Feature;
 use crate::metadata::remote::RemoteChange;
 
 /// The file in each data directory that names the store which has passed its check.
@@ -149,12 +149,12 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
             Ok(())
         };
     }
-    if image.feature_level() < REMOTE_SINCE {
+    if !image.supports(Feature::Remote) {
         // A new cluster raises its level by itself, once all of its nodes are there.
         return Err(unless_starting(RemoteError::Level));
     }
     let store = image.remote().store().cloned().unwrap_or_default();
-    let is_recovered = store.is_held && image.feature_level() >= STAMPS_SINCE;
+    let is_recovered = store.is_held && image.supports(Feature::Stamps);
     match &store.id {
         None if is_recovered => prefix::find(agent).await?,
         None => prefix::claim(agent, candidate.get_or_insert_with(prefix::new_id).clone()).await?,

@@ -11,7 +11,7 @@ use super::connection::Connection;
 use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, local};
-use crate::metadata::record::STAMPS_SINCE;
+use crate::metadata::feature::Feature;
 use crate::metadata::remote::RemoteChange;
 use crate::metadata::{BrokerEpoch, BrokerId};
 
@@ -67,7 +67,7 @@ impl Agent {
         let others = || {
             image.brokers().iter().filter(|it| {
                 it.id != self.broker.id
-                    && it.feature.max >= STAMPS_SINCE
+                    && Feature::Stamps.exists_at(it.feature.max)
                     && image.lost_brokers().all(|id| id != it.id)
             })
         };

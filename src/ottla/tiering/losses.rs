@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::steps::{Step, parsed};
 use super::{Agent, REPORT_EVERY};
 use crate::findings::FindingsFile;
-use crate::metadata::record::STAMPS_SINCE;
+use crate::metadata::feature::Feature;
 use crate::metadata::{PartitionIndex, TopicId};
 use crate::replica::ReplicaKey;
 
@@ -58,9 +58,7 @@ pub(super) async fn load(agent: Rc<Agent>) -> impl Future<Output = ()> {
     async move {
         loop {
             tokio::time::sleep(REPORT_EVERY / 4).await;
-            if *agent.losses.0.borrow() != file.saved
-                && agent.image().feature_level() >= STAMPS_SINCE
-            {
+            if *agent.losses.0.borrow() != file.saved && agent.image().supports(Feature::Stamps) {
                 let current = agent.losses.0.borrow().clone();
                 file.save(current).await;
             }

@@ -23,7 +23,7 @@ use super::{Agent, backup, local, prefix, restore, sweeps, verification};
 use crate::clock;
 use crate::controller::command::RemoteError;
 use crate::duty::broker_in_charge;
-use crate::metadata::record::{REMOTE_SINCE, STAMPS_SINCE};
+use crate::metadata::feature::Feature;
 use crate::task;
 use crate::telemetry::listing::sentences;
 
@@ -132,7 +132,7 @@ impl Scheduler {
 }
 
 pub(super) async fn pass_order(agent: &Agent, action: String) -> Result<Vec<u8>> {
-    if agent.image().feature_level() < REMOTE_SINCE {
+    if !agent.image().supports(Feature::Remote) {
         return Err(local(RemoteError::Level));
     }
     let in_charge = broker_in_charge(&agent.image());
@@ -287,7 +287,7 @@ fn is_due(agent: &Agent, work: &Work, interval: Duration) -> bool {
         config.backup.is_enabled
             && past.last().is_none_or(has_passed)
             && (!backup::awaits_copies(&image)
-                || (clock::uptime() > interval && image.feature_level() >= STAMPS_SINCE))
+                || (clock::uptime() > interval && image.supports(Feature::Stamps)))
     } else {
         // A sweep would delete the uploads of a failed backup, on which the next attempt can build.
         let is_put_off = agent.problems.of(Subject::Backup).is_some()
@@ -375,7 +375,7 @@ async fn back_up(agent: &Agent, work: Work) -> Job {
             .collect(),
     };
     // The cluster keeps trying for a complete backup, but stores only one partial backup in each interval.
-    let may_be_partial = agent.image().feature_level() >= STAMPS_SINCE
+    let may_be_partial = agent.image().supports(Feature::Stamps)
         && !(work == Work::PeriodicBackup && scheduler.has_fresh_partial(config.interval));
     scheduler.is_backing_up.set(true);
     let made = backup::make(agent, &anew, may_be_partial).await;
@@ -418,7 +418,7 @@ async fn back_up(agent: &Agent, work: Work) -> Job {
 }
 
 async fn act(agent: &Agent, action: Action) -> Result<Receipt> {
-    if agent.image().feature_level() < STAMPS_SINCE {
+    if !agent.image().supports(Feature::Stamps) {
         return Err(local(RemoteError::StampsLevel));
     }
     match action {

@@ -11,7 +11,7 @@ use super::steps::{Step, parsed};
 use super::{Agent, sweeps};
 use crate::duty::broker_in_charge;
 use crate::metadata::BrokerId;
-use crate::metadata::record::REMOTE_SINCE;
+use crate::metadata::feature::Feature;
 use crate::metadata::remote::BackupRef;
 
 const fn info(backup: &BackupRef) -> BackupInfo {
@@ -113,7 +113,7 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
 /// The status of the broker in charge, with what every other broker does.
 pub(super) async fn of_cluster(agent: &Agent) -> RemoteStatus {
     let (mut status, ids) = (of_broker(agent), agent.live_brokers());
-    if agent.image().feature_level() < REMOTE_SINCE {
+    if !agent.image().supports(Feature::Remote) {
         return status;
     }
     let (mut brokers, mut jobs, mut silent_brokers) = (Vec::new(), Vec::new(), Vec::new());

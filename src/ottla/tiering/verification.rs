@@ -18,7 +18,7 @@ use super::losses::key_of;
 use super::{Agent, local, sweeps, transfers, unreadable};
 use crate::clock;
 use crate::findings::FindingsFile;
-use crate::metadata::record::STAMPS_SINCE;
+use crate::metadata::feature::Feature;
 use crate::throttle::Throttle;
 
 const FILE: &str = "verification.json";
@@ -211,7 +211,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
             ended_ms: ended_ms.get(),
             after: after.map(|it| it.to_string()),
         };
-        if pass != Pass::default() && agent.image().feature_level() >= STAMPS_SINCE {
+        if pass != Pass::default() && agent.image().supports(Feature::Stamps) {
             file.save(BTreeMap::from([(KEY.to_owned(), pass)])).await;
         }
     }

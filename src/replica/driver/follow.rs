@@ -4,7 +4,7 @@
 //!   Anything else is an answer to an older question.
 //! - What can't be appended stays away from the log; whoever fetches sees that nothing moved, and pauses.
 
-use ottla_metadata::record::CHECKUPS_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_storage::Offset;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError, WriteError};
 use ottla_storage::time::MonoMillis;
@@ -96,7 +96,8 @@ impl Driver {
 
     /// R12: whether a replica is in sync only with all records that its leader retains. A tiered one may leave them to the store.
     pub(super) fn shares_start(&self) -> bool {
-        self.directories.feature_level() >= CHECKUPS_SINCE && !self.core.policy().is_tiered
+        Feature::Checkups.exists_at(self.directories.feature_level())
+            && !self.core.policy().is_tiered
     }
 
     /// A log that was never written is as good as an empty one, until the leader has something for it: then it is made, and

@@ -9,7 +9,8 @@ use ottla::config::{NodeConfig, Sources};
 use ottla::controller::command::RemoteError;
 use ottla::controller::decide::{Draw, decide};
 use ottla::controller::{Command, Outcome, Sessions, Settings};
-use ottla::metadata::record::{FEATURE, Record, STAMPS_SINCE};
+use ottla::metadata::feature::Feature;
+use ottla::metadata::record::{FEATURE, Record};
 use ottla::metadata::remote::{LogChange, RemoteChange, RemoteLog, RemoteStore};
 use ottla::metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicId};
 use ottla_remote::name::Directory;
@@ -144,7 +145,7 @@ impl World {
         cluster.apply(&[
             Record::FeatureLevel {
                 name: FEATURE.to_owned(),
-                level: STAMPS_SINCE,
+                level: Feature::Stamps.level(),
             },
             Record::of_store(RemoteStore::default()),
         ]);

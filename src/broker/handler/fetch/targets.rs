@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_metadata::record::REASSIGNMENTS_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, TopicImage};
 use ottla_replica::Replica;
 use ottla_replica::throttle::{Side, Throttle};
@@ -76,7 +76,7 @@ impl Admitted {
         // Older releases send consumers back from a follower.
         let sends_nearby = cx.broker.config.broker.reads_nearby
             && !rack.is_empty()
-            && image.feature_level() >= REASSIGNMENTS_SINCE;
+            && image.supports(Feature::Reassignments);
         let find = |place: Place, key: &PartitionKey, ask: &PartitionAsk| {
             let named = match &key.topic {
                 TopicKey::Name(name) => Named::Name(name),

@@ -6,7 +6,8 @@
 use std::iter::{Chain, Once, once};
 use std::option;
 
-use ottla_metadata::record::{HANDOVERS_SINCE, PartitionChange, Record};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::record::{PartitionChange, Record};
 use ottla_metadata::{BrokerId, TopicId};
 
 use super::PartitionUpdate;
@@ -56,7 +57,7 @@ impl PartitionUpdate<'_> {
         let directory = self.directory_of(leader)?;
         let is_running = !registration.is_fenced && self.candidates.leaving != Some(leader);
         let has_log = self.replicas.contains(&leader) && registration.is_online(directory);
-        let can_hand_over = image.feature_level() >= HANDOVERS_SINCE;
+        let can_hand_over = image.supports(Feature::Handovers);
         (is_running && has_log && can_hand_over).then_some(leader)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_metadata::record::SHARE_RETRIES_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{MetadataImage, TopicId};
 
 use super::{ShareFact, ShareGroup, ShareOffsets, SharePartition};
@@ -75,8 +75,7 @@ impl ShareGroup {
     ) {
         let logged = self.partitions.entry(of).or_default();
         let had_supplement = logged.has_supplement();
-        let (snapshot, supplement) =
-            logged.plan(state, image.feature_level() >= SHARE_RETRIES_SINCE);
+        let (snapshot, supplement) = logged.plan(state, image.supports(Feature::ShareRetries));
         if snapshot.is_some() {
             self.write(ShareFact::Partition(of, snapshot), fx);
         }
@@ -92,7 +91,7 @@ impl ShareGroup {
         image: &MetadataImage,
         outcomes: &mut Vec<(GroupId, Effects)>,
     ) {
-        if (1..SHARE_RETRIES_SINCE).contains(&image.feature_level()) {
+        if image.needs_upgrade_for(Feature::ShareRetries) {
             let supplemented = self.partitions.iter().filter(|it| it.1.has_supplement());
             let states: Vec<_> = supplemented.map(|(of, it)| (*of, it.current())).collect();
             for (of, state) in states {

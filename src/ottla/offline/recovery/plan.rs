@@ -10,10 +10,9 @@ use ottla_storage::time::WallMillis;
 
 use super::error::RecoveryError;
 use crate::controller::decide::check_name;
+use crate::metadata::feature::Feature;
 use crate::metadata::image::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
-use crate::metadata::record::{
-    FEATURE, FEATURE_MAX, MIRRORS_SINCE, NODES_SINCE, Record, STAMPS_SINCE,
-};
+use crate::metadata::record::{FEATURE, FEATURE_MAX, MIRRORS_SINCE, NODES_SINCE, Record};
 use crate::metadata::remote::RemoteStore;
 use crate::metadata::{
     BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId, is_internal,
@@ -105,7 +104,7 @@ pub(super) fn hold_store(
     old: &MetadataImage,
     new: &mut MetadataImage,
 ) -> Result<&'static str, RecoveryError> {
-    if old.remote().store().is_some() || (1..STAMPS_SINCE).contains(&old.feature_level()) {
+    if old.remote().store().is_some() || old.needs_upgrade_for(Feature::Stamps) {
         return Ok(
             "the object store may have records and backups that this metadata does not know. After \
              the start, follow `ottla remote status`.",
@@ -113,7 +112,7 @@ pub(super) fn hold_store(
     }
     let level = Record::FeatureLevel {
         name: FEATURE.to_owned(),
-        level: new.feature_level().max(STAMPS_SINCE),
+        level: new.feature_level().max(Feature::Stamps.level()),
     };
     new.apply_records(&[
         level,

@@ -8,9 +8,10 @@ use anyhow::{Context as _, Result};
 use ottla_remote::backup::Backup;
 
 use crate::config::{Layers, StaticConfig, agreement, broker_keys};
+use crate::metadata::feature::Feature;
 use crate::metadata::image::{COUNTER_MARGIN, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
 use crate::metadata::mirror::PRODUCER_ID_MARGIN;
-use crate::metadata::record::{FAILOVER_SINCE, PartitionState, REMOTE_SINCE, Record, Resource};
+use crate::metadata::record::{PartitionState, Record, Resource};
 use crate::metadata::{MetadataImage, Overrides, epochs, is_internal};
 use crate::offline::import::image::{at_level, awaited_broker, leaderless};
 use crate::offline::mirrors;
@@ -87,7 +88,12 @@ impl Plan<'_> {
             next: after_promotions.max(after_recoveries),
         });
 
-        let mut image = at_level(records.iter().map(level_of).fold(REMOTE_SINCE, u16::max));
+        let mut image = at_level(
+            records
+                .iter()
+                .map(level_of)
+                .fold(Feature::Remote.level(), u16::max),
+        );
         image.apply_records(&records).context(CONTRADICTION)?;
         let mut records = self.backup.inheritance(&image, self.url, self.generation);
         records.extend(
@@ -182,11 +188,11 @@ impl Plan<'_> {
 /// The feature level that a restored cluster needs for this record.
 fn level_of(record: &Record) -> u16 {
     match record {
-        Record::MirrorHistory { .. } => FAILOVER_SINCE,
+        Record::MirrorHistory { .. } => Feature::Failover.level(),
         Record::Mirror {
             value: Some(it), ..
-        } if it.secret.is_version_2() => FAILOVER_SINCE,
-        _ => REMOTE_SINCE,
+        } if it.secret.is_version_2() => Feature::Failover.level(),
+        _ => Feature::Remote.level(),
     }
 }
 

@@ -8,8 +8,8 @@ use ottla_raft::{Metrics, NodeId};
 use super::Keeper;
 use crate::controller::command::{AlterNodes, NodeError};
 use crate::controller::{ControllerError, ControllerHandle};
+use crate::metadata::feature::Feature;
 use crate::metadata::node::{NodeRecord, Seat};
-use crate::metadata::record::NODES_SINCE;
 use crate::metadata::{BrokerId, Publisher};
 use crate::quorum::application::Applicant;
 use crate::quorum::node_id;
@@ -58,7 +58,7 @@ impl Registry {
             brokers_only: those(|it| !it.is_controller),
             joined: those(|it| it.has_joined),
             promised: those(|it| it.seat == Seat::Promised),
-            can_promise: image.feature_level() >= NODES_SINCE,
+            can_promise: image.supports(Feature::Nodes),
             withdrawn: those(|it| it.seat == Seat::Withdrawn),
             racks: racks
                 .filter_map(|(id, rack)| Some((node_id(id), rack.clone()?)))
