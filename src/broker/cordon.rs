@@ -28,8 +28,9 @@ pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
     }
     if !cordoned.is_empty() && image.needs_upgrade_for(Feature::DirectoryStates) {
         tracing::warn!(
-            "cordoned.log.dirs only affects the choice among this broker's directories: the \
-             controller keeps assigning replicas to this broker until `ottla cluster upgrade`"
+            "cordoned.log.dirs only affects the choice among this broker's directories, and the \
+             controller keeps assigning replicas to this broker, because {}",
+            Feature::DirectoryStates.refusal()
         );
     }
     broker.replicas.set_cordoned(cordoned);

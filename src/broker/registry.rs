@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use ottla_config::registry::{Strategy, is_enabled};
 use ottla_coordinator::{Coordinators, Job};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::MirrorOptions;
-use ottla_metadata::record::SCHEMAS_SINCE;
 use ottla_metadata::schemas::{TOPIC, acl_name};
 use ottla_metadata::{BrokerId, MetadataDelta, MetadataImage};
 use ottla_platform::sync::Mutex;
@@ -202,14 +202,22 @@ pub(crate) async fn answer_forwarded(
 }
 
 fn check_enabled(broker: &Broker, image: &MetadataImage) -> Result<(), Refusal> {
-    match image.feature_level() {
-        0 => Err(Code::Unavailable.because("The schema registry starts once all of the cluster's first nodes have started.")),
-        1..SCHEMAS_SINCE => Err(Code::Disabled.because(format!("The schema registry needs feature \
-            level {SCHEMAS_SINCE}: upgrade all nodes, and then run `ottla cluster upgrade` and \
-            `ottla schema enable`."))),
-        _ if is_enabled(&broker.config_layers(image, None)) => Ok(()),
-        _ => Err(Code::Disabled.because("The schema registry is turned off (schema.registry.enable=false): run `ottla schema enable`.")),
+    if image.needs_upgrade_for(Feature::Schemas) {
+        let refusal = Feature::Schemas.refusal();
+        return Err(Code::Disabled.because(format!("{refusal} and `ottla schema enable`")));
     }
+    if !image.supports(Feature::Schemas) {
+        return Err(Code::Unavailable.because(
+            "The schema registry starts once all of the cluster's first nodes have started.",
+        ));
+    }
+    if !is_enabled(&broker.config_layers(image, None)) {
+        return Err(Code::Disabled.because(
+            "The schema registry is turned off (schema.registry.enable=false): run \
+             `ottla schema enable`.",
+        ));
+    }
+    Ok(())
 }
 
 /// Whether the topic `name` must not be created automatically, because the registry would take it for another registry's.

@@ -113,7 +113,7 @@ pub(crate) fn admit(cx: &Context, operation: Operation, group: &str) -> Result<G
     // A new cluster has no level, and no coordinators either, until its first nodes have registered.
     let level = cx.broker.metadata.load().feature_level();
     if Feature::ShareGroups.needs_upgrade_from(level) {
-        let message = "This cluster's feature level does not support share groups. Upgrade all nodes and run `ottla cluster upgrade`.";
+        let message = Feature::ShareGroups.refusal().to_string();
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
     if !authorize(cx, operation, Resource::Group(group)) {

@@ -23,6 +23,7 @@ use ottla_config::group_keys::GroupConfigError;
 use ottla_config::key::ValueError;
 use ottla_config::subscription::SubscriptionError;
 use ottla_metadata::acl::{Acl, AclFilter};
+use ottla_metadata::feature::LevelTooLow;
 use ottla_metadata::image::FeatureRange;
 use ottla_metadata::record::EndpointRecord;
 use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, Overrides, TopicId};
@@ -727,10 +728,7 @@ pub enum AlterConfigsError {
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
     /// The cluster's level does not know what is configured.
-    #[error(
-        "{what} need level {needed} of ottla.version, and the cluster is at level {level}: run `ottla cluster upgrade` \
-         once every node has this release."
-    )]
+    #[error("{}", LevelTooLow::new(what, *needed).at(*level))]
     Level {
         /// What needs it.
         what: &'static str,

@@ -38,7 +38,7 @@ pub enum OrderError {
     )]
     NotLeader,
     /// A node may run a release that does not know the order.
-    #[error("this needs feature level 9: upgrade all nodes and run `ottla cluster upgrade`")]
+    #[error("the cluster's feature level is too low for this order")]
     Unsupported,
     /// The voters are changing.
     #[error(

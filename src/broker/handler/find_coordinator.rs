@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use ottla_metadata::MetadataImage;
+use ottla_metadata::feature::Feature;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -76,7 +77,7 @@ fn find<'r>(
 ) -> Coordinator<'r> {
     // A new cluster has no level until all of its first nodes are there.
     let is_level_too_low =
-        key_type == TRANSACTION && image.feature_level() > 0 && !transactions::are_enabled(image);
+        key_type == TRANSACTION && image.needs_upgrade_for(Feature::Transactions);
     let located = match key_type {
         _ if is_level_too_low => Err(ErrorCode::TransactionalIdAuthorizationFailed),
         GROUP => group::check(cx, Operation::Describe, &key)
@@ -106,7 +107,7 @@ fn find<'r>(
             port: -1,
             error_code,
             error_message: Some(if is_level_too_low {
-                "This cluster's feature level does not support transactions: run `ottla cluster upgrade`.".into()
+                Feature::Transactions.refusal().to_string().into()
             } else {
                 error_code.message().into()
             }),

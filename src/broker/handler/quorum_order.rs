@@ -63,6 +63,10 @@ pub(super) async fn carry_out(
     };
     match result {
         Ok(()) => (ErrorCode::None, None),
+        // The quorum's crate does not know the feature levels.
+        Err(error @ OrderError::Unsupported) => {
+            refused(code(order, error), Feature::Nodes.refusal().to_string())
+        }
         Err(error) => refused(code(order, error), error.to_string()),
     }
 }

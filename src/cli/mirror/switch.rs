@@ -13,7 +13,6 @@ use ottla_client::mirror::{MirrorStatus, Order, PartitionState, login};
 use ottla_client::{Client, Topics};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
-use ottla_metadata::record::FAILOVER_SINCE;
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
@@ -87,7 +86,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     ] {
         ensure!(
             levels(client).await?.0 >= Feature::Failover.level().cast_signed(),
-            "a switch needs feature level {FAILOVER_SINCE}: upgrade the nodes of {which}, and run `ottla cluster upgrade` against it"
+            "{which} is not ready: {}",
+            Feature::Failover.refusal()
         );
     }
     let back = options

@@ -6,7 +6,6 @@ use anyhow::{Result, ensure};
 use ottla_client::Topics;
 use ottla_config::registry::ENABLE;
 use ottla_metadata::feature::Feature;
-use ottla_metadata::record::SCHEMAS_SINCE;
 use ottla_metadata::schemas::{MANAGED, TOPIC, TOPIC_SETTINGS};
 use serde::Serialize;
 
@@ -37,10 +36,10 @@ struct Enabled {
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let (level, _) = levels(&mut client).await?;
-    // A cluster without a level is new.
+    let level = level.cast_unsigned();
     ensure!(
-        !(1..Feature::Schemas.level().cast_signed()).contains(&level),
-        "the registry needs feature level {SCHEMAS_SINCE}, and the cluster works at level {level}: run `ottla cluster upgrade` first"
+        !Feature::Schemas.needs_upgrade_from(level),
+        Feature::Schemas.refusal().at(level)
     );
     let metadata = client.metadata(Topics::All).await?;
     let mut is_foreign = false;

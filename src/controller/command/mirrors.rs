@@ -1,7 +1,7 @@
 //! The command with which brokers keep the records of mirrors.
 
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::MirrorChange;
-use ottla_metadata::record::MIRRORS_SINCE;
 
 /// A change of one mirror and its topics.
 #[derive(Clone, Debug)]
@@ -13,9 +13,7 @@ pub struct UpdateMirror {
 /// Why nothing of a change was made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
-    #[error(
-        "mirrors need feature level {MIRRORS_SINCE}: upgrade all nodes and run `ottla cluster upgrade`"
-    )]
+    #[error("{}", Feature::Mirrors.refusal())]
     Level,
     /// The broker has decided on a state that is no longer current.
     #[error("the mirror has changed in the meantime: try again")]

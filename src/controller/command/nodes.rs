@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::BrokerId;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::node::{NodeRecord, Seat};
-use ottla_metadata::record::NODES_SINCE;
 
 /// A change of the records of nodes.
 #[derive(Clone, Debug)]
@@ -29,9 +29,7 @@ pub enum NodeError {
     #[error("the cluster is new, and not all of its first nodes have started yet")]
     NotBegun,
     /// The feature level is too low.
-    #[error(
-        "joining and separate roles need feature level {NODES_SINCE}: upgrade all nodes and run `ottla cluster upgrade`"
-    )]
+    #[error("{}", Feature::Nodes.refusal())]
     Level,
     /// The node does not know the cluster's level.
     #[error(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_metadata::feature::{Feature, LevelTooLow};
 use ottla_metadata::{PartitionIndex, TopicId};
 
 use super::{AssignmentError, OperationTooLarge};
@@ -75,9 +76,7 @@ pub enum ReassignError {
         partition: i32,
     },
     /// An older release in the cluster would not know how to go on with the move.
-    #[error(
-        "The cluster is at level {level} of ottla.version, but reassignments need level {since}: run `ottla cluster upgrade`."
-    )]
+    #[error("{}", LevelTooLow::new(Feature::Reassignments.name(), *since).at(*level))]
     Level {
         /// The cluster's.
         level: u16,

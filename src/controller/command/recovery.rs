@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_metadata::record::REPAIR_SINCE;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{BrokerEpoch, BrokerId, PartitionIndex, TopicId};
 use ottla_storage::Offset;
 use ottla_storage::epoch_cache::EpochEntry;
@@ -70,9 +70,7 @@ pub struct ElectReplica {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ElectReplicaError {
     /// The cluster's feature level is too low.
-    #[error(
-        "choosing a replica needs feature level {REPAIR_SINCE}, and the cluster is at level {0}: run `ottla cluster upgrade`"
-    )]
+    #[error("{}", Feature::Repair.refusal().at(*.0))]
     Level(u16),
     /// There is no such topic or partition.
     #[error("there is no such partition")]

@@ -1,11 +1,11 @@
 //! Why the controller refuses a change that concerns the object store.
 
+use ottla_metadata::feature::Feature;
+
 /// Why nothing was recorded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemoteError {
-    #[error(
-        "tiered storage and backups need a higher feature level: upgrade all nodes, and then run `ottla cluster upgrade`"
-    )]
+    #[error("{}", Feature::Remote.refusal())]
     Level,
     /// The broker can decide again on a newer image.
     #[error(
@@ -24,7 +24,7 @@ pub enum RemoteError {
         "the leader of {0} has not yet looked for uploads that the recovered metadata have forgotten: see `ottla remote status`"
     )]
     NotAdopted(String),
-    #[error("this needs feature level 15: upgrade all nodes, and then run `ottla cluster upgrade`")]
+    #[error("{}", Feature::Stamps.refusal_of("this operation"))]
     StampsLevel,
     #[error(
         "only a recovered cluster that has no tiered records and no backups can attach another prefix"

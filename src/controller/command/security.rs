@@ -1,8 +1,8 @@
 //! Changes of users, ACLs and quotas. What can be checked without the metadata was checked by the request's handler.
 
 use ottla_metadata::credential::{Credential, ScramHash};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
-use ottla_metadata::record::SECURITY_SINCE;
 
 /// Credentials to set or delete.
 #[derive(Clone, Debug, Default)]
@@ -35,10 +35,7 @@ pub struct AlterQuotas {
 /// Why a user, an ACL or a quota was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecurityError {
-    #[error(
-        "users, ACLs and quotas need level {SECURITY_SINCE} of ottla.version, and the cluster is at level {0}: run `ottla \
-         cluster upgrade`"
-    )]
+    #[error("{}", Feature::Security.refusal().at(*.0))]
     Level(u16),
     /// The cluster has no level yet.
     #[error(

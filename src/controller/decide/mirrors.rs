@@ -14,7 +14,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{
     Addition, DELETE_PROTECTION, MirrorState, MirroredTopic, Phase, SourceTopic,
 };
-use ottla_metadata::record::{FAILOVER_SINCE, Record, Resource};
+use ottla_metadata::record::{Record, Resource};
 use ottla_metadata::{ConfigResource, MetadataImage, TopicId, TopicImage, is_internal};
 use ottla_storage::time::WallMillis;
 
@@ -201,9 +201,9 @@ impl Plan<'_> {
             {
                 return Err(MirrorError::Topic {
                     topic: source.name.clone(),
-                    reason: format!(
-                        "a tiered topic can only be reversed at feature level {FAILOVER_SINCE}: run `ottla cluster upgrade`"
-                    ),
+                    reason: Feature::Failover
+                        .refusal_of("reversing a tiered topic")
+                        .to_string(),
                 });
             }
             (Some(state), None) => {

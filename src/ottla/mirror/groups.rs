@@ -252,7 +252,8 @@ impl Groups {
         for (name, group) in self.0.iter().filter(|(_, it)| it.is_about(bounds)) {
             if group.is_shared && !image.supports(Feature::ShareGroups) {
                 status.notes.push(format!(
-                    "the share group {name} is not copied: run `ottla cluster upgrade`"
+                    "the share group {name} is not copied, because {}",
+                    Feature::ShareGroups.refusal()
                 ));
                 continue;
             }

@@ -341,9 +341,9 @@ impl Plan {
         let name = own.name().to_string();
         ensure!(
             image.supports(Feature::Failover),
-            "topic {name} cannot be reversed in place, because {obstacle}: run \
-             `ottla cluster upgrade`, so that the reversal can keep it restorable, or save what \
-             you need and delete the local topic"
+            "topic {name} cannot be reversed in place, because {obstacle}, and {}. Alternatively, \
+             save what you need and delete the local topic",
+            Feature::Failover.refusal_of("keeping the topic restorable")
         );
         self.receipts
             .entry(name.clone())

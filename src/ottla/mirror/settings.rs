@@ -89,7 +89,8 @@ impl Target<'_> {
             };
             if registry::is_topic_setting(key) && !self.image.supports(Feature::Schemas) {
                 note(format!(
-                    "{key}={value} is not copied until you run `ottla cluster upgrade`"
+                    "{key}={value} is not copied, because {}",
+                    Feature::Schemas.refusal()
                 ));
                 continue;
             }
@@ -125,17 +126,22 @@ impl Target<'_> {
             .or_else(|| self.defaults.topic_value(topic_keys::find(key)?).0)
     }
 
-    fn obstacle_to_tiering(&self) -> Option<&'static str> {
+    fn obstacle_to_tiering(&self) -> Option<String> {
         if self
             .defaults
             .fixed
             .text(broker_keys::REMOTE_STORAGE_URL.name)
             .is_none_or(str::is_empty)
         {
-            Some("set remote.storage.url to tier it here too")
+            Some("set remote.storage.url to tier it here too".to_owned())
+        } else if self.image.supports(Feature::Failover) {
+            None
         } else {
-            (!self.image.supports(Feature::Failover))
-                .then_some("run `ottla cluster upgrade` to tier it here too")
+            Some(
+                Feature::Failover
+                    .refusal_of("tiering it here too")
+                    .to_string(),
+            )
         }
     }
 

@@ -17,7 +17,6 @@ use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, Resourc
 use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Mirror, MirrorOptions};
 use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
-use crate::metadata::record::FAILOVER_SINCE;
 use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_acls::DescribeAclsRequest;
@@ -49,7 +48,7 @@ impl Source {
         });
         ensure!(
             !mirror.secret.is_version_2() || broker.metadata.load().supports(Feature::Failover),
-            "references to secrets and OAUTHBEARER need feature level {FAILOVER_SINCE}: upgrade all nodes, and run `ottla cluster upgrade`"
+            Feature::Failover.refusal_of("OAUTHBEARER and references to secrets")
         );
         let allowlist = Allowlist::of(&broker.config.values);
         let security =

@@ -94,9 +94,7 @@ pub(crate) fn prepare(
         || config.storage.dirs.iter().any(is_marked)
         || old.remote().store().is_some()
     {
-        report
-            .warnings
-            .push(plan::hold_store(&old, &mut new)?.to_owned());
+        report.warnings.push(plan::hold_store(&old, &mut new)?);
     }
     report.warnings.extend(plan::mirror_warnings(&old, &new));
     let generation = plan::next_generation(&request, &report.inventory);

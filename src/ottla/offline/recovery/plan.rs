@@ -12,7 +12,7 @@ use super::error::RecoveryError;
 use crate::controller::decide::check_name;
 use crate::metadata::feature::Feature;
 use crate::metadata::image::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
-use crate::metadata::record::{FEATURE, FEATURE_MAX, MIRRORS_SINCE, NODES_SINCE, Record};
+use crate::metadata::record::{FEATURE, FEATURE_MAX, Record};
 use crate::metadata::remote::RemoteStore;
 use crate::metadata::{
     BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TRANSACTION_TOPIC, TopicId, is_internal,
@@ -103,11 +103,11 @@ pub(super) fn decide(
 pub(super) fn hold_store(
     old: &MetadataImage,
     new: &mut MetadataImage,
-) -> Result<&'static str, RecoveryError> {
+) -> Result<String, RecoveryError> {
     if old.remote().store().is_some() || old.needs_upgrade_for(Feature::Stamps) {
         return Ok(
             "the object store may have records and backups that this metadata does not know. After \
-             the start, follow `ottla remote status`.",
+             the start, follow `ottla remote status`.".to_owned(),
         );
     }
     let level = Record::FeatureLevel {
@@ -122,11 +122,12 @@ pub(super) fn hold_store(
         }),
     ])
     .map_err(RecoveryError::Image)?;
-    Ok(
+    Ok(format!(
         "this metadata does not know the cluster's prefix in the object store. After the start, \
          the cluster looks for it and tiers its topics again: see `ottla remote status`. This \
-         needs feature level 15, so install this release on every node.",
-    )
+         needs feature level {}, so install this release on every node.",
+        Feature::Stamps.level()
+    ))
 }
 
 /// What becomes of the mirrors, and of the feature level that they need.
@@ -142,8 +143,9 @@ pub(super) fn mirror_warnings(old: &MetadataImage, new: &MetadataImage) -> Vec<S
         if level < FEATURE_MAX {
             warnings.push(format!(
                 "the feature level is lost, and the cluster starts at level {level} of \
-                 {FEATURE_MAX}. Mirrors, for example, need at least level {MIRRORS_SINCE}. Run \
-                 `ottla cluster upgrade` after the start."
+                 {FEATURE_MAX}. Mirrors, for example, need at least level {}. Run \
+                 `ottla cluster upgrade` after the start.",
+                Feature::Mirrors.level()
             ));
         }
     }
@@ -284,9 +286,10 @@ pub(super) fn warnings(
              initial passwords again. Keep clients away until you have restored them."
                 .to_owned(),
         ),
-        level @ 1..NODES_SINCE => warnings.push(format!(
-            "the feature level rises from {level} to {NODES_SINCE} permanently. Install this \
-             release on every node before you start it; see docs/upgrade.md."
+        level if !Feature::Nodes.exists_at(level) => warnings.push(format!(
+            "the feature level rises from {level} to {} permanently. Install this \
+             release on every node before you start it; see docs/upgrade.md.",
+            Feature::Nodes.level()
         )),
         _ => {}
     }
