@@ -1,7 +1,6 @@
 //! `AlterConfigs`: the given configs are all there are; superseded by the incremental API.
 
-use ottla_controller::command::{AlterConfigs, AlterResource, ConfigChange};
-use ottla_wire::error_code::ErrorCode;
+use ottla_controller::command::{AlterResource, ConfigChange};
 use ottla_wire::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
@@ -9,7 +8,7 @@ use ottla_wire::messages::alter_configs::{
 use crate::authorize::Operation;
 use crate::context::Context;
 use crate::handler::config_resource::{check_access, named};
-use crate::handler::incremental_alter_configs::{CodeAndText, alter};
+use crate::handler::incremental_alter_configs::{CodeAndText, alter_checked};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -20,30 +19,15 @@ pub(crate) async fn handle<'r>(
         .iter()
         .map(|resource| check(cx, resource))
         .collect();
-    let resources = checked.iter().flatten().cloned().collect();
-    let changes = AlterConfigs {
-        resources,
-        validate_only: request.validate_only,
-    };
-    let mut outcome = alter(cx, changes).await.into_iter();
-    let responses = request
-        .resources
-        .into_iter()
-        .zip(checked)
-        .map(|(resource, checked)| {
-            let result = match checked {
-                Ok(_) => outcome
-                    .next()
-                    .unwrap_or((ErrorCode::UnknownServerError, None)),
-                Err(refused) => refused,
-            };
-            AlterConfigsResourceResponse {
-                error_code: result.0,
-                error_message: result.1,
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name,
-            }
-        });
+    let results = alter_checked(cx, checked, request.validate_only).await;
+    let responses = request.resources.into_iter().zip(results).map(
+        |(resource, (error_code, error_message))| AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name,
+        },
+    );
     AlterConfigsResponse {
         throttle_time_ms: 0,
         responses: responses.collect(),

@@ -28,30 +28,15 @@ pub(crate) async fn handle<'r>(
         .iter()
         .map(|resource| check(cx, resource, request.validate_only))
         .collect();
-    let resources = checked.iter().flatten().cloned().collect();
-    let changes = AlterConfigs {
-        resources,
-        validate_only: request.validate_only,
-    };
-    let mut outcome = alter(cx, changes).await.into_iter();
-    let responses = request
-        .resources
-        .into_iter()
-        .zip(checked)
-        .map(|(resource, checked)| {
-            let result = match checked {
-                Ok(_) => outcome
-                    .next()
-                    .unwrap_or((ErrorCode::UnknownServerError, None)),
-                Err(known) => known,
-            };
-            AlterConfigsResourceResponse {
-                error_code: result.0,
-                error_message: result.1,
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name,
-            }
-        });
+    let results = alter_checked(cx, checked, request.validate_only).await;
+    let responses = request.resources.into_iter().zip(results).map(
+        |(resource, (error_code, error_message))| AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name,
+        },
+    );
     let responses = responses.collect();
     IncrementalAlterConfigsResponse {
         throttle_time_ms: 0,
@@ -62,8 +47,28 @@ pub(crate) async fn handle<'r>(
 /// A code with its text, as a resource's result.
 pub(super) type CodeAndText = (ErrorCode, Option<Cow<'static, str>>);
 
+/// Asks the controller to change the resources that passed their check. Returns one result for each entry of `checked`, in order.
+pub(super) async fn alter_checked(
+    cx: &Context,
+    checked: Vec<Result<AlterResource, CodeAndText>>,
+    validate_only: bool,
+) -> Vec<CodeAndText> {
+    let changes = AlterConfigs {
+        resources: checked.iter().flatten().cloned().collect(),
+        validate_only,
+    };
+    let mut outcome = alter(cx, changes).await.into_iter();
+    let results = checked.into_iter().map(|checked| match checked {
+        Ok(_) => outcome
+            .next()
+            .unwrap_or((ErrorCode::UnknownServerError, None)),
+        Err(known) => known,
+    });
+    results.collect()
+}
+
 /// Asks the controller; one result per resource.
-pub(super) async fn alter(cx: &Context, changes: AlterConfigs) -> Vec<CodeAndText> {
+async fn alter(cx: &Context, changes: AlterConfigs) -> Vec<CodeAndText> {
     let count = changes.resources.len();
     if count == 0 {
         return Vec::new();
