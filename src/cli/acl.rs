@@ -15,9 +15,8 @@ use serde::Serialize;
 
 pub(super) use self::check::Denied;
 use super::output::{Report, Table};
-use ottla_client::{Client, told};
-use ottla_metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
-use ottla_wire::messages::describe_acls::DescribeAclsRequest;
+use ottla_client::{Client, all_acls_request, read_acls, told};
+use ottla_metadata::acl::Acl;
 
 pub(crate) use rules::Rules;
 
@@ -47,32 +46,11 @@ pub(super) async fn run(command: Command) -> Result<()> {
 
 /// Every ACL of the cluster, in order. Those with codes of a newer protocol are left out.
 async fn all(client: &mut Client) -> Result<Vec<Acl>> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
+    let request = all_acls_request();
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;
     told(response.error_code, response.error_message.as_deref()).context("cannot list the ACLs")?;
-    let acls = response.resources.iter().flat_map(|resource| {
-        resource.acls.iter().filter_map(|acl| {
-            Some(Acl {
-                resource_type: ResourceType::from_code(resource.resource_type)?,
-                pattern_type: PatternType::from_code(resource.pattern_type)?,
-                name: resource.resource_name.to_string(),
-                principal: acl.principal.to_string(),
-                host: acl.host.to_string(),
-                operation: Operation::from_code(acl.operation)?,
-                permission: Permission::from_code(acl.permission_type)?,
-            })
-        })
-    });
-    let mut acls: Vec<Acl> = acls.collect();
+    let mut acls: Vec<Acl> = read_acls(&response).into_iter().flatten().collect();
     acls.sort();
     Ok(acls)
 }

@@ -12,6 +12,7 @@
     reason = "every call fails with a ClientError, which lists the causes"
 )]
 
+mod acls;
 mod address;
 mod call;
 mod cluster;
@@ -40,6 +41,7 @@ use tokio::time::{Instant, sleep};
 
 use self::call::{Incoming, Outgoing};
 
+pub use self::acls::{all_acls_request, read_acls};
 pub use self::address::HostPort;
 pub use self::call::{Answer, Call};
 pub use self::cluster::Cluster;

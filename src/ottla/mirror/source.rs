@@ -6,20 +6,21 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::mirror::login;
-use ottla_client::{At, Client, ClientError, Isolation, Metadata, Said, Topics};
+use ottla_client::{
+    At, Client, ClientError, Isolation, Metadata, Said, Topics, all_acls_request, read_acls,
+};
 use ottla_security::allowlist::Allowlist;
 
 use super::access::{Access, Quota};
 use super::settings::{Described, Setting};
 use crate::broker::Broker;
 use crate::config::ConfigSource;
-use crate::metadata::acl::{ANY, Acl, Operation, PatternType, Permission, ResourceType};
+use crate::metadata::acl::{Acl, Operation};
 use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Mirror, MirrorOptions};
 use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_acls::DescribeAclsRequest;
 use crate::wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
 use crate::wire::messages::describe_cluster::DescribeClusterRequest;
 use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -197,15 +198,7 @@ impl Source {
 
     /// `None` if the source has no authorizer.
     async fn acls(&mut self) -> Result<Option<Vec<Acl>>> {
-        let request = DescribeAclsRequest {
-            resource_type_filter: ANY,
-            resource_name_filter: None,
-            pattern_type_filter: ANY,
-            principal_filter: None,
-            host_filter: None,
-            operation: ANY,
-            permission_type: ANY,
-        };
+        let request = all_acls_request();
         let answer = self.client.call_known(&request).await.map_err(explained)?;
         let response = answer.decode()?;
         match response.error_code {
@@ -215,20 +208,7 @@ impl Source {
             ),
             code => answer.check(code)?,
         }
-        let acls = response.resources.iter().flat_map(|resource| {
-            resource.acls.iter().map(|acl| {
-                Some(Acl {
-                    resource_type: ResourceType::from_code(resource.resource_type)?,
-                    pattern_type: PatternType::from_code(resource.pattern_type)?,
-                    name: resource.resource_name.to_string(),
-                    principal: acl.principal.to_string(),
-                    host: acl.host.to_string(),
-                    operation: Operation::from_code(acl.operation)?,
-                    permission: Permission::from_code(acl.permission_type)?,
-                })
-            })
-        });
-        let acls: Option<_> = acls.collect();
+        let acls: Option<_> = read_acls(&response).into_iter().collect();
         acls.map(Some).context(
             "the source has a kind of ACL that ottla does not know: use --no-acls, and add the \
              ACLs with `ottla acl add`",
