@@ -532,6 +532,13 @@ impl Search {
         self.seeds.is_empty() && self.asking.peers.len() < 2
     }
 
+    /// Waits until a leader of this node's own cluster answers at the addresses of `--join`.
+    async fn await_leader_at_seeds(&self) {
+        let me = self.doors.hello();
+        let connections = &self.asking.connections;
+        joining::insist(connections, &self.seeds, Some(&me), &Application::Cluster).await;
+    }
+
     /// Waits until a leader is found through `seeds`, and belongs to its cluster from then on.
     async fn join(
         &mut self,

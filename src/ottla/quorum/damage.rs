@@ -8,8 +8,6 @@
 
 use ottla_raft::{Raft, StartError, inspect};
 
-use super::application::Application;
-use super::joining::insist;
 use super::{ASK_EVERY, QuorumError, QuorumLog, Said, Search, node_id};
 
 /// The smallest number of other nodes that can be a majority without this one.
@@ -48,14 +46,7 @@ impl Search {
             tracing::warn!(
                 "{problem}. Looking for a leader from which this node can copy the metadata"
             );
-            let me = self.doors.hello();
-            insist(
-                &self.asking.connections,
-                &self.seeds,
-                Some(&me),
-                &Application::Cluster,
-            )
-            .await;
+            self.await_leader_at_seeds().await;
         }
         let voter = self.config.identity.replace_voter();
         self.doors.set_directory(voter.map_err(QuorumError::Bind)?);

@@ -9,9 +9,7 @@ use std::path::Path;
 
 use ottla_raft::{Raft, Remains};
 
-use super::application::Application;
 use super::bootstrap::{Founder, Step, Waiting};
-use super::joining::insist;
 use super::{ASK_EVERY, QuorumError, Said, Search, member, node_id};
 use crate::controller::MetadataMachine;
 use crate::metadata::{Publisher, snapshot};
@@ -46,17 +44,12 @@ impl Search {
 
     /// Returns this node if it has to begin the quorum, and `None` once another has done so.
     async fn await_turn(&self) -> Option<Founder> {
-        let (me, mut said) = (self.doors.hello(), Said::default());
         if !self.seeds.is_empty() {
-            insist(
-                &self.asking.connections,
-                &self.seeds,
-                Some(&me),
-                &Application::Cluster,
-            )
-            .await;
+            self.await_leader_at_seeds().await;
             return None;
         }
+        let me = self.doors.hello();
+        let mut said = Said::default();
         loop {
             let (asked, step) = self.next_step().await;
             let waiting = match step {
