@@ -4,7 +4,7 @@ pub mod letter;
 
 use std::time::Duration;
 
-use ottla_metadata::record::{SHARE_GROUPS_SINCE, SHARE_RETRIES_SINCE};
+use ottla_metadata::feature::Feature;
 
 use crate::group_keys::{self, GroupConfigError, GroupKey};
 use crate::key::ConfigKey;
@@ -31,15 +31,15 @@ pub fn level_of(name: &str) -> Option<u16> {
         group_keys::SHARE_RETRY_DELAY_MAX_MS,
     ];
     if of_retries.iter().any(|it| it.key.name == name) {
-        return Some(SHARE_RETRIES_SINCE);
+        return Some(Feature::ShareRetries.level());
     }
-    is_key(name).then_some(SHARE_GROUPS_SINCE)
+    is_key(name).then_some(Feature::ShareGroups.level())
 }
 
 /// Whether a group divides its partitions among its members, as in Kafka, instead of giving each member all of them. It does so below
 /// the level that has the setting, because it could not opt out there. A new cluster has the level 0 for a moment.
 pub fn divides_partitions(own: Option<&Overrides>, level: u16) -> bool {
-    (1..SHARE_RETRIES_SINCE).contains(&level)
+    Feature::ShareRetries.needs_upgrade_from(level)
         || text(own, group_keys::SHARE_ASSIGNMENT_MODE) == "divided"
 }
 

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use ottla_metadata::feature::{Feature, LevelTooLow};
+use ottla_metadata::remote::BACKUP_EXCLUDE;
+
 use crate::key::{Effect, ValueError};
 use crate::topic_keys::TopicKey;
 use crate::{Layers, Overrides, Tiering, broker_keys, suggest, topic_keys};
@@ -171,10 +174,7 @@ pub enum TopicConfigError {
     )]
     RemoteStorage,
     /// Some nodes may be too old for tiered storage.
-    #[error(
-        "Tiered storage needs level {needed} of ottla.version, and the cluster works at {level}: run `ottla cluster upgrade` once \
-         every node has this release."
-    )]
+    #[error("{}", LevelTooLow::new("tiered storage", *needed).at(*level))]
     TieringLevel { needed: u16, level: u16 },
     /// Coordinators read their topics from the local disk.
     #[error("Internal topics cannot be configured with remote log storage.")]
@@ -198,13 +198,12 @@ pub enum TopicConfigError {
     )]
     TieringTurnedOff,
     /// Older brokers do not know `backup.exclude`.
-    #[error(
-        "backup.exclude needs feature level 15: upgrade all nodes, and then run `ottla cluster upgrade`."
-    )]
+    #[error("{}", Feature::Stamps.refusal_of(BACKUP_EXCLUDE))]
     ExclusionLevel,
     /// Older brokers do not know the settings of the schema registry.
     #[error(
-        "{key} needs feature level 18: upgrade all nodes, and then run `ottla cluster upgrade` and `ottla schema enable`."
+        "{key} cannot be set, because {} and `ottla schema enable`",
+        Feature::Schemas.refusal()
     )]
     SchemasLevel { key: String },
     /// Retention or a power cut would lose schemas, and the registry reads only one partition.
