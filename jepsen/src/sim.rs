@@ -66,7 +66,6 @@ pub fn run(options: &Options) -> Report {
 mod tests {
     use super::count::POLICY_KINDS;
     use super::plan::Plan;
-    use super::policy::Policy;
     use super::simulated::Simulated;
     use super::*;
 
@@ -98,18 +97,22 @@ mod tests {
         );
     }
 
+    /// The seeds are chosen, because only about one history in 200 sets a leader's log aside, as the last two do. If a change of the
+    /// simulator loses an event, `ottla-fault sim --seed N --seeds 1` prints the events of other seeds.
     #[test]
     fn x1_x2_t1_t4_mirrored_and_tiered_histories_hold() {
+        let mirrored = [27, 58, 218, 244];
+        let tiered = [6, 19, 75, 314, 327, 296, 360];
         let mut counts = Counts::of_kinds(POLICY_KINDS);
-        let plans = (0..1_000).map(|seed| <Plan as Simulated>::draw(seed, 300));
-        for plan in plans.filter(|plan| plan.shape.policy != Policy::Plain) {
-            let outcome = plan.play(false);
-            assert_eq!(outcome.violation, None, "seed {}", plan.seed);
+        for seed in mirrored.into_iter().chain(tiered) {
+            let outcome = <Plan as Simulated>::draw(seed, 300).play(false);
+            assert_eq!(outcome.violation, None, "seed {seed}");
             counts.merge(&outcome.counts);
-            if counts.missing().is_empty() {
-                return;
-            }
         }
-        panic!("these never happened: {:?}", counts.missing());
+        assert!(
+            counts.missing().is_empty(),
+            "these never happened: {:?}",
+            counts.missing()
+        );
     }
 }

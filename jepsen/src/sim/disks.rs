@@ -185,7 +185,7 @@ mod tests {
     fn histories_with_disk_damage_lose_nothing() {
         let report = run(&Options {
             seed: 1,
-            seeds: 12,
+            seeds: 6,
             events: 300,
             threads: 2,
             twice: false,

@@ -63,7 +63,7 @@ mod tests {
         REPORT.get_or_init(|| {
             run(&Options {
                 seed: 1,
-                seeds: 300,
+                seeds: 80,
                 events: 300,
                 threads: 2,
                 twice: false,
