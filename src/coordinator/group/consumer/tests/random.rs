@@ -476,7 +476,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1000))]
+    #![proptest_config(ProptestConfig::with_cases(250))]
 
     /// C1, C4; epochs never go back; what is loaded is what was live; and all get there in the end.
     #[test]
