@@ -211,6 +211,7 @@ fn killed_at_each_step(victims: &[i32]) {
         let deadline = mono().saturating_add(PATIENCE);
         while !is_taken(&lab, victims[0]) {
             assert!(mono() < deadline, "node {} never has {step}", victims[0]);
+            thread::park_timeout(Duration::from_micros(500));
         }
         for id in victims {
             lab.take(*id).kill().unwrap();

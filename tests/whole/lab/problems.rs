@@ -1,12 +1,12 @@
 //! Waits for problems to appear in `ottla cluster health` and to leave it. `tests/tidy` requires both waits for every code.
 
-use std::thread::park_timeout;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::Lab;
 use super::run::Done;
-use super::{Lab, until_answer};
+use super::wait::poll_with_pause;
 
 /// Each look starts a process, and some problems take many seconds to appear.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -45,11 +45,10 @@ pub(crate) trait Health {
 
     #[track_caller]
     fn until_health(&self, is_it: impl Fn(&Value) -> bool) -> Value {
-        let look = || {
-            park_timeout(PAUSE);
-            self.health()
-        };
-        until_answer(look, is_it)
+        poll_with_pause(PAUSE, || match self.health() {
+            health if is_it(&health) => Ok(health),
+            health => Err(format!("still {health}")),
+        })
     }
 }
 

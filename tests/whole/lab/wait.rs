@@ -9,7 +9,8 @@ use ottla_jepsen::launch::NodeProcess;
 /// Far above what anything here takes: only a hang meets it.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(1);
 /// The time between two attempts, which leaves the processor to the nodes.
-const PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Waits until something is so.
 #[track_caller]
@@ -28,14 +29,33 @@ pub(crate) fn until_answer<T: Debug>(ask: impl Fn() -> T, is_it: impl Fn(&T) -> 
 
 /// Repeats an attempt until it succeeds. At the deadline the test fails with the last error.
 #[track_caller]
-pub(super) fn poll<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = mono().saturating_add(PATIENCE);
+pub(super) fn poll<T>(attempt: impl FnMut() -> Result<T, String>) -> T {
+    poll_with_pause(PAUSE_MIN, attempt)
+}
+
+/// Like [`poll`], with at least `pause_min` between two attempts.
+///
+/// An attempt that starts a process would keep a core busy for the whole wait. So the pause after a slow attempt grows, but only to an
+/// eighth of the time that has passed.
+#[track_caller]
+pub(super) fn poll_with_pause<T>(
+    pause_min: Duration,
+    mut attempt: impl FnMut() -> Result<T, String>,
+) -> T {
+    let began = mono();
     loop {
+        let attempted = mono();
         match attempt() {
             Ok(found) => return found,
-            Err(what) => assert!(mono() < deadline, "gave up after {PATIENCE:?}: {what}"),
+            Err(what) => assert!(
+                mono().since(began) < PATIENCE,
+                "gave up after {PATIENCE:?}: {what}"
+            ),
         }
-        std::thread::park_timeout(PAUSE);
+        let cost = mono().since(attempted);
+        let waited = mono().since(began);
+        let pause = (cost * 10).min(waited / 8);
+        std::thread::park_timeout(pause.clamp(pause_min, PAUSE_MAX));
     }
 }
 
