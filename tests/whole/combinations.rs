@@ -146,9 +146,13 @@ fn exactly_the_listed_combinations_are_refused() {
 /// Tries each pair in both orders, with `CreateTopics`, `AlterConfigs` and `IncrementalAlterConfigs`.
 fn pairs_of_settings(table: &mut Table, lab: &Lab) {
     for (one, stem, first) in SETTINGS {
-        for (other, suffix, second) in SETTINGS.into_iter().filter(|it| it.0 != one) {
-            let topic = format!("{stem}-{suffix}");
-            lab.run(&format!("topic create {topic} -c {first}"), "");
+        let others = SETTINGS.into_iter().filter(|it| it.0 != one);
+        let topics: Vec<_> = others
+            .clone()
+            .map(|(_, suffix, _)| format!("{stem}-{suffix}"))
+            .collect();
+        lab.run(&format!("topic create {} -c {first}", topics.join(" ")), "");
+        for ((other, _, second), topic) in others.zip(topics) {
             let create = format!("topic create {topic}-new -c {first} -c {second}");
             let alter = format!("topic alter {topic} --set {second}");
             table.try_all(lab, one, &topic, &[(other, &create), (other, &alter)]);

@@ -24,7 +24,7 @@ use crate::lab::http::{http_get, http_socket};
 use crate::lab::keys::Authority;
 use crate::lab::records::{batch, create, produce};
 use crate::lab::secured::AUTHORIZER;
-use crate::lab::{IDS, Lab, assert_says, until};
+use crate::lab::{IDS, Lab, assert_says, at, until};
 
 /// A name for messages, and a frame.
 type Asked = (String, Vec<u8>);
@@ -141,7 +141,11 @@ fn a_cluster_with_a_secret_serves_no_stranger_on_any_port() {
     let (mut requests, nobody) = (client_requests(), user("nobody"));
     // It is answered in the middle of a login, with a refusal.
     requests.retain(|(name, _)| !name.starts_with("SaslAuthenticate"));
-    for (node, &quorum) in IDS.map(|id| lab.node(id)).into_iter().zip(&lab.quorum) {
+    // Each request takes five connections and two logins, so the nodes share the requests on their client ports.
+    let shares = requests.chunks(requests.len().div_ceil(IDS.len()));
+    for (id, share) in IDS.into_iter().zip(shares) {
+        let node = lab.node(id);
+        let quorum = lab.quorum[at(id)];
         let strangers: [Stranger<'_>; 4] = [
             ("a client without TLS", &Client::connect),
             ("a client that does not log in", &|address| {
@@ -156,7 +160,7 @@ fn a_cluster_with_a_secret_serves_no_stranger_on_any_port() {
         ];
         let as_node = |address| tried(lab.connect_tls(address), &ours, true);
         let as_bob = |address| logged_in(lab.connect_tls(address), "bob");
-        assert_only_members_are_served(node.address(), &requests, &as_bob, &strangers);
+        assert_only_members_are_served(node.address(), share, &as_bob, &strangers);
         for (name, frame) in node_requests() {
             assert!(
                 !is_answered(as_node(node.address()), &frame),
