@@ -1,5 +1,8 @@
 //! The registry through failovers, upgrades, a hand-over, restores and mirrors.
 
+use std::time::Duration;
+
+use ottla::clock::mono;
 use ottla::wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use serde_json::{Value, json};
 
@@ -18,6 +21,18 @@ fn assert_jumped(answer: &Value) {
     );
 }
 
+/// A node repeats a call for eight seconds, but the controller may notice a death only when the broker's session ends, after nine.
+/// So the registry may be unavailable, but only after those eight seconds.
+fn call_during_failover(lab: &Lab, node: i32, line: &str) -> Value {
+    let began = mono();
+    let answer = call(lab, node, line);
+    if answer["error_code"] != 50302 {
+        return answer;
+    }
+    assert!(mono().since(began) >= Duration::from_secs(8), "{answer}");
+    call(lab, node, line)
+}
+
 #[test]
 fn every_node_serves_the_registry_while_each_one_is_killed_in_turn() {
     let mut lab = Lab::start_three();
@@ -32,10 +47,9 @@ fn every_node_serves_the_registry_while_each_one_is_killed_in_turn() {
         );
         lab.kill(id);
         for other in lab.running() {
-            assert_eq!(
-                call(&lab, other, &format!("GET /schemas/ids/{id}/schema"))["name"],
-                format!("R{id}")
-            );
+            let schema =
+                call_during_failover(&lab, other, &format!("GET /schemas/ids/{id}/schema"));
+            assert_eq!(schema["name"], format!("R{id}"), "{schema}");
         }
         lab.spawn(id);
         lab.until_serves(id);
