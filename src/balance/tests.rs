@@ -183,6 +183,38 @@ fn full_disks_exchange_replicas_with_empty_ones() {
     assert_eq!(of([100, 90, 1, 1]), [], "too little to be worth it");
 }
 
+fn assert_plan_keeps_its_promises(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable]) {
+    let can_have = |one: &Movable, id: &BrokerId| {
+        places.get(id).is_some_and(|place| {
+            place.room == Room::Open || (place.room == Room::Closed && one.replicas.contains(id))
+        })
+    };
+    let room = |one: &Movable| places.keys().filter(|id| can_have(one, id)).count();
+    let is_possible = partitions.iter().all(|one| one.factor <= room(one));
+    let Ok(moves) = plan(places, partitions, Extent::Even) else {
+        assert!(!is_possible);
+        return;
+    };
+    assert!(is_possible);
+    let wanted = after(partitions, &moves);
+    for (one, replicas) in partitions.iter().zip(&wanted) {
+        let set: BTreeSet<_> = replicas.iter().collect();
+        assert_eq!(set.len(), one.factor);
+        assert_eq!(replicas.len(), one.factor);
+        assert!(set.iter().all(|id| can_have(one, id)));
+    }
+    // What a plan has made needs no other one.
+    let settled: Vec<_> = partitions
+        .iter()
+        .zip(wanted)
+        .map(|(one, replicas)| Movable {
+            replicas,
+            ..one.clone()
+        })
+        .collect();
+    assert_eq!(plan(places, &settled, Extent::Even).unwrap(), []);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
@@ -206,32 +238,36 @@ proptest! {
                 Movable { topic, factor, ..partition(&replicas, bytes << 28) }
             })
             .collect();
-        let can_have = |one: &Movable, (id, place): &(&BrokerId, &Place)| {
-            place.room == Room::Open || (place.room == Room::Closed && one.replicas.contains(id))
-        };
-        let room = |one: &Movable| places.iter().filter(|place| can_have(one, place)).count();
-        let is_possible = partitions.iter().all(|one| one.factor <= room(one));
-        let Ok(moves) = plan(&places, &partitions, Extent::Even) else {
-            prop_assert!(!is_possible);
-            return Ok(());
-        };
-        prop_assert!(is_possible);
-        let wanted = after(&partitions, &moves);
-        for (one, replicas) in partitions.iter().zip(&wanted) {
-            let set: BTreeSet<_> = replicas.iter().collect();
-            prop_assert_eq!(set.len(), one.factor);
-            prop_assert_eq!(replicas.len(), one.factor);
-            let may_stand = |id: &BrokerId| places.get_key_value(id).is_some_and(|place| can_have(one, &place));
-            prop_assert!(set.iter().all(|id| may_stand(id)));
-        }
-        // What a plan has made needs no other one.
-        let settled: Vec<_> = partitions
-            .iter()
-            .zip(wanted)
-            .map(|(one, replicas)| Movable { replicas, ..one.clone() })
-            .collect();
-        prop_assert_eq!(plan(&places, &settled, Extent::Even).unwrap(), []);
+        assert_plan_keeps_its_promises(&places, &partitions);
     }
+}
+
+/// Random clusters once broke a promise with these racks and sizes.
+#[test]
+fn a_plan_for_one_crowded_rack_and_two_small_ones_keeps_its_promises() {
+    let drawn: [(&[i32], u64, usize); 16] = [
+        (&[3], 688, 2),
+        (&[1], 0, 3),
+        (&[5], 0, 1),
+        (&[5], 0, 1),
+        (&[2, 4], 824, 2),
+        (&[2], 872, 1),
+        (&[1], 496, 2),
+        (&[4], 0, 1),
+        (&[1], 393, 1),
+        (&[1, 5], 1, 2),
+        (&[2], 541, 1),
+        (&[3], 0, 2),
+        (&[5], 135, 3),
+        (&[1, 2], 880, 2),
+        (&[2], 603, 1),
+        (&[5], 225, 3),
+    ];
+    let partitions = drawn.map(|(replicas, bytes, factor)| Movable {
+        factor,
+        ..partition(replicas, bytes << 28)
+    });
+    assert_plan_keeps_its_promises(&places(5, &["0", "1", "0", "2", "0"]), &partitions);
 }
 
 /// The exchange only turns the gap round. With live sizes the controller would copy the large log to and fro for ever.

@@ -490,6 +490,17 @@ fn answer_isr(world: &mut World, kind: u8) {
     });
 }
 
+/// Takes the steps from a first leadership to a stop. The world checks the invariants at each event.
+fn play(settings: Settings, steps: &[Step]) {
+    let mut world = World::new(settings);
+    world.lead(leadership(0, 0, &[]));
+    for step in steps {
+        take(&mut world, step);
+    }
+    world.handle(Event::Stop(Refusal::Gone));
+    assert!(world.answers.values().all(Option::is_some));
+}
+
 proptest! {
     /// R1, R2, R4, R5 and one answer each hold in any history; after `Stop` nobody waits any more.
     #[test]
@@ -498,14 +509,27 @@ proptest! {
         flush in any::<bool>(),
         steps in prop::collection::vec(step(), 0..80),
     ) {
-        let mut world = World::new(settings(min, flush));
-        world.lead(leadership(0, 0, &[]));
-        for step in steps {
-            take(&mut world, &step);
-        }
-        world.handle(Event::Stop(Refusal::Gone));
-        prop_assert!(world.answers.values().all(Option::is_some));
+        play(settings(min, flush), &steps);
     }
+}
+
+/// Random histories once broke an invariant with these steps.
+#[test]
+fn a_follower_with_an_unflushed_record_keeps_the_invariants_when_it_leads() {
+    let steps = [
+        Step::Follow { leader_epoch: 2 },
+        Step::Replicate {
+            leader_epoch: 2,
+            count: 1,
+            high_watermark: 0,
+        },
+        Step::Lead {
+            leader_epoch: 3,
+            partition_epoch: 0,
+            others: 0,
+        },
+    ];
+    play(settings(1, true), &steps);
 }
 
 #[test]
