@@ -11,7 +11,12 @@ from lab.install import PYTHON, install, need
 from lab.proof import check, has_shared, shared
 
 LISTS = ROOT / "tests/cases.toml"
-EXCEPTED, OPEN, ALONE = (set[str](tomllib.loads(LISTS.read_text())[name]) for name in ("excepted", "open", "alone"))
+LISTED = tomllib.loads(LISTS.read_text())
+EXCEPTED = set[str](LISTED["excepted"])
+OPEN = set[str](LISTED["open"])
+ALONE = set[str](LISTED["alone"])
+#: The cases whose result the repository's own tests assert, each with those tests.
+HELD: dict[str, list[str]] = {name: [tests] if isinstance(tests, str) else tests for name, tests in LISTED["held"].items()}
 #: The programs that some cases call, each with its Debian package.
 PROGRAMS = {"kcat": "kcat", "openssl": "openssl", "faketime": "faketime", "keytool": "default-jdk-headless",
             "mkfs.exfat": "exfatprogs", "mount.exfat-fuse": "exfat-fuse"}
@@ -25,9 +30,14 @@ def scripts() -> list[Path]:
     return [path for path in found if path.name not in EXCEPTED]
 
 
+def is_checked(name: str) -> bool:
+    """Whether the release check runs this case."""
+    return name not in OPEN and name not in HELD
+
+
 def prepare() -> None:
     """Builds and installs what the cases need."""
-    unknown = (OPEN | ALONE) - {path.name for path in scripts()}
+    unknown = (OPEN | ALONE | HELD.keys()) - {path.name for path in scripts()}
     check(not unknown or os.environ.get("CASES"), f"{LISTS} names cases that do not exist: {', '.join(sorted(unknown))}")
     binary()
     install("python")

@@ -51,8 +51,15 @@ class Item:
     def runs_alone(self) -> bool:
         return self.schedule in ("alone", "builds")
 
+    @property
+    def is_check(self) -> bool:
+        """Whether the release check runs it."""
+        if self.is_case:
+            return cases.is_checked(self.path.name)
+        return self.area != "benches"
+
     def answers_to(self, name: str) -> bool:
-        groups = {"all": True, "checks": self.area != "benches", "builds": self.schedule == "builds"}
+        groups = {"all": True, "checks": self.is_check, "builds": self.schedule == "builds"}
         return groups.get(name, name in (self.name, self.area))
 
     def limit(self, is_full: bool) -> float:
