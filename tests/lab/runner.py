@@ -1,8 +1,5 @@
-"""The parts of tests/prove: the catalogue, the scheduler, and the journal that lets a run be resumed."""
+"""The parts of tests/prove: the catalogue and the scheduler."""
 
-import functools
-import hashlib
-import json
 import math
 import os
 import re
@@ -14,13 +11,12 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 
 from lab import ROOT, TARGET, cases
-from lab.binaries import binary, fault_binary
 from lab.ports import port_range
-from lab.proof import LEFT_OUT, check, output, say
+from lab.proof import LEFT_OUT, check, say
 
 LOGS = TARGET / "proofs"
 #: The results that do not fail a run and need not be repeated.
@@ -48,6 +44,10 @@ class Item:
         return self.area == "cases"
 
     @property
+    def compiles(self) -> bool:
+        return self.schedule == "builds"
+
+    @property
     def runs_alone(self) -> bool:
         return self.schedule in ("alone", "builds")
 
@@ -59,7 +59,7 @@ class Item:
         return self.area != "benches"
 
     def answers_to(self, name: str) -> bool:
-        groups = {"all": True, "checks": self.is_check, "builds": self.schedule == "builds"}
+        groups = {"all": True, "checks": self.is_check, "builds": self.compiles}
         return groups.get(name, name in (self.name, self.area))
 
     def limit(self, is_full: bool) -> float:
@@ -69,7 +69,7 @@ class Item:
         if is_full or self.area == "benches":
             return math.inf
         # Without OTTLA_BIN, any proof may have to build the release first.
-        return 3600 if self.schedule == "builds" or "OTTLA_BIN" not in os.environ else 900
+        return 3600 if self.compiles or "OTTLA_BIN" not in os.environ else 900
 
 
 @dataclass
@@ -78,6 +78,14 @@ class Result:
     verdict: str
     seconds: float = 0
     summary: str = ""
+    #: The processor time of the item and of the processes that it has waited for.
+    cpu_seconds: float = 0
+
+
+@dataclass(frozen=True)
+class Exit:
+    code: int
+    cpu_seconds: float
 
 
 def declared_schedule(path: Path) -> str:
@@ -88,7 +96,7 @@ def declared_schedule(path: Path) -> str:
 
 
 def catalogue() -> list[Item]:
-    """Every item. The gates are not among them, because CI runs them as a step of their own."""
+    """Every item. The gates are not among the benchmarks, because the proof limits/request-costs runs them."""
     def programs(pattern: str) -> list[Path]:
         return [path for path in sorted(ROOT.glob(pattern)) if path.is_file() and not path.suffix]
 
@@ -97,57 +105,21 @@ def catalogue() -> list[Item]:
             *(Item("benches", path, "alone") for path in programs("benches/*") if path.name != "gates")]
 
 
-@functools.cache
-def digest(path: Path) -> str:
-    return hashlib.sha256(path.read_bytes()).hexdigest()
+def places(jobs: int) -> int:
+    """How many items may run at a time, including the light ones."""
+    return 1 if jobs == 1 else 3 * jobs
 
 
-def inputs(item: Item) -> list[Path]:
-    """The files whose change makes an item's result stale."""
-    files = [item.path, Path(binary())]
-    if re.search(r"fault_binary|lossy|lab\.(faults|simulators)|from lab import .*(faults|simulators)", item.path.read_text()):
-        files.append(Path(fault_binary()))
-    if item.schedule == "builds":
-        # The Rust tests can change while the binaries stay the same.
-        names = output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.rs", "*Cargo.*", "tests/planted", cwd=ROOT)
-        files += [ROOT / name for name in sorted(names.split("\0")) if (ROOT / name).is_file()]
-    return files
+def fits(item: Item, running: list[Item], jobs: int) -> bool:
+    """Whether the item may start beside those that are running."""
+    if any(one.runs_alone for one in [item, *running]):
+        return not running
+    ordinary = sum(one.schedule == "ordinary" for one in [item, *running])
+    return len(running) < places(jobs) and ordinary <= jobs
 
 
-class Journal:
-    """The last result of each item, in a file beside its log, with a key that is made of the item's inputs."""
-
-    def __init__(self, items: list[Item], is_full: bool) -> None:
-        # The proofs must test the binaries that the keys describe, and must not build newer ones.
-        os.environ.update(OTTLA_BIN=binary(), OTTLA_FAULT_BIN=fault_binary())
-        self.keys: dict[Item, str] = {}
-        for item in items:
-            parts = [is_full, item.path.name in cases.OPEN, *map(digest, inputs(item))]
-            self.keys[item] = hashlib.sha256(repr(parts).encode()).hexdigest()
-
-    def file(self, item: Item) -> Path:
-        return LOGS / f"{item.name}.json"
-
-    def last(self, item: Item) -> tuple[str, Result]:
-        try:
-            fields = json.loads(self.file(item).read_text())
-            return fields.pop("key"), Result(**fields)
-        except (FileNotFoundError, json.JSONDecodeError):
-            return "", Result(item.name, "NOT RUN", math.inf)
-
-    def kept(self, item: Item) -> Result | None:
-        key, result = self.last(item)
-        return result if key == self.keys[item] and result.verdict in ACCEPTED else None
-
-    def seconds(self, item: Item) -> float:
-        return self.last(item)[1].seconds
-
-    def add(self, item: Item, result: Result) -> None:
-        self.file(item).write_text(json.dumps({"key": self.keys[item], **asdict(result)}))
-
-    def forget(self) -> None:
-        for item in self.keys:
-            self.file(item).unlink(missing_ok=True)
+def in_starting_order(items: list[Item], jobs: int) -> list[Item]:
+    return list(items) if jobs == 1 else sorted(items, key=lambda item: SCHEDULES.index(item.schedule))
 
 
 def living() -> dict[int, tuple[int, str]]:
@@ -182,6 +154,23 @@ def stop(process: subprocess.Popen[bytes]) -> None:
     process.wait()
 
 
+def reap(process: subprocess.Popen[bytes]) -> Exit | None:
+    """Like `process.poll`, which does not report the processor time."""
+    pid, status, usage = os.wait4(process.pid, os.WNOHANG)
+    if not pid:
+        return None
+    process.returncode = os.waitstatus_to_exitcode(status)
+    return Exit(process.returncode, usage.ru_utime + usage.ru_stime)
+
+
+def verdict_of(item: Item, ended: Exit | None) -> str:
+    if ended is None:
+        return "TIMED OUT"
+    if item.is_case:
+        return cases.verdict(item.path.name, ended.code)
+    return {0: "passed", LEFT_OUT: "left out"}.get(ended.code, "FAILED")
+
+
 def summary(verdict: str, lines: list[str]) -> str:
     """The last line of a proof, or the first line of the reason why it failed."""
     if verdict == "NO LONGER OPEN":
@@ -196,10 +185,9 @@ class Runner:
     def __init__(self, is_full: bool, jobs: int, limit: float | None, arguments: list[str]) -> None:
         self.is_full, self.jobs, self.limit, self.arguments = is_full, jobs, limit, arguments
         self.is_live = jobs == 1
-        self.places = 1 if self.is_live else 3 * jobs
         self.environment = {**os.environ, "PYTHONPATH": str(ROOT / "tests"), "PYTHONUNBUFFERED": "1",
                             "PROOF_SIZE": "full" if is_full else "small"}
-        self.pool, self.stopping = ThreadPoolExecutor(self.places), threading.Event()
+        self.pool, self.stopping = ThreadPoolExecutor(places(jobs)), threading.Event()
 
     def __enter__(self) -> "Runner":
         return self
@@ -208,8 +196,8 @@ class Runner:
         self.stopping.set()
         self.pool.shutdown()
 
-    def execute(self, item: Item, log: Path, environment: dict[str, str]) -> int | None:
-        """Returns the exit code, or None if the item had to be stopped."""
+    def execute(self, item: Item, log: Path, environment: dict[str, str]) -> Exit | None:
+        """Returns None if the item had to be stopped."""
         deadline = time.monotonic() + (self.limit or item.limit(self.is_full))
         # The output goes to a file, because a pipe would stay open for as long as any descendant of the proof lives.
         with open(log, "wb") as out, open(log, "rb") as back:
@@ -217,49 +205,40 @@ class Runner:
                 process = subprocess.Popen([item.path, *self.arguments], stdin=subprocess.DEVNULL, stdout=out, stderr=out, env=environment)
             except OSError as error:
                 out.write(f"cannot start it: {error}\n".encode())
-                return 126
-            code = None
+                return Exit(126, 0)
+            ended = None
             try:
-                while code is None and time.monotonic() < deadline and not self.stopping.wait(0.1):
-                    code = process.poll()
+                while ended is None and time.monotonic() < deadline and not self.stopping.wait(0.1):
+                    ended = reap(process)
                     if self.is_live:
                         sys.stdout.buffer.write(back.read())
                         sys.stdout.flush()
             finally:
-                if code is None:
+                if ended is None:
                     stop(process)
-        return code
+        return ended
 
     def run(self, item: Item) -> Result:
         log, began = LOGS / f"{item.name}.log", time.monotonic()
         log.parent.mkdir(parents=True, exist_ok=True)
         if item.is_case:
             with port_range() as ports:
-                code = self.execute(item, log, cases.variables(ports))
+                ended = self.execute(item, log, cases.variables(ports))
         else:
-            code = self.execute(item, log, self.environment)
-        if code is None:
-            verdict = "TIMED OUT"
-        else:
-            verdict = cases.verdict(item.path.name, code) if item.is_case else {0: "passed", LEFT_OUT: "left out"}.get(code, "FAILED")
+            ended = self.execute(item, log, self.environment)
+        verdict = verdict_of(item, ended)
         seconds, lines = time.monotonic() - began, [line for line in log.read_text(errors="replace").splitlines() if line.strip()]
         if not self.is_live and not self.stopping.is_set():
             say("\n".join([f"== {item.name}: {verdict} ({seconds:.0f} s)", *([] if verdict in ACCEPTED else lines[-40:])]))
-        return Result(item.name, verdict, seconds, summary(verdict, lines))
-
-    def fits(self, item: Item, running: list[Item]) -> bool:
-        if any(one.runs_alone for one in [item, *running]):
-            return not running
-        ordinary = sum(one.schedule == "ordinary" for one in [item, *running])
-        return len(running) < self.places and ordinary <= self.jobs
+        return Result(item.name, verdict, seconds, summary(verdict, lines), ended.cpu_seconds if ended else 0)
 
     def all(self, items: list[Item]) -> Iterator[tuple[Item, Result]]:
         """Yields the results as they arrive."""
-        waiting = list(items) if self.is_live else sorted(items, key=lambda item: SCHEDULES.index(item.schedule))
+        waiting = in_starting_order(items, self.jobs)
         running: dict[Future[Result], Item] = {}
         while waiting or running:
             for item in list(waiting):
-                if self.fits(item, list(running.values())):
+                if fits(item, list(running.values()), self.jobs):
                     say(f"== {item.name}")
                     waiting.remove(item)
                     running[self.pool.submit(self.run, item)] = item
