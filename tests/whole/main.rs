@@ -31,6 +31,7 @@ mod portable;
 mod problems;
 mod quorum;
 mod registry;
+mod released;
 mod repair;
 mod restore;
 mod secure;
