@@ -12,6 +12,7 @@ use std::time::Duration;
 use ottla_metadata::{
     BrokerEpoch, BrokerId, MetadataImage, PartitionEpoch, PartitionIndex, TopicId,
 };
+use ottla_platform::collect::CollectTree as _;
 use ottla_replica::ReplicaKey;
 use ottla_replica::isr_change::{IsrAnswer, IsrProposal};
 use ottla_storage::LeaderEpoch;
@@ -213,7 +214,7 @@ fn by_partition(
             Some(((id, partition), one))
         })
     });
-    partitions.collect()
+    partitions.collect_tree()
 }
 
 /// What a result means to the replica; `None`: ask again.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage, PartitionIndex, TopicId};
+use ottla_platform::collect::CollectTree as _;
 use ottla_replica::ReplicaKey;
 use ottla_storage::DirectoryId;
 use ottla_wire::error_code::ErrorCode;
@@ -219,7 +220,7 @@ fn by_replica(response: AssignReplicasToDirsResponse) -> BTreeMap<ReplicaKey, Er
             Some((ReplicaKey { topic, partition }, one.error_code))
         })
     });
-    partitions.collect()
+    partitions.collect_tree()
 }
 
 #[cfg(test)]

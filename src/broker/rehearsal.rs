@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::{Bytes, BytesMut};
 use ottla_controller::ControllerError;
 use ottla_net::reply::{CloseReason, Reply};
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::principal;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -99,7 +100,7 @@ async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option
                 .$results
                 .iter()
                 .filter(|it| has_passed(it.error_code));
-            let $passed: BTreeSet<_> = open.flat_map(|$it| $keys).collect();
+            let $passed: BTreeSet<_> = open.flat_map(|$it| $keys).collect_tree();
             if !$passed.is_empty() {
                 let mut $asked = $request::decode(&mut body.reader(), cx.version).ok()?;
                 $retain;
@@ -112,7 +113,7 @@ async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option
                     .iter()
                     .enumerate()
                     .flat_map(|(at, $it)| $keys.into_iter().map(move |key| (key, at)));
-                let places: BTreeMap<_, _> = places.collect();
+                let places: BTreeMap<_, _> = places.collect_tree();
                 for $it in response
                     .$results
                     .iter_mut()

@@ -18,6 +18,7 @@ use std::ops::Range;
 use std::sync::{Arc, MutexGuard};
 
 use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_replica::repair::Condition;
 use ottla_replica::{Replica, ReplicaKey};
@@ -166,7 +167,7 @@ fn refresh(broker: &Broker, turns: &mut Turns) {
         let holes = replica.condition().map(|it| it.holes);
         (replica.key(), holes.unwrap_or_default())
     });
-    let damaged: BTreeMap<_, _> = damaged.collect();
+    let damaged: BTreeMap<_, _> = damaged.collect_tree();
     broker
         .losses
         .lock()

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ottla_controller::command::{ElectionError, LogReport, TopicElections};
 use ottla_controller::{Command, ControllerError, Inquiry, PartitionKey, Settings};
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -75,7 +76,7 @@ pub(crate) async fn complete(
     if unanswered.is_empty() {
         return Ok(());
     }
-    let inquiry = Inquiry::chosen(unanswered.keys().copied().collect());
+    let inquiry = Inquiry::chosen(unanswered.keys().copied().collect_tree());
     let mut recovery = Recovery::new(broker, inquiry);
     let deadline = clock::mono().saturating_add(OPERATOR_WAIT);
     while recovery.follow() && clock::mono() < deadline {

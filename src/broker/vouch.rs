@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_storage::log_dir::LogDir;
 use ottla_storage::time::MonoMillis;
@@ -164,7 +165,7 @@ impl Watchman {
         }
         let changed = broker
             .replicas
-            .set_hanging(hanging.keys().copied().collect());
+            .set_hanging(hanging.keys().copied().collect_tree());
         for dir in broker.replicas.directories() {
             if changed.contains(&dir.id()) && dir.failure().is_none() {
                 tell_of(dir, hanging.get(&dir.id()));

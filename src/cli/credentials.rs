@@ -19,6 +19,7 @@ use ottla_config::security::Lookup;
 use ottla_config::tls::{Store, TlsConfig};
 use ottla_config::{Secret, SecurityProtocol, Sources, file, providers};
 use ottla_metadata::credential::ScramHash;
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::client::Login;
 use ottla_security::files::read_secret;
 use ottla_security::node_secret::NodeSecret;
@@ -142,7 +143,7 @@ pub(super) fn properties_leaving(
     FIRST.get_or_init(|| (path.to_owned(), pairs.clone()));
     let wanted = pairs.into_iter().filter(|(key, _)| is_wanted(key));
     let env = Sources::with_process_env(Vec::new(), None).env;
-    providers::resolve_leaving(&wanted.collect(), &env, stays)
+    providers::resolve_leaving(&wanted.collect_tree(), &env, stays)
         .map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 

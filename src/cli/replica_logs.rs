@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError, Link, Metadata, RETRY_BACKOFF, Topic, Topics};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
@@ -138,7 +139,7 @@ pub(crate) async fn troubled(client: &Client, metadata: &Metadata) -> Answers {
         open: false,
     };
     let requests = metadata.brokers.keys().map(|id| (*id, request.clone()));
-    let mut answers = ask_each(client, requests.collect()).await;
+    let mut answers = ask_each(client, requests.collect_tree()).await;
     for described in answers.values_mut().flatten() {
         described.logs.retain_mut(|log| {
             // A damaged log is closed while its broker salvages it.
@@ -257,7 +258,7 @@ async fn ask_each(client: &Client, requests: BTreeMap<i32, DescribeLogsRequest>)
             }
         });
     }
-    asking.join_all().await.into_iter().collect()
+    asking.join_all().await.into_iter().collect_tree()
 }
 
 pub(crate) async fn ask(

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, ClientError, Link, Topics, told};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::activity::{ACTIVITY_RESOURCE, ClientRow, GroupRow, LagRow, LogRow, Section};
 use ottla_telemetry::clients::ClientInstance;
 use ottla_telemetry::listing::listed;
@@ -217,7 +218,7 @@ async fn look(client: &mut Client, options: &Options) -> Result<Top> {
 /// The warning that partitions of one kind are missing from the numbers, if some are.
 fn uncounted(rows: &[LogRow], kind: &str, count: fn(&LogRow) -> usize) -> Option<String> {
     let affected = rows.iter().filter(|row| count(row) > 0);
-    let topics: BTreeSet<_> = affected.map(|row| row.topic.clone()).collect();
+    let topics: BTreeSet<_> = affected.map(|row| row.topic.clone()).collect_tree();
     (!topics.is_empty())
         .then(|| format!("partitions {kind} are not counted, in {}", listed(topics)))
 }
@@ -264,7 +265,7 @@ pub(crate) async fn mirrors_of(
         .into_iter()
         .flatten()
         .map(|row| (row.topic, row.mirror))
-        .collect())
+        .collect_tree())
 }
 
 /// The name of an entry, and its row as JSON.

@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use anyhow::{Context as _, Result};
 use ottla_client::{Client, told};
 use ottla_metadata::credential::ScramHash;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion,
 };
@@ -55,7 +56,7 @@ async fn users(client: &mut Client) -> Result<BTreeMap<String, Vec<ScramHash>>> 
         let hashes = infos.filter_map(|info| ScramHash::from_code(info.mechanism));
         (user.user.to_string(), hashes.collect())
     });
-    Ok(users.collect())
+    Ok(users.collect_tree())
 }
 
 async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest<'_>) -> Result<()> {

@@ -16,6 +16,7 @@ use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_raft::{Metrics, Peer, Raft};
 use tokio::runtime::Handle;
@@ -126,7 +127,7 @@ impl Checkups {
 
     fn call_those_due(self: &Arc<Self>, metrics: &Metrics, image: &MetadataImage) {
         let (me, counters) = (self.broker.id, self.broker.replicas.counters());
-        let others: BTreeMap<_, _> = members(metrics).filter(|(id, _)| *id != me).collect();
+        let others: BTreeMap<_, _> = members(metrics).filter(|(id, _)| *id != me).collect_tree();
         let serving = |id| {
             image
                 .brokers()
@@ -309,13 +310,16 @@ fn voters(metrics: &Metrics) -> BTreeSet<BrokerId> {
         .keys()
         .copied()
         .filter_map(broker_id)
-        .collect()
+        .collect_tree()
 }
 
 /// The nodes that are expected to run: the voters, and the brokers that are not fenced.
 fn live_nodes(metrics: &Metrics, image: &MetadataImage) -> BTreeSet<BrokerId> {
     let brokers = image.brokers().iter().filter(|it| !it.is_fenced);
-    brokers.map(|it| it.id).chain(voters(metrics)).collect()
+    brokers
+        .map(|it| it.id)
+        .chain(voters(metrics))
+        .collect_tree()
 }
 
 /// Lists problems, and logs each of them when it begins.
@@ -348,7 +352,7 @@ impl Reporter {
                 tracing::warn!(%code, "{message}: {cure}");
             }
         }
-        self.logged = problems.iter().map(|it| it.message.clone()).collect();
+        self.logged = problems.iter().map(|it| it.message.clone()).collect_tree();
         self.list.replace(problems, Vec::new());
     }
 }

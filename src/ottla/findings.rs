@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::fs::{self, StdFs};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -44,7 +45,7 @@ impl<T: PartialEq + Serialize + DeserializeOwned + Send + 'static> FindingsFile<
                 }
                 copy => copy.ok(),
             });
-            copies.flatten().collect()
+            copies.flatten().collect_tree()
         };
         Self {
             broker: broker.clone(),

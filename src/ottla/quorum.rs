@@ -27,6 +27,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_raft::members::Leaving;
 use ottla_raft::{
     ClusterId, DirectoryId, InitializeError, Member, NodeId, Raft, RaftConfig, StateMachine,
@@ -500,7 +501,7 @@ impl Search {
                         let member = member(founder.directory, founder.address);
                         (node_id(node), member)
                     });
-                    raft.initialize(members.collect()).await?;
+                    raft.initialize(members.collect_tree()).await?;
                     return Ok(raft);
                 }
             }

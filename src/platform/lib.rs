@@ -1,6 +1,6 @@
 //! The system calls that differ between Linux and macOS. Each has a portable fallback, which `OTTLA_PORTABLE=1` selects on Linux too.
 //!
-//! A fallback may be slower or report less, but it never weakens a sync. The crate also holds the locks of [`sync`], because every
+//! A fallback may be slower or report less, but it never weakens a sync. The crate also holds [`sync`] and [`collect`], because every
 //! crate may use it.
 //!
 //! The public items exist for ottla's own parts and tests.
@@ -14,6 +14,7 @@
     expect(unused_variables, reason = "some fallbacks do nothing")
 )]
 
+pub mod collect;
 pub mod file;
 pub mod memory;
 pub mod process;

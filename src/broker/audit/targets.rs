@@ -7,6 +7,7 @@ use ottla_controller::command::LOGGERS;
 use ottla_metadata::TopicId;
 use ottla_metadata::credential::ScramHash;
 use ottla_metadata::mirror::MirrorChange;
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::shortened;
 use ottla_storage::DirectoryId;
 use ottla_wire::api::ApiKey;
@@ -105,7 +106,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .topics
                     .iter()
                     .map(|one| (&*one.name, format!("{} partitions", one.count)))
-                    .collect();
+                    .collect_tree();
                 let topics = told.results.iter().map(|one| {
                     target(
                         topic(&one.name),
@@ -146,7 +147,10 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .responses
                     .iter()
                     .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
-                checked(asked.validate_only, configs(changes.collect(), results))
+                checked(
+                    asked.validate_only,
+                    configs(changes.collect_tree(), results),
+                )
             }
         ),
         ApiKey::IncrementalAlterConfigs => {
@@ -171,7 +175,10 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         .responses
                         .iter()
                         .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
-                    checked(asked.validate_only, configs(changes.collect(), results))
+                    checked(
+                        asked.validate_only,
+                        configs(changes.collect_tree(), results),
+                    )
                 }
             )
         }
@@ -366,7 +373,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     });
                     (quota(names), joined(ops))
                 });
-                let mut changes: BTreeMap<String, String> = changes.rev().collect();
+                let mut changes: BTreeMap<String, String> = changes.rev().collect_tree();
                 let entries = told.entries.iter().map(|entry| {
                     let name = quota(
                         entry
@@ -398,7 +405,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         .results
                         .iter()
                         .map(|one| (&*one.user, one.error_code))
-                        .collect();
+                        .collect_tree();
                     let users = deletions.chain(upsertions).map(|(user, change)| {
                         target(
                             format!("User:{user}"),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::clients::PushedMetric;
 
 /// A Java consumer has about seven for each of its partitions.
@@ -97,7 +98,7 @@ impl Series {
     pub(super) fn metrics(&self) -> Vec<PushedMetric> {
         let metrics = self.samples.iter().map(|(id, sample)| PushedMetric {
             name: id.name.clone(),
-            labels: id.labels.iter().cloned().collect(),
+            labels: id.labels.iter().cloned().collect_tree(),
             value: sample.value,
         });
         metrics.collect()

@@ -10,6 +10,7 @@ use ottla_coordinator::core::TopicPartition;
 use ottla_coordinator::transaction::request::{self, Answer, Partitions};
 use ottla_coordinator::transaction::state::Producer;
 use ottla_metadata::is_internal;
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::producer_state::TxnVersion;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::add_partitions_to_txn::{
@@ -114,7 +115,7 @@ async fn decide(cx: &Context, asked: &AddPartitionsToTxnTransaction<'_>) -> Code
             let missing = missing
                 .into_iter()
                 .map(|of| (of, ErrorCode::TransactionAbortable));
-            (ErrorCode::None, missing.collect())
+            (ErrorCode::None, missing.collect_tree())
         }
         Ok(_) => (ErrorCode::None, BTreeMap::new()),
         Err(error) => (transaction::code(cx, error), BTreeMap::new()),

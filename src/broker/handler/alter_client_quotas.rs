@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ottla_controller::command::AlterQuotas;
 use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, EntityData, EntryData, OpData,
     RequestedEntityData, RequestedEntryData,
@@ -38,7 +39,7 @@ pub(crate) async fn handle<'r>(
         let parts = entry.entity.into_iter();
         let parts: BTreeMap<_, _> = parts
             .map(|part| (part.entity_type, part.entity_name))
-            .collect();
+            .collect_tree();
         if answered.insert(parts.clone()) {
             let (error_code, error_message) = fields(&checked.and_then(|_| altered.clone()));
             let entity = parts

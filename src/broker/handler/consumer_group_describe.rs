@@ -7,6 +7,7 @@ use ottla_coordinator::group::request::{
     ConsumerDescribed, ConsumerDescribedMember, DescribeConsumer, Partitions,
 };
 use ottla_metadata::MetadataImage;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
@@ -83,7 +84,7 @@ fn may_see_topics(cx: &Context, group: &DescribedGroup<'_>) -> bool {
     let members = group.members.iter();
     let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
     let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
-    let names: BTreeSet<&str> = topics.map(|topic| &*topic.topic_name).collect();
+    let names: BTreeSet<&str> = topics.map(|topic| &*topic.topic_name).collect_tree();
     names
         .into_iter()
         .all(|name| authorize(cx, Operation::Describe, Resource::Topic(name)))

@@ -6,6 +6,7 @@ use ottla_coordinator::group::error::GroupError;
 use ottla_coordinator::group::names::{GroupId, InstanceId, MemberId};
 use ottla_coordinator::group::request::{ConsumerHeard, ConsumerHeartbeat, Partitions};
 use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::shortened;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::consumer_group_heartbeat::{
@@ -46,7 +47,7 @@ pub(crate) async fn handle<'r>(
     };
     let rebalance_timeout = u64::try_from(request.rebalance_timeout_ms).ok();
     let names = request.subscribed_topic_names.as_ref();
-    let topics = names.map(|names| names.iter().map(|name| group::kept(name)).collect());
+    let topics = names.map(|names| names.iter().map(|name| group::kept(name)).collect_tree());
     let heartbeat = ConsumerHeartbeat {
         group: GroupId::from(&*request.group_id),
         member,

@@ -1,6 +1,7 @@
 //! `DeleteShareGroupOffsets`: deletes the progress that a share group without members has in some topics.
 
 use ottla_coordinator::group::share::DeleteShareOffsets;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_share_group_offsets::{
@@ -41,7 +42,7 @@ async fn delete<'r>(
         .iter()
         .map(|it| find_allowed_topic(cx, &image, Operation::Read, Named::Name(&it.topic_name)));
     let found: Vec<_> = found.collect();
-    let topics = found.iter().flatten().map(|it| it.id()).collect();
+    let topics = found.iter().flatten().map(|it| it.id()).collect_tree();
     let deleted = share::ask(cx, &request.group_id, DeleteShareOffsets { group, topics }).await?;
     let responses = request.topics.into_iter().zip(found).map(|(asked, found)| {
         let (topic_id, refusal) = match found {

@@ -7,6 +7,7 @@ use ottla_config::{ConfigSource, Layers, StaticConfig, agreement};
 use ottla_controller::command::{AlterConfigsError, NamedResource};
 use ottla_controller::decide::check_name;
 use ottla_metadata::{BrokerId, ConfigResource};
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::access::STATUS_RESOURCE;
 use ottla_telemetry::activity::ACTIVITY_RESOURCE;
 use ottla_telemetry::facts::FACTS_RESOURCE;
@@ -50,7 +51,7 @@ pub(crate) async fn handle<'r>(
                 .iter()
                 .flatten()
                 .map(|key| &**key)
-                .collect();
+                .collect_tree();
             let found = activity::entries(cx, &resource.resource_name, &names).await;
             found.map_err(|code| (code, None))
         };

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_replica::request::Refusal;
 use ottla_replica::view::View;
 use ottla_replica::{Replica, Replicas};
@@ -31,7 +32,7 @@ pub(crate) async fn handle<'r>(
     }
     let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let of = |topic| topic_partitions(topic);
-        topics.iter().flat_map(of).collect()
+        topics.iter().flat_map(of).collect_tree()
     });
     let is_wanted = |replica: &Arc<Replica>| {
         let name = (&**replica.topic(), replica.key().partition.get());

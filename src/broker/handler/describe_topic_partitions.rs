@@ -7,6 +7,7 @@ use ottla_controller::decide::check_name;
 use ottla_metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage, is_internal,
 };
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
@@ -39,10 +40,10 @@ pub(crate) async fn handle<'r>(
             from.filter(|topic| permits(cx, Operation::Describe, Resource::Topic(topic.name())));
         visible
             .map(|topic| Cow::Owned(topic.name().to_string()))
-            .collect()
+            .collect_tree()
     } else {
         let wanted = request.topics.into_iter().map(|topic| topic.name);
-        wanted.filter(|name| **name >= *first).collect()
+        wanted.filter(|name| **name >= *first).collect_tree()
     };
     let most = cx.broker.config.broker.described_partitions_max;
     let limit = u32::try_from(request.response_partition_limit)

@@ -2,6 +2,7 @@
 
 use ottla_coordinator::group::error::GroupError;
 use ottla_coordinator::group::request::{ListFilter, Listed};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 use crate::ToErrorCode as _;
@@ -13,7 +14,10 @@ pub(crate) async fn handle(
     request: ListGroupsRequest<'_>,
 ) -> ListGroupsResponse<'static> {
     let lower = |names: &[std::borrow::Cow<'_, str>]| {
-        names.iter().map(|name| name.to_ascii_lowercase()).collect()
+        names
+            .iter()
+            .map(|name| name.to_ascii_lowercase())
+            .collect_tree()
     };
     let filter = ListFilter {
         states: lower(&request.states_filter),

@@ -6,6 +6,7 @@ use ottla_config::pattern::Pattern;
 use ottla_coordinator::core::Unserved;
 use ottla_coordinator::transaction::request::{Answer, ListFilter, Listed, Request, TxnError};
 use ottla_coordinator::transaction::state::State;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
@@ -69,7 +70,7 @@ async fn list(
     let pattern = pattern.map(Pattern::new).transpose();
     let filter = ListFilter {
         states: (!states.is_empty()).then(|| State::ALL.into_iter().filter(is_named).collect()),
-        producer_ids: (!ids.is_empty()).then(|| Arc::new(ids.iter().copied().collect())),
+        producer_ids: (!ids.is_empty()).then(|| Arc::new(ids.iter().copied().collect_tree())),
         older_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
         pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
     };

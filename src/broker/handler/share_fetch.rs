@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::share::Appetite;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::share_fetch::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchRequest,
@@ -158,7 +159,7 @@ async fn answer(cx: Context, begun: Begun, limits: Limits) -> Reply {
     let mut partitions: BTreeMap<_, _> = added
         .into_iter()
         .map(|key| (key, PartitionData::default()))
-        .collect();
+        .collect_tree();
     for (key, outcome) in applied.confirm(deadline).await {
         let data = partitions.entry(key).or_default();
         (data.acknowledge_error_code, data.acknowledge_error_message) =

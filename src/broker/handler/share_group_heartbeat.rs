@@ -1,6 +1,7 @@
 //! `ShareGroupHeartbeat`: a member joins a share group, stays in it or leaves it, and learns its partitions.
 
 use ottla_coordinator::group::share::ShareHeartbeat;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
@@ -42,7 +43,7 @@ async fn answer<'r>(
         member,
         epoch: request.member_epoch,
         rack: request.rack_id.as_deref().map(group::kept),
-        topics: names.map(|names| names.iter().map(|name| group::kept(name)).collect()),
+        topics: names.map(|names| names.iter().map(|name| group::kept(name)).collect_tree()),
         client: group::client(cx),
     };
     heartbeat

@@ -10,7 +10,7 @@ use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 
-use super::{log};
+use super::log;
 use crate::Broker;
 
 /// A shorter wait is an ordinary download. After a pause of this length between two fetches, the wait starts again.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::{ConfigResource, MetadataImage};
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::shortened;
 use ottla_telemetry::problems::{Code, Problem};
 
@@ -43,7 +44,7 @@ pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem>
                 .clone()
                 .map(|reason| (it.group.clone(), reason))
         })
-        .collect();
+        .collect_tree();
     let failing = failing
         .iter()
         .map(|(group, reason)| (group.as_str(), reason));

@@ -11,6 +11,7 @@ use ottla_coordinator::core::{TopicPartition, by_topic};
 use ottla_metadata::image::Deletion;
 use ottla_metadata::record::DeferredMarker;
 use ottla_metadata::{MetadataImage, TopicId};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::batch::EndTxnMarker;
 use ottla_storage::producer_state::{MarkerAppend, TxnVersion};
 use ottla_storage::{ProducerEpoch, ProducerId};
@@ -137,7 +138,7 @@ pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
                 ErrorCode::PolicyViolation,
             ];
             let marker = append_of(producer_id, marker);
-            let failures = send_all(broker, &image, marker, partitions.collect(), ended).await;
+            let failures = send_all(broker, &image, marker, partitions.collect_tree(), ended).await;
             let written = AlterKeptTopics::MarkerWritten {
                 id: deletion.id,
                 producer_id,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ottla_coordinator::core::{TopicPartition, by_topic};
 use ottla_coordinator::{Job, TransactionMachine};
 use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::batch::EndTxnMarker;
 use ottla_storage::pace::Backoff;
 use ottla_storage::producer_state::{MarkerAppend, TxnVersion};
@@ -76,7 +77,7 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
     let mut reporter = broker.problem_list().reporter();
     while job.is_wanted() {
         let mut failures = send_all(&broker, &broker.metadata.image(), marker, left, ended).await;
-        left = failures.iter().map(|(of, _)| of.clone()).collect();
+        left = failures.iter().map(|(of, _)| of.clone()).collect_tree();
         if failures.is_empty() {
             failures = deferred::defer(&broker, &before, &marker, &all).await;
         }
@@ -211,7 +212,7 @@ fn codes_of(
         let partitions = topic.partitions.iter();
         partitions.map(|it| ((&*topic.name, it.partition_index), it.error_code))
     });
-    let codes: BTreeMap<_, _> = codes.collect();
+    let codes: BTreeMap<_, _> = codes.collect_tree();
     let code = |of: &TopicPartition| codes.get(&(&*of.topic, of.partition)).copied();
     partitions
         .iter()

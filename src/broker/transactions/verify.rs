@@ -10,6 +10,7 @@ use ottla_coordinator::core::{TopicPartition, by_topic};
 use ottla_coordinator::transaction::request::{Answer, Operation, Partitions};
 use ottla_coordinator::transaction::state::Producer;
 use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_platform::collect::CollectTree as _;
 use ottla_replica::Replica;
 use ottla_storage::producer_state::{TxnContext, TxnVersion};
 use ottla_storage::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
@@ -142,7 +143,7 @@ async fn ask_coordinator(
                 return missing
                     .into_iter()
                     .map(|of| (of, Unverified::NotAdded))
-                    .collect();
+                    .collect_tree();
             }
             Ok(_) => ErrorCode::None,
             Err(error) => error.code(),
@@ -168,7 +169,7 @@ async fn ask_coordinator(
     partitions
         .iter()
         .filter_map(|of| Some((of.clone(), why?)))
-        .collect()
+        .collect_tree()
 }
 
 fn coordinator_of(broker: &Broker, image: &MetadataImage, claim: &Claim) -> Option<BrokerId> {
@@ -226,12 +227,12 @@ fn refusals(
         let partitions = topic.results_by_partition.iter();
         partitions.map(|it| ((&*topic.name, it.partition_index), it.partition_error_code))
     });
-    let codes: BTreeMap<_, _> = codes.collect();
+    let codes: BTreeMap<_, _> = codes.collect_tree();
     let of_all = Unverified::of(response.error_code).unwrap_or(Unverified::NoAnswer);
     let refusals = partitions.iter().filter_map(|of| {
         let code = codes.get(&(&*of.topic, of.partition));
         let why = code.map_or(Some(of_all), |code| Unverified::of(*code))?;
         Some((of.clone(), why))
     });
-    refusals.collect()
+    refusals.collect_tree()
 }

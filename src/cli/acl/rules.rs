@@ -7,6 +7,7 @@ use ottla_client::Client;
 use ottla_config::security::AuthorizerConfig;
 use ottla_metadata::acl::Operation;
 use ottla_metadata::image::AclsImage;
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::access::AccessStatus;
 use ottla_security::authorizer::{Authorizer, Caller, Resource, Verdict};
 
@@ -22,7 +23,7 @@ impl Rules {
             acls.insert(&acl);
         }
         let config = AuthorizerConfig {
-            super_users: status.super_users.into_iter().collect(),
+            super_users: status.super_users.into_iter().collect_tree(),
             allows_without_acl: status.allows_without_acl,
         };
         Ok(Self { config, acls })

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use ottla_client::{Client, Cluster};
 use ottla_metadata::image::ASSIGNMENTS;
+use ottla_platform::collect::CollectTree as _;
 
 use crate::configs::{self, Change, Kind};
 
@@ -26,7 +27,7 @@ pub(crate) async fn of_all(
     let set = set.values.into_iter().chain(unknown);
     Ok(set
         .filter_map(|(id, value)| Some((id.parse().ok()?, value)))
-        .collect())
+        .collect_tree())
 }
 
 /// The brokers that are being decommissioned.
@@ -35,7 +36,7 @@ pub(crate) async fn leaving(client: &mut Client, cluster: &Cluster) -> Result<BT
     Ok(all
         .filter(|(_, given)| given == "none")
         .map(|(id, _)| id)
-        .collect())
+        .collect_tree())
 }
 
 /// Also true of a broker that has left.

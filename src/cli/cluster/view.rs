@@ -9,6 +9,7 @@ use std::io::{self, Write};
 
 use anyhow::Result;
 use ottla_client::{Client, ClientError, Cluster, Metadata, Topics};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::problems::{Code, Listing, Problem, Severity};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
@@ -298,7 +299,7 @@ impl View {
         let codes: BTreeSet<_> = problems
             .filter(|it| it.severity != Severity::Notice)
             .map(|it| printable(&it.code))
-            .collect();
+            .collect_tree();
         let codes = optional(
             (!codes.is_empty()).then(|| format!(" problems={}", joined(&Vec::from_iter(codes)))),
         );

@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result, bail};
 use ottla_client::{
     At, Client, ClientError, Isolation, ListedOffsets, Metadata, RETRY_BACKOFF, Topics,
 };
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use serde::Serialize;
@@ -344,7 +345,7 @@ async fn scans(
         .resume
         .iter()
         .map(|place| (place.0, place.1))
-        .collect();
+        .collect_tree();
     let scans = keys.iter().map(|key| {
         let of = |answers: &ListedOffsets| answers.get(key).copied().flatten();
         let (start, end) = (of(&starts).unwrap_or(0), of(&ends).unwrap_or(0));
@@ -367,7 +368,7 @@ async fn scans(
             ),
         )
     });
-    Ok(scans.collect())
+    Ok(scans.collect_tree())
 }
 
 struct Search<'a> {

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_platform::collect::CollectTree as _;
+
 use super::member::Part;
 
 /// The next offset to read, printed and committed.
@@ -58,7 +60,8 @@ impl Ledger {
     pub(super) fn due(&self) -> BTreeMap<Part, i64> {
         let due = self.0.iter();
         let due = due.filter(|(_, entry)| entry.committed != Some(entry.printed));
-        due.map(|(part, entry)| (*part, entry.printed)).collect()
+        due.map(|(part, entry)| (*part, entry.printed))
+            .collect_tree()
     }
 
     /// The partitions are not this member's any more.

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
 
 /// A partition by the id of its topic.
@@ -101,13 +102,13 @@ impl Member {
 
     /// What is to be given up now.
     pub(super) fn to_release(&self) -> BTreeSet<Part> {
-        self.held.difference(&self.target).copied().collect()
+        self.held.difference(&self.target).copied().collect_tree()
     }
 
     /// What is to be taken now.
     pub(super) fn to_start(&self) -> BTreeSet<Part> {
         if self.held.is_subset(&self.target) {
-            self.target.difference(&self.held).copied().collect()
+            self.target.difference(&self.held).copied().collect_tree()
         } else {
             BTreeSet::new()
         }

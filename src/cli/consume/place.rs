@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ottla_client::{
     At, Client, ClientError, GroupPartition, Isolation, Link, Speaker, fetch_request, read_fetched,
 };
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 
 /// Where a partition is read from.
@@ -84,7 +85,7 @@ impl Asking {
         };
         let places = partitions.iter();
         let places = places.map(|partition| (partition.clone(), place(&key(partition))));
-        Ok(places.collect())
+        Ok(places.collect_tree())
     }
 
     /// Without a second try: the partitions that have an answer do not wait for those whose leader gives none now.
@@ -104,7 +105,7 @@ impl Asking {
             None => Err(ErrorCode::LeaderNotAvailable),
         };
         let offsets = keys.iter().map(|key| (key.clone(), offset_of(key)));
-        Ok(offsets.collect())
+        Ok(offsets.collect_tree())
     }
 }
 

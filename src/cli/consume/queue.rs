@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{At, Client, ClientError, Isolation, Metadata, RETRY_BACKOFF, Said, Topics};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -130,7 +131,7 @@ async fn start_at_beginning(
         let starts = starts
             .into_iter()
             .map(|(key, start)| (key, start.unwrap_or(0)));
-        let outcomes = share::alter(client, group, &starts.collect()).await?;
+        let outcomes = share::alter(client, group, &starts.collect_tree()).await?;
         match outcomes.into_iter().find(|(_, code)| code.is_error()) {
             None => return Ok(()),
             Some((_, ErrorCode::NonEmptyGroup)) => {}

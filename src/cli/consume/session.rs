@@ -15,6 +15,7 @@ use ottla_client::{
     Answer, At, Client, ClientError, CommitOutcomes, Coordinator, GroupPartition, GroupTopic,
     HostPort, Isolation, RETRY_BACKOFF, Said, Speaker,
 };
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::Uuid;
@@ -328,7 +329,7 @@ impl Session {
             let (name, _) = self.names.get(&part)?;
             Some((group_partition(name, part), offset))
         });
-        let offsets: Offsets = named.collect();
+        let offsets: Offsets = named.collect_tree();
         self.calls
             .spawn(calls::commit(link, self.speaker(), offsets));
         self.on_way.commit = true;
@@ -682,7 +683,7 @@ fn parts_of(assignment: &Assignment) -> BTreeSet<Part> {
             .iter()
             .map(|index| (topic.topic_id, *index))
     });
-    parts.collect()
+    parts.collect_tree()
 }
 
 #[cfg(test)]

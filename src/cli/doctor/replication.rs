@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_client::{Metadata, Topic};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
 use super::report::{Check, Notes};
@@ -101,7 +102,7 @@ pub(super) fn racks(metadata: &Metadata, notes: &mut Notes) {
         let racks = ids
             .iter()
             .map(|id| brokers.get(id).map(|one| &one.rack).ok_or(*id));
-        racks.collect::<BTreeSet<_>>().len()
+        racks.collect_tree::<BTreeSet<_>>().len()
     };
     if rack_count(&brokers.keys().copied().collect::<Vec<_>>()) > 1 {
         let crowded = names(metadata, |topic| {

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, CommitOutcomes, CommittedOffsets};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
@@ -182,7 +183,7 @@ async fn delete(
             )
         })
     });
-    Ok(outcomes.collect())
+    Ok(outcomes.collect_tree())
 }
 
 fn rows(committed: CommittedOffsets, outcomes: &CommitOutcomes) -> Vec<DeletedPartition> {

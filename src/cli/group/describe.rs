@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use ottla_client::{At, Client, CommittedOffsets, Isolation};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -99,7 +100,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let mut groups = Vec::new();
     let mut failures = Vec::new();
-    let names: BTreeSet<_> = options.groups.iter().collect();
+    let names: BTreeSet<_> = options.groups.iter().collect_tree();
     for name in names {
         match describe(&mut client, name).await {
             Ok(Some(group)) => groups.push(group),
@@ -156,7 +157,7 @@ impl GroupDescription {
         let topics = members.flat_map(|member| &member.subscribed_topics);
         topics
             .filter(|topic| self.partitions.iter().all(|row| row.topic != **topic))
-            .collect()
+            .collect_tree()
     }
 }
 
@@ -199,7 +200,7 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
             .iter()
             .flatten()
             .filter_map(|(_, one)| one.problem.clone())
-            .collect(),
+            .collect_tree(),
         counts: shared.map(|shared| Counts {
             waiting: share::total(&shared, |one| one.counts.waiting),
             lent: share::total(&shared, |one| one.counts.lent),
@@ -243,7 +244,7 @@ async fn progress(
     let keys: BTreeSet<(String, i32)> = assigned
         .flat_map(Assigned::keys)
         .chain(committed.keys().cloned())
-        .collect();
+        .collect_tree();
     let keys: Vec<_> = keys.into_iter().collect();
     let ends = ends(client, &keys).await;
     let rows = keys.into_iter().map(|key| {
@@ -277,7 +278,7 @@ async fn ends(client: &mut Client, keys: &[(String, i32)]) -> BTreeMap<(String, 
         let end = found.map_err(Some);
         (key, end.and_then(|found| found.offset.ok_or(None)))
     });
-    ends.collect()
+    ends.collect_tree()
 }
 
 impl Progress {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{At, Client, CommittedOffsets, Isolation};
+use ottla_platform::collect::CollectTree as _;
 use tokio::task::JoinSet;
 
 use super::share;
@@ -26,7 +27,7 @@ pub(super) async fn of_groups(
         }
     }
     let partitions = committed.values().flat_map(CommittedOffsets::keys);
-    let partitions = Vec::from_iter(partitions.cloned().collect::<BTreeSet<_>>());
+    let partitions = Vec::from_iter(partitions.cloned().collect_tree::<BTreeSet<_>>());
     let mut ends = BTreeMap::new();
     if !partitions.is_empty() {
         let level = Isolation::ReadUncommitted;
@@ -42,7 +43,7 @@ pub(super) async fn of_groups(
     }
     let lags = committed.into_iter();
     lags.filter_map(|(group, offsets)| Some((group, total(&offsets, &ends)?)))
-        .collect()
+        .collect_tree()
 }
 
 /// The coordinator of a share group computes the lag itself.

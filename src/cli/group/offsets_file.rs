@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
 use super::export::Export;
@@ -54,7 +55,10 @@ pub(super) fn parse(bytes: &[u8], group: &str) -> Result<OffsetsFile> {
         text_rows(&text, &mut file.remarks)?
     };
     ensure!(!rows.is_empty(), "it contains no offsets; {EXPECTED}");
-    let groups: BTreeSet<_> = rows.iter().filter_map(|row| row.group.clone()).collect();
+    let groups: BTreeSet<_> = rows
+        .iter()
+        .filter_map(|row| row.group.clone())
+        .collect_tree();
     let (own, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|name| name == group);
     match (own.is_empty(), others.as_slice()) {
         (_, []) => {}

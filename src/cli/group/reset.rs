@@ -12,6 +12,7 @@ use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{At, Client, CommittedOffsets, Isolation, ListedOffsets, Metadata, Topics};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -116,7 +117,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let is_share = check_group(&mut client, &options.group, options.queue).await?;
     let committed = offsets(&mut client, &options.group, is_share).await?;
     let partitions = partitions(&mut client, &options, &committed).await?;
-    let goals = partitions.into_iter().map(|key| (key, goal)).collect();
+    let goals = partitions.into_iter().map(|key| (key, goal)).collect_tree();
     let reset = Reset {
         group: options.group,
         is_share,
@@ -176,14 +177,14 @@ async fn partitions(
 ) -> Result<Partitions> {
     let group = &options.group;
     let names: BTreeSet<&String> = if options.scope.all_topics {
-        committed.keys().map(|(topic, _)| topic).collect()
+        committed.keys().map(|(topic, _)| topic).collect_tree()
     } else {
         options
             .scope
             .topics
             .iter()
             .map(|scope| &scope.topic)
-            .collect()
+            .collect_tree()
     };
     if names.is_empty() {
         let finding = format!("group {group} has no offsets");
@@ -302,9 +303,9 @@ async fn execute(client: &mut Client, reset: &mut Reset) -> Result<()> {
         .iter()
         .map(|one| ((one.topic.clone(), one.partition), one.after));
     let outcomes = if reset.is_share {
-        share::alter(client, &reset.group, &offsets.collect()).await?
+        share::alter(client, &reset.group, &offsets.collect_tree()).await?
     } else {
-        client.commit(&reset.group, &offsets.collect()).await?
+        client.commit(&reset.group, &offsets.collect_tree()).await?
     };
     for one in &mut reset.partitions {
         let code = outcomes.get(&(one.topic.clone(), one.partition));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, CommitOutcomes, Committed, CommittedOffsets, printable, told};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
@@ -139,7 +140,7 @@ pub(super) fn start_offsets(partitions: &SharePartitions) -> CommittedOffsets {
             },
         )
     });
-    offsets.collect()
+    offsets.collect_tree()
 }
 
 /// Sets start offsets, and creates the group if it does not exist. If the group has members, each outcome says so.
@@ -180,7 +181,7 @@ pub(crate) async fn alter(
     let mut outcomes: CommitOutcomes = offsets
         .keys()
         .map(|key| (key.clone(), unanswered))
-        .collect();
+        .collect_tree();
     for topic in &response.responses {
         for one in &topic.partitions {
             outcomes.insert(
@@ -224,7 +225,7 @@ pub(super) async fn delete(
             .find(|one| one.topic_name == key.0)?;
         Some((key.clone(), topic.error_code))
     });
-    Ok(outcomes.collect())
+    Ok(outcomes.collect_tree())
 }
 
 /// The end of a message to somebody who expects a share group to start elsewhere.

@@ -7,6 +7,7 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, ClientError, Metadata, told};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsRequestTopic};
 use serde::Serialize;
 
@@ -163,13 +164,15 @@ impl Repairs {
         let answers = replica_logs::troubled(client, metadata).await;
         let mut warnings = replica_logs::gaps(&answers)?;
         let holders = metadata.partitions().flat_map(|it| &it.replicas);
-        let down: BTreeSet<_> = holders.filter(|id| !answers.contains_key(id)).collect();
+        let down: BTreeSet<_> = holders
+            .filter(|id| !answers.contains_key(id))
+            .collect_tree();
         warnings.extend(
             down.iter()
                 .map(|id| format!("broker {id} is down, so its replicas were not checked")),
         );
         let damaged = replica_logs::damaged(answers).into_iter();
-        let names: BTreeSet<_> = damaged.map(|one| (one.topic, one.partition)).collect();
+        let names: BTreeSet<_> = damaged.map(|one| (one.topic, one.partition)).collect_tree();
         let described = replica_logs::of_partitions(client, metadata, names).await;
         let partitions = described.into_iter().map(|((topic, partition), replicas)| {
             let known = metadata.topics.get(&topic);

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use ottla_client::mirror::{MirrorStatus, PartitionState, TopicStatus};
 use ottla_client::{Client, ClientError};
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
@@ -264,7 +265,7 @@ fn flags(options: &MirrorOptions) -> String {
 fn topic_table(topics: &[TopicStatus]) -> Table {
     let mut table = Table::new(&["TOPIC", "PARTITIONS", "STATE", "LAG", "LAG-SECONDS"]);
     for topic in topics {
-        let states: BTreeSet<_> = topic.partitions.iter().map(|it| it.state).collect();
+        let states: BTreeSet<_> = topic.partitions.iter().map(|it| it.state).collect_tree();
         let states: Vec<_> = states.into_iter().map(PartitionState::name).collect();
         let lag = Lag::of(&topic.partitions);
         table.row([

@@ -13,6 +13,7 @@ use ottla_client::mirror::{MirrorStatus, Order, PartitionState, login};
 use ottla_client::{Client, Topics};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
@@ -185,7 +186,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
              `ottla mirror status` lists: delete those topics here and copy them again, or accept \
              the loss with `ottla mirror promote` before you switch"
         );
-        let mut left: BTreeSet<_> = forward.topics.iter().map(|it| it.name.clone()).collect();
+        let mut left: BTreeSet<_> = forward
+            .topics
+            .iter()
+            .map(|it| it.name.clone())
+            .collect_tree();
         for topic in &reversal.receipt.topics {
             left.remove(&topic.name);
         }

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, ClientError, Metadata, told};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::elect_replica::ElectReplicaRequest;
 use serde::Serialize;
@@ -170,8 +171,8 @@ impl Elections {
         let waits = leaderless
             .iter()
             .map(|one| ((one.topic.clone(), one.partition), one));
-        let waits: BTreeMap<_, _> = waits.collect();
-        let mut names: BTreeSet<_> = waits.keys().cloned().collect();
+        let waits: BTreeMap<_, _> = waits.collect_tree();
+        let mut names: BTreeSet<_> = waits.keys().cloned().collect_tree();
         let damaged = replica_logs::damaged(answers).into_iter();
         let conflicts = damaged.filter(|one| one.state == State::Conflict);
         names.extend(conflicts.map(|one| (one.topic, one.partition)));

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use anyhow::{Context as _, Result};
 use ottla_client::{Client, told};
 use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
 use serde::Serialize;
 
@@ -44,7 +45,7 @@ impl Quota {
         let parts = entity.parts();
         let parts = parts.map(|(kind, name)| (kind, name.to_wire().map(str::to_owned)));
         Self {
-            entity: parts.collect(),
+            entity: parts.collect_tree(),
             words: Words(entity).to_string(),
             key: key.to_owned(),
             value,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use tokio::time::sleep;
 
@@ -103,7 +104,7 @@ impl Moving {
                     };
                     Some((name, (obstacle.code(), reason)))
                 });
-        refusals.collect()
+        refusals.collect_tree()
     }
 
     /// Begins moves that were checked. The throttle comes first, so that nothing is copied without it.
@@ -120,7 +121,7 @@ impl Moving {
                 (!ongoing.adding.is_empty()).then(|| (target.name(), ongoing))
             });
             let has_directories = targets.iter().any(|one| one.directories().next().is_some());
-            let copies: BTreeMap<_, _> = copies.collect();
+            let copies: BTreeMap<_, _> = copies.collect_tree();
             if has_directories || !copies.is_empty() {
                 throttle::set(client, &copies, has_directories, rate).await?;
             }
@@ -150,7 +151,7 @@ impl Moving {
 
     /// Waits for moves that were begun, if that is wanted, and has their preferred replicas lead.
     pub(super) async fn finish(&self, client: &mut Client, targets: &[Target]) -> Result<()> {
-        let names: BTreeSet<_> = targets.iter().map(Target::name).collect();
+        let names: BTreeSet<_> = targets.iter().map(Target::name).collect_tree();
         if self.wait {
             let outcomes = wait(client, targets, &names).await;
             // The brokers' rates may be somebody else's if nothing of this plan is throttled.

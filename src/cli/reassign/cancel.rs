@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_platform::collect::CollectTree as _;
 
 use super::check::Obstacle;
 use super::directories;
@@ -35,7 +36,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         .map(|plan| plan.targets_for(&layout.cluster_id))
         .transpose()?;
     let planned: Option<BTreeSet<_>> =
-        targets.map(|targets| targets.iter().map(Target::name).collect());
+        targets.map(|targets| targets.iter().map(Target::name).collect_tree());
     let is_meant = |name: &Name| {
         planned
             .as_ref()
@@ -52,7 +53,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     });
     let local = local.filter(|(name, ..)| is_meant(name));
     let mut refusals = directories::choose(&client, local.clone()).await?;
-    let mut cancelled: BTreeSet<_> = local.map(|(name, ..)| name).collect();
+    let mut cancelled: BTreeSet<_> = local.map(|(name, ..)| name).collect_tree();
     let moving = layout
         .partitions
         .iter()

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 
 use super::directories;
@@ -104,7 +105,7 @@ pub(super) fn obstacles(layout: &Layout, targets: &[Target]) -> BTreeMap<Name, O
     targets
         .iter()
         .filter_map(|target| Some((target.name(), check(target).err()?)))
-        .collect()
+        .collect_tree()
 }
 
 /// The brokers that have nothing of the partition yet.

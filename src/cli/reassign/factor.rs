@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use ottla_balance::Extent;
 use ottla_client::Client;
+use ottla_platform::collect::CollectTree as _;
 
 use super::apply::Moving;
 use super::layout::Layout;
@@ -22,7 +23,10 @@ pub(crate) async fn with_factor(
     let layout = Layout::ask(client, topics).await?;
     let mut targets = plan::targets(&layout, &BTreeSet::new(), (Some(factor), Extent::Needed))?;
     // Those that move already are throttled and waited for, too: the command may be given again.
-    let planned: BTreeSet<_> = targets.iter().map(super::plan_file::Target::name).collect();
+    let planned: BTreeSet<_> = targets
+        .iter()
+        .map(super::plan_file::Target::name)
+        .collect_tree();
     let ongoing = layout
         .partitions
         .iter()
@@ -48,5 +52,5 @@ pub(crate) async fn with_factor(
             (if has_moves { state } else { "unchanged" }, refusal),
         )
     };
-    Ok(topics.iter().map(of).collect())
+    Ok(topics.iter().map(of).collect_tree())
 }

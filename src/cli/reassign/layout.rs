@@ -6,6 +6,7 @@ use anyhow::{Result, bail, ensure};
 use ottla_balance::{Place, Room};
 use ottla_client::{Client, Topics};
 use ottla_metadata::BrokerId;
+use ottla_platform::collect::CollectTree as _;
 
 use super::moves::{self, Name, Ongoing};
 use crate::broker::assignments;
@@ -101,10 +102,10 @@ impl Layout {
         });
         Ok(Self {
             cluster_id: cluster.id,
-            brokers: brokers.collect(),
+            brokers: brokers.collect_tree(),
             dirs,
             partitions,
-            minimums: minimums.collect(),
+            minimums: minimums.collect_tree(),
         })
     }
 
@@ -154,6 +155,6 @@ impl Layout {
                 },
             ))
         });
-        Ok(places.collect())
+        Ok(places.collect_tree())
     }
 }

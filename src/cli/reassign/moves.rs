@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -162,5 +163,5 @@ pub(super) async fn ongoing(client: &mut Client) -> Result<BTreeMap<Name, Ongoin
             ((name.clone(), partition.partition_index), ongoing)
         })
     });
-    Ok(partitions.collect())
+    Ok(partitions.collect_tree())
 }

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use ottla_balance::{Extent, Movable};
 use ottla_client::Client;
 use ottla_metadata::BrokerId;
+use ottla_platform::collect::CollectTree as _;
 use serde::Serialize;
 
 use super::check;
@@ -109,7 +110,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let targets = targets(
         &layout,
-        &options.to.into_iter().collect(),
+        &options.to.into_iter().collect_tree(),
         (options.replication_factor, extent),
     )?;
     let plan = Plan::of(&layout, &targets, options.throttle);
@@ -144,7 +145,7 @@ pub(crate) async fn without(
         .partitions
         .iter()
         .filter(|(_, now)| now.replicas.contains(&id) || now.settled().contains(&id));
-    let topics = its.map(|((topic, _), _)| topic.clone()).collect();
+    let topics = its.map(|((topic, _), _)| topic.clone()).collect_tree();
     if has_begun {
         return Ok((topics, super::progress(client).await?));
     }
@@ -226,7 +227,7 @@ impl Plan {
         let wanted: BTreeMap<_, _> = targets
             .iter()
             .map(|one| (one.name(), &one.replicas))
-            .collect();
+            .collect_tree();
         let mut planned = Vec::new();
         let mut shares: BTreeMap<i32, Share> = BTreeMap::new();
         let (mut sent, mut fetched) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());

@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -119,7 +120,7 @@ impl PlanFile {
     /// Kafka's tool ignores such keys, so they are not an error.
     fn unknown_keys(&self) -> Vec<String> {
         let of_targets = self.partitions.iter().flat_map(|it| it.unknown.keys());
-        let keys: BTreeSet<_> = of_targets.chain(self.unknown.keys()).collect();
+        let keys: BTreeSet<_> = of_targets.chain(self.unknown.keys()).collect_tree();
         keys.into_iter().cloned().collect()
     }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use ottla_client::Client;
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
 use super::moves::{self, Name};
@@ -66,7 +67,7 @@ pub(crate) async fn release(client: &mut Client, finished: Finished<'_>) -> Resu
             return throttle::alter(client, &changes).await;
         }
     }
-    let moving = moves::ongoing(client).await?.into_keys().collect();
+    let moving = moves::ongoing(client).await?.into_keys().collect_tree();
     let (mut shortened, mut throttled) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
     for ((topic, key), list) in throttle::lists(client).await? {
         let remainder = finished.remainder(&topic, &list, &moving);
@@ -116,7 +117,7 @@ pub(super) async fn is_any_throttled(client: &mut Client, names: &BTreeSet<Name>
 pub(crate) async fn wholly_throttled(client: &mut Client) -> Result<BTreeSet<String>> {
     let lists = throttle::lists(client).await?.into_iter();
     let whole = lists.filter(|(_, list)| list == ALL);
-    Ok(whole.map(|((topic, _), _)| topic).collect())
+    Ok(whole.map(|((topic, _), _)| topic).collect_tree())
 }
 
 /// The topics that are throttled although nothing moves or is about to.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_balance::Standing;
 use ottla_client::{Client, Topics};
+use ottla_platform::collect::CollectTree as _;
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -186,7 +187,10 @@ impl Status {
         parts.extend(progress("replicas move to other directories", local));
         parts.extend(rate.map(|rate| format!("at {rate} a second at most")));
         let waiting = self.moves.iter().filter(|one| !one.waits_for.is_empty());
-        let brokers: BTreeSet<_> = waiting.clone().flat_map(|one| &one.waits_for).collect();
+        let brokers: BTreeSet<_> = waiting
+            .clone()
+            .flat_map(|one| &one.waits_for)
+            .collect_tree();
         if !brokers.is_empty() {
             let brokers: Vec<_> = brokers.into_iter().copied().collect();
             let (count, brokers) = (waiting.count(), joined(&brokers));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, Topics};
+use ottla_platform::collect::CollectTree as _;
 
 use super::moves::{self, Name, Ongoing};
 use super::status::Status;
@@ -169,7 +170,7 @@ pub(super) async fn lists(client: &mut Client) -> Result<BTreeMap<(String, &'sta
 async fn clear(client: &mut Client) -> Result<()> {
     let topics = lists(client).await?.into_keys().map(|(topic, _)| topic);
     let unset = [LEADERS, FOLLOWERS].map(|key| (key, None));
-    let topics = topics.collect::<BTreeSet<_>>().into_iter();
+    let topics = topics.collect_tree::<BTreeSet<_>>().into_iter();
     let topics = topics.map(|topic| change(Kind::Topic, &topic, unset.clone()));
     let mut changes: Vec<_> = topics.collect();
     let brokers = client.cluster().await?.brokers;

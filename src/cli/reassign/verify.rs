@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, Topics};
+use ottla_platform::collect::CollectTree as _;
 
 use super::apply::Refusals;
 use super::directories::{self, Progress};
@@ -37,7 +38,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             all - done
         );
     }
-    let names = targets.iter().map(Target::name).collect();
+    let names = targets.iter().map(Target::name).collect_tree();
     release(&mut client, Finished::Partitions(&names)).await
 }
 
@@ -53,7 +54,7 @@ pub(super) async fn outcomes(
         .iter()
         .flat_map(Target::directories)
         .map(|(id, _)| id)
-        .collect();
+        .collect_tree();
     let dirs = log_dirs::ask(client, &Vec::from_iter(brokers), None).await;
     let mut outcomes = Outcomes::default();
     for target in targets {

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_config::security::Lookup;
 use ottla_config::tls::{Store, TlsConfig};
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::files::read_secret;
 
 use super::Registry;
@@ -52,7 +53,7 @@ impl Location {
     pub(crate) fn open(&self, connect: &Connect) -> Result<Registry> {
         if embedded::is_inside_node() {
             let named = embedded::outside_registry().map(|url| (URL.to_owned(), url));
-            return Self::default().open_with(&named.into_iter().collect(), connect);
+            return Self::default().open_with(&named.into_iter().collect_tree(), connect);
         }
         let mut file = connect.credentials.properties()?;
         if let Some(given) = &self.registry {

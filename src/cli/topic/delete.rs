@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use ottla_client::Client;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
@@ -74,7 +75,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
 /// Until when the topics of these names are kept, by id. Apache Kafka and older releases do not answer, and keep none.
 async fn kept_until(client: &mut Client, names: &[String]) -> BTreeMap<Uuid, i64> {
     let kept = deleted::kept(client, Some(names)).await.unwrap_or_default();
-    kept.iter().map(|kept| (kept.id, kept.until_ms)).collect()
+    kept.iter()
+        .map(|kept| (kept.id, kept.until_ms))
+        .collect_tree()
 }
 
 pub(crate) fn delete_request(names: &[String], timeout_ms: i32) -> DeleteTopicsRequest<'_> {

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use anyhow::Result;
 use ottla_client::{At, Client, Isolation, Metadata, Partition, Topics};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
@@ -147,7 +148,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     let tiered: Vec<_> = tiered.map(|(name, _)| name).collect();
     let known = Known {
         sizes: log_dirs::sizes(
-            &log_dirs::ask(&client, &brokers, Some(&partitions.collect())).await,
+            &log_dirs::ask(&client, &brokers, Some(&partitions.collect_tree())).await,
         ),
         eligible: eligible_leaders(&mut client, &names).await?,
         ends: ends(&mut client, &names, &metadata).await,

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result};
 use ottla_client::{Client, ClientError, Metadata, Topics};
 use ottla_metadata::TRANSACTION_TOPIC;
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::list_transactions::ListTransactionsRequest;
 
@@ -31,7 +32,7 @@ pub(super) async fn find(client: &mut Client, topics: &[String]) -> Result<Vec<P
         return Ok(Vec::new());
     }
     let key = |one: &Producer| (one.topic.clone(), one.partition, one.id, one.start_offset);
-    let unknown: BTreeSet<_> = unknown.map(|(one, _)| key(&one)).collect();
+    let unknown: BTreeSet<_> = unknown.map(|(one, _)| key(&one)).collect_tree();
     let mut still_open = producer::list(client, topics, None).await?;
     still_open.retain(|one| unknown.contains(&key(one)));
     Ok(still_open)
@@ -42,7 +43,7 @@ pub(super) async fn owners(client: &mut Client, open: &[Producer]) -> Result<Vec
     if open.is_empty() {
         return Ok(Vec::new());
     }
-    let producer_ids: BTreeSet<_> = open.iter().map(|one| one.id).collect();
+    let producer_ids: BTreeSet<_> = open.iter().map(|one| one.id).collect_tree();
     let request = ListTransactionsRequest {
         producer_id_filters: producer_ids.into_iter().collect(),
         ..ListTransactionsRequest::default()
@@ -109,7 +110,7 @@ async fn leaders(client: &mut Client) -> Result<BTreeMap<i32, (Option<i32>, i32)
             let partitions = topic.partitions.iter();
             Ok(partitions
                 .map(|(index, it)| (*index, (it.leader, it.leader_epoch)))
-                .collect())
+                .collect_tree())
         }
         Err(ClientError::Topic {
             code: ErrorCode::UnknownTopicOrPartition,

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 
@@ -164,7 +165,7 @@ impl Picture {
         let calls = |it: &BrokerId| {
             self.by.contains_key(it) || self.sights_of(*it).any(|(_, it)| !it.is_mute)
         };
-        let brokers = brokers.iter().copied().filter(calls).collect();
+        let brokers = brokers.iter().copied().filter(calls).collect_tree();
         let rank = |voter| {
             (
                 reach(voter, &brokers, |it| {

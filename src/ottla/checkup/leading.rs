@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_raft::members::Order;
 use ottla_storage::time::MonoMillis;
 use tokio::task::JoinHandle;
@@ -90,7 +91,7 @@ impl Reign {
             .map(|it| it.id)
             .chain(picture.by.keys().copied())
             .chain(picture.live.clone())
-            .collect();
+            .collect_tree();
         let (mut charts, mut slow) = (std::mem::take(&mut self.charts), BTreeSet::new());
         self.sent.retain(|id, _| nodes.contains(id));
         for id in nodes {
@@ -169,7 +170,7 @@ impl Reign {
         (picture, image): (&Picture, &MetadataImage),
         slow: &BTreeSet<BrokerId>,
     ) {
-        let brokers = image.brokers().iter().map(|it| it.id).collect();
+        let brokers = image.brokers().iter().map(|it| it.id).collect_tree();
         // Operators get the cluster's problems from the controller, so an unreachable broker should not be the controller.
         let is_sick = |id| {
             (slow.contains(&id) || image.ailment(id).is_some()) && checkups.may_sideline(image)

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::calendar::Reading;
@@ -295,7 +296,7 @@ impl Links {
             (id.get(), sight)
         });
         Observations {
-            peers: peers.collect(),
+            peers: peers.collect_tree(),
             flush_ms: (self.flushes.best.is_some() && now.since(self.flushed.2) <= RECENT)
                 .then(|| self.flushes.typical()),
             best_flush_ms: self.flushes.best.unwrap_or(0),

@@ -15,6 +15,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -304,7 +305,7 @@ impl Partitions {
         let version = Some(limit.image.version());
         if std::mem::replace(&mut self.throttled_by, version) != version {
             let keys = self.all.keys().copied();
-            self.throttled = keys.filter(|key| limit.covers(*key)).collect();
+            self.throttled = keys.filter(|key| limit.covers(*key)).collect_tree();
         }
         let is_fetched = |key: &ReplicaKey| {
             let followed = self.all.get(key);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::mirror::{SincePromotion, SyncStatus};
+use ottla_platform::collect::CollectTree as _;
 
 use super::acls::{Names, Reach, literals};
 use super::selection::Selection;
@@ -41,7 +42,7 @@ impl Access {
     ) {
         if let Some(source) = &self.acls {
             let reach = here.reach(mirror, history);
-            let shared = reach.choose(&source.iter().cloned().collect(), &mut status.notes);
+            let shared = reach.choose(&source.iter().cloned().collect_tree(), &mut status.notes);
             status.acls = shared.len();
             let mut chosen = reach.with_remains(shared.clone(), &mut status.notes);
             // A promoted topic's ACLs no longer follow the source, but a reversal has to know them.
@@ -93,7 +94,7 @@ impl Access {
         if let Some(source) = &self.acls {
             let (reach, source) = (
                 here.reach(mirror, history),
-                source.iter().collect::<BTreeSet<_>>(),
+                source.iter().collect_tree::<BTreeSet<_>>(),
             );
             let is_removed = |acl: &Acl| since.removed_acls.contains(&acl.to_string());
             let (mut adopted, mut shared) = (Vec::new(), Vec::new());
@@ -122,7 +123,7 @@ impl Access {
             let source: BTreeSet<_> = source
                 .iter()
                 .map(|(entity, key, _)| (entity, *key))
-                .collect();
+                .collect_tree();
             for (entity, key, value) in here.image.quotas().iter() {
                 if source.contains(&(entity, key))
                     || since
@@ -152,7 +153,7 @@ impl Here<'_> {
                 .filter(|it| {
                     !is_internal(it) && !self.followed.contains(it) && !self.promoted.contains(it)
                 })
-                .collect(),
+                .collect_tree(),
             existing: self.image.acls(),
             owned: &mirror.acls,
             history,
@@ -168,7 +169,7 @@ impl Here<'_> {
         let owned: BTreeMap<_, _> = owned
             .iter()
             .map(|(entity, key, value)| ((entity, key), value))
-            .collect();
+            .collect_tree();
         let is_free = |it: &Quota| {
             self.quota(it)
                 .is_none_or(|value| owned.get(&(&it.0, &it.1)) == Some(&&value))

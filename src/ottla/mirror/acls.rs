@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_platform::collect::CollectTree as _;
+
 use super::selection::Selection;
 use crate::metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use crate::metadata::image::AclsImage;
@@ -193,7 +195,7 @@ impl Reach<'_> {
         let moved: Names<'_> = on_promoted
             .filter(|it| it.permission == Permission::Allow)
             .map(|it| it.principal.as_str())
-            .collect();
+            .collect_tree();
         let (mut remains, mut implied) = (Vec::new(), BTreeSet::new());
         for acl in self
             .owned

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_client::mirror::{OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus};
+use ottla_platform::collect::CollectTree as _;
 
 use super::freeze::{Endings, NotYet};
 use super::source::Offsets;
@@ -128,7 +129,7 @@ pub(super) fn check_ends(endings: &Endings, source: &Offsets) -> Result<(), NotY
             .zip(&it.end_offsets)
             .map(|(index, end)| ((name.clone(), index), *end))
     });
-    let own: Offsets = own.collect();
+    let own: Offsets = own.collect_tree();
     if own != *source {
         let lag: i64 = source
             .iter()

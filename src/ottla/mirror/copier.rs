@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_client::{At, HostPort, Metadata, Said, Topic};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::pace::Backoff;
 use ottla_storage::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
@@ -142,7 +143,12 @@ struct Router {
 
 impl Router {
     async fn route_all(&mut self) -> Result<()> {
-        let names: BTreeSet<_> = self.copier.lanes().iter().map(|it| it.name().0).collect();
+        let names: BTreeSet<_> = self
+            .copier
+            .lanes()
+            .iter()
+            .map(|it| it.name().0)
+            .collect_tree();
         if names.is_empty() {
             self.feeds.clear();
             return Ok(());
@@ -156,7 +162,7 @@ impl Router {
         let starting: BTreeSet<_> = lanes
             .filter(|it| it.is_active() && it.route().is_none())
             .map(|it| it.name().0)
-            .collect();
+            .collect_tree();
         let described = source.settings(&Vec::from_iter(starting)).await?;
         let mut source = source.clone();
         let (mut used, mut resting) = (BTreeSet::new(), Vec::new());

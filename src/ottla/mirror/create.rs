@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt};
 use ottla_client::{At, Metadata, Topics};
+use ottla_platform::collect::CollectTree as _;
 
 use super::access::{Access, Here};
 use super::acls::Names;
@@ -93,7 +94,7 @@ pub(super) async fn create(
     let (groups, mut group_settings) = (sync.groups(false).await?, group_settings::Settings::new());
     if let Some(groups) = &groups {
         groups.check(
-            &partitions.into_iter().map(|it| (it, 0..=0)).collect(),
+            &partitions.into_iter().map(|it| (it, 0..=0)).collect_tree(),
             &mut sync.status,
         );
         group_settings = sync.read_group_settings(groups).await?;
@@ -208,7 +209,7 @@ impl Creation<'_> {
                 .iter()
                 .chain(plan.kept.keys())
                 .map(String::as_str)
-                .collect(),
+                .collect_tree(),
             promoted: Names::new(),
             is_creation: true,
             ..sync.here(image, &[])

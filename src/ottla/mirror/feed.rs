@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use ottla_client::{At, Link, Said};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -244,7 +245,7 @@ impl Task {
             }
             code => bail!("the source rejected the fetch request: {}", Said(code)),
         }
-        let mut silent: BTreeSet<_> = ask.named.iter().map(|(key, _)| *key).collect();
+        let mut silent: BTreeSet<_> = ask.named.iter().map(|(key, _)| *key).collect_tree();
         let (mut out_of_range, mut fed, mut pause) = (Vec::new(), BTreeSet::new(), Duration::ZERO);
         for topic in &response.responses {
             let known = self

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_client::{At, Client, ClientError, Isolation, Topics};
+use ottla_platform::collect::CollectTree as _;
 
 use super::source::Offsets;
 use super::verify::epoch_at;
@@ -25,7 +26,7 @@ pub(super) async fn offsets(
     Ok(found
         .into_iter()
         .map(|(key, offset)| (key, offset.unwrap_or_default()))
-        .collect())
+        .collect_tree())
 }
 
 /// Lowers each of the `shared` ends to where the leader epochs of the two logs differ, as a follower does. `epochs` has the last epoch
@@ -43,7 +44,7 @@ pub(super) async fn compare_epochs(
             &there
                 .iter()
                 .map(|(key, (epoch, _))| (key.clone(), *epoch))
-                .collect(),
+                .collect_tree(),
         )
         .await?;
         epochs.retain(|key, asked| {

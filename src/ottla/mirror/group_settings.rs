@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 use ottla_client::mirror::SincePromotion;
 use ottla_client::{ClientError, Said};
+use ottla_platform::collect::CollectTree as _;
 
 use super::groups::Groups;
 use super::history::{self, group_setting};
@@ -60,7 +61,7 @@ impl Syncer<'_> {
             .with_settings()
             .chain(copied.iter().map(|((group, _), _)| group))
             .cloned()
-            .collect();
+            .collect_tree();
         // A group can have settings before it exists. Kafka lists such groups from 4.1 on.
         match self
             .source
@@ -155,7 +156,7 @@ None => self.status.notes.push(format!("group {group}: {}={value} is not copied,
             .chain(shared.keys())
             .filter(|(group, _)| self.selection.has_group(group))
             .cloned()
-            .collect();
+            .collect_tree();
         for place in places {
             let ((group, key), there, own) =
                 (&place, source.get(&place), group_setting(&image, &place));

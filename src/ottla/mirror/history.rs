@@ -1,6 +1,7 @@
 //! Reads and updates what a mirror remembers (decision 0048). Below feature level 16, it remembers only the rights that it owns.
 
 use ottla_client::mirror::SincePromotion;
+use ottla_platform::collect::CollectTree as _;
 
 use super::local::topics_of;
 use crate::metadata::feature::Feature;
@@ -122,18 +123,18 @@ pub(super) fn since_promotion(
         .iter()
         .filter(|it| !image.acls().contains(it))
         .map(ToString::to_string)
-        .collect();
+        .collect_tree();
     since.removed_quotas = history
         .shared_quotas
         .iter()
         .filter(|(entity, key)| image.quotas().find(entity.clone(), *key).is_none())
         .map(|(entity, key)| (entity.to_string(), key.name().to_owned()))
-        .collect();
+        .collect_tree();
     since.removed_group_settings = history
         .group_settings
         .into_iter()
         .map(|(place, _)| place)
         .filter(|it| group_setting(image, it).is_none())
-        .collect();
+        .collect_tree();
     since
 }

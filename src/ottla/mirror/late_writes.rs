@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use ottla_client::mirror::OffsetRange;
 use ottla_client::{At, Metadata, Topic};
+use ottla_platform::collect::CollectTree as _;
 
 use super::BrokerReport;
 use super::local::{find, topics_of};
@@ -26,7 +27,7 @@ pub(super) type Ranges = BTreeMap<String, Vec<OffsetRange>>;
 pub(super) fn recall(remembered: &Ranges, image: &MetadataImage, mirror: &str) -> Ranges {
     let known = promotions(image, mirror)
         .filter_map(|(topic, key)| Some((topic.to_owned(), remembered.get(&key)?.clone())));
-    known.collect()
+    known.collect_tree()
 }
 
 /// What to remember after these reports. Until this broker syncs a mirror, it keeps what it knew.
@@ -47,7 +48,7 @@ pub(super) fn update(
             Some((key, ranges.clone()))
         })
     });
-    known.collect()
+    known.collect_tree()
 }
 
 /// The name of each promoted topic, and a key that no other promotion has.
@@ -120,7 +121,7 @@ impl Syncer<'_> {
                 reversed.extend(is_reversed.then_some(name));
                 (is_same_topic(state, topic) && !is_reversed).then(|| (name.to_owned(), promotion))
             });
-        let promoted: BTreeMap<_, _> = promoted.collect();
+        let promoted: BTreeMap<_, _> = promoted.collect_tree();
         if !reversed.is_empty() {
             self.status.notes.push(format!(
                 "late writes are no longer reported for {}, because the source has been reversed \

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use ottla_client::mirror::from_json;
 use ottla_client::{Client, RETRY_BACKOFF, Topics, printable};
+use ottla_platform::collect::CollectTree as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -177,7 +178,7 @@ pub(super) fn topics_of<'i>(
         let topic = image.topics().by_id(id)?;
         Some((&**topic.name(), (&**topic, &**state)))
     });
-    topics.collect()
+    topics.collect_tree()
 }
 
 /// The change that stores the states which `edit` has changed.

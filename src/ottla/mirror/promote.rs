@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt, TopicStatus};
 use ottla_client::{At, RETRY_BACKOFF};
+use ottla_platform::collect::CollectTree as _;
 use tokio::time::{Instant, sleep};
 
 use super::complete::{Gaps, check_ends, named};
@@ -100,7 +101,10 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         sync.access(&metadata).await?;
         copy_offsets(
             &mut sync,
-            &ends.into_iter().map(|(key, end)| (key, 0..=end)).collect(),
+            &ends
+                .into_iter()
+                .map(|(key, end)| (key, 0..=end))
+                .collect_tree(),
         )
         .await?;
         return Ok(receipt(receipts(endings), sync.status));
@@ -411,7 +415,7 @@ impl<'a> Attempt<'a> {
             });
         let endings = topics
             .filter_map(|(name, (_, state))| Some((name.to_owned(), state.promotion()?.clone())));
-        Ok(receipt(receipts(endings.collect()), status))
+        Ok(receipt(receipts(endings.collect_tree()), status))
     }
 }
 

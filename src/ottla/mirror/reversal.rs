@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{KeptTopic, OffsetRange, SincePromotion, TopicReceipt, TopicStatus};
 use ottla_client::{At, Metadata, Topic};
+use ottla_platform::collect::CollectTree as _;
 
 use super::fork::{self, Epochs};
 use super::local::{Local, find, topics_of};
@@ -206,7 +207,7 @@ impl Plan {
         let epochs: Epochs = pairs
             .iter()
             .flat_map(|it| keys(it.own).map(|key| (key, it.promotion.first_epoch - 1)))
-            .collect();
+            .collect_tree();
         let partitions: Vec<_> = epochs.keys().cloned().collect();
         let starts = fork::offsets(&mut client, &partitions, At::Earliest)
             .await
@@ -248,7 +249,7 @@ impl Plan {
             one.iter()
                 .filter(|(key, start)| **start > at(other, key))
                 .map(|(key, start)| (key.clone(), *start))
-                .collect()
+                .collect_tree()
         };
         let early_there = sync
             .retained_at_source(&later(&starts, &source_starts))
@@ -377,7 +378,7 @@ impl Plan {
             .iter()
             .map(|(key, log)| (key.clone(), *log.start()))
             .filter(|(_, start)| *start > 0)
-            .collect();
+            .collect_tree();
         // The source may be gone for good, and the sync finds a missing start too.
         let early_there = sync.retained_at_source(&starts).await.unwrap_or_default();
         let has_tiers = topics_of(&image, name)
@@ -604,5 +605,5 @@ fn cuts(states: &BTreeMap<String, MirroredTopic>) -> Offsets {
                 .into_iter()
                 .map(|it| ((name.clone(), it.partition), it.start))
         })
-        .collect()
+        .collect_tree()
 }

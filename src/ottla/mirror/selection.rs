@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, ensure};
+use ottla_platform::collect::CollectTree as _;
 
 use crate::config::pattern::Pattern;
 use crate::metadata::is_internal;
@@ -38,7 +39,7 @@ impl Selection {
             "the replication factor must be at least 1"
         );
         let selection = Self {
-            names: options.topics.iter().cloned().collect(),
+            names: options.topics.iter().cloned().collect_tree(),
             patterns: compiled(&options.patterns)?,
             excluded: compiled(&options.exclude)?,
             excluded_starts: options

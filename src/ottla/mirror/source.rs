@@ -9,6 +9,7 @@ use ottla_client::mirror::login;
 use ottla_client::{
     At, Client, ClientError, Isolation, Metadata, Said, Topics, all_acls_request, read_acls,
 };
+use ottla_platform::collect::CollectTree as _;
 use ottla_security::allowlist::Allowlist;
 
 use super::access::{Access, Quota};
@@ -103,7 +104,7 @@ impl Source {
             .into_iter()
             .filter_map(|(key, found)| Some((key, found.ok()?.offset?)));
         (
-            offsets.collect(),
+            offsets.collect_tree(),
             asked.failure.map_or(Ok(()), |error| Err(explained(error))),
         )
     }

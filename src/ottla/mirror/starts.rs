@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_client::{At, Client, ClientError, Isolation};
+use ottla_platform::collect::CollectTree as _;
 use tokio::time::Instant;
 
 use super::complete::{missing_start, named};
@@ -113,12 +114,12 @@ impl Syncer<'_> {
                         .unwrap_or_else(Instant::now),
                 )
             })
-            .collect();
+            .collect_tree();
         let due = self
             .lacks_start_since
             .iter()
             .filter(|(_, since)| since.elapsed() >= COPY_AGAIN_AFTER);
-        let due = due.map(|(id, _)| *id).collect();
+        let due = due.map(|(id, _)| *id).collect_tree();
         self.copy_again(&due, &Phase::Following).await
     }
 
@@ -188,7 +189,7 @@ impl Syncer<'_> {
                 kept: due
                     .iter()
                     .map(|(name, (it, _))| ((*name).to_owned(), it.id()))
-                    .collect(),
+                    .collect_tree(),
                 ..Plan::default()
             };
             let mut topics =

@@ -6,6 +6,7 @@ use anyhow::Result;
 use ottla_client::mirror::{
     MirrorStatus, OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus,
 };
+use ottla_platform::collect::CollectTree as _;
 use serde::{Deserialize, Serialize};
 
 use super::complete::{Gaps, missing_start};
@@ -235,7 +236,7 @@ impl Gathered {
                 status.start_offset?..=status.end_offset?,
             ))
         });
-        bounds.collect()
+        bounds.collect_tree()
     }
 
     fn partitions(&self, topic: &TopicImage, state: &MirroredTopic) -> Vec<PartitionStatus> {

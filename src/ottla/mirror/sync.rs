@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use ottla_client::Metadata;
 use ottla_client::mirror::{OffsetRange, SyncStatus};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::pace::Backoff;
 use tokio::time::{Instant, sleep};
 
@@ -77,7 +78,7 @@ pub(super) async fn run(
             (&mut sync.status.problems, &last_whole.problems),
             (&mut sync.status.notes, &last_whole.notes),
         ] {
-            let known: BTreeSet<_> = now.iter().cloned().collect();
+            let known: BTreeSet<_> = now.iter().cloned().collect_tree();
             now.extend(earlier.iter().filter(|it| !known.contains(*it)).cloned());
         }
         let mut status = std::mem::take(&mut sync.status);
@@ -450,8 +451,8 @@ impl<'a> Syncer<'a> {
         Here {
             image,
             selection: &self.selection,
-            followed: names(false).chain(new).collect(),
-            promoted: names(true).collect(),
+            followed: names(false).chain(new).collect_tree(),
+            promoted: names(true).collect_tree(),
             is_creation: false,
             has_authorizer: self.local.broker.security.access.has_authorizer(),
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use ottla_client::mirror::{Compared, Holder, Receipt};
 use ottla_client::{At, Client, ClientError, Isolation, Topics};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::{Batches, EndTxnMarker};
 use siphasher::sip::SipHasher13;
@@ -148,7 +149,7 @@ fn compare(here: &Digests, there: &Digests, is_compacted: bool, compared: &mut C
     let both: BTreeMap<_, _> = here
         .range(..compared.next)
         .chain(there.range(..compared.next))
-        .collect();
+        .collect_tree();
     for (offset, record) in both {
         let (own, other) = (here.get(offset), there.get(offset));
         let holder = match (own, other) {
@@ -319,7 +320,7 @@ pub(super) async fn fetch(
                             .iter()
                             .flatten()
                             .map(|it| (it.producer_id, it.first_offset))
-                            .collect(),
+                            .collect_tree(),
                         stable_end: data.last_stable_offset,
                     })),
                     ErrorCode::OffsetOutOfRange => Ok(None),

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use ottla_platform::collect::CollectTree as _;
+
 use super::catalog::Metric;
 use super::page::{Escaped, Page};
 use crate::broker::Broker;
@@ -58,7 +60,7 @@ fn labels(client: &ClientInstance, metric: &PushedMetric) -> String {
         .labels
         .iter()
         .map(|(name, value)| (label_name(name), value));
-    let attributes: BTreeMap<_, _> = attributes.collect();
+    let attributes: BTreeMap<_, _> = attributes.collect_tree();
     let mut text = String::new();
     // An empty label is the same as none.
     for (name, value) in own.chain(attributes).filter(|(_, value)| !value.is_empty()) {

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
+
 use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, Publisher};
 use crate::quorum::{LeftBehind, node_id};
 
@@ -23,7 +25,9 @@ impl OldBrokers {
     pub(super) fn new(stored: &MetadataImage, left_behind: LeftBehind) -> Self {
         let brokers = stored.brokers().iter();
         Self {
-            epochs: brokers.map(|broker| (broker.id, broker.epoch)).collect(),
+            epochs: brokers
+                .map(|broker| (broker.id, broker.epoch))
+                .collect_tree(),
             left_behind,
         }
     }

@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use ottla_client::offline::recovery::{
     Execute, Inventory, Position, RecoveryReport, RecoveryRequest,
 };
+use ottla_platform::collect::CollectTree as _;
 use ottla_raft::{Raft, Remains};
 use ottla_storage::fs::read_all;
 use ottla_storage::journal::LogKey;
@@ -81,7 +82,7 @@ pub(crate) fn prepare(
         .iter()
         .copied()
         .filter_map(broker_id)
-        .collect();
+        .collect_tree();
     let (mut new, plan) =
         plan::decide(&request, &report.inventory, (&old, &voters), clock::wall())?;
     report

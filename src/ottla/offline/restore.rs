@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::offline::import::Finding;
 use ottla_client::offline::restore::{Progress, RestoreOutcome, RestoreReport, RestoreRequest};
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::backup::Backup;
 use siphasher::sip128::SipHasher13;
 use uuid::Uuid;
@@ -100,7 +101,7 @@ async fn restore(
         report.warnings.extend(lack.map(|it| it.to_string()));
         logs::restore(&jobs, &chosen, None, config, progress).await?;
     } else {
-        target.resumable = jobs.iter().map(logs::Job::place).collect();
+        target.resumable = jobs.iter().map(logs::Job::place).collect_tree();
         target.begin(
             (cluster_of(&chosen.backup.cluster_id), incarnation),
             config.node_id,
@@ -122,7 +123,7 @@ fn brokers(request: &RestoreRequest) -> Result<Vec<i32>> {
         !config.membership.needs_id,
         "the node's id decides which replicas it gets: add --id"
     );
-    let mut nodes: BTreeSet<i32> = request.nodes.iter().copied().collect();
+    let mut nodes: BTreeSet<i32> = request.nodes.iter().copied().collect_tree();
     ensure!(
         nodes.len() == request.nodes.len(),
         "--nodes names a broker twice"

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_platform::collect::CollectTree as _;
 use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
@@ -153,7 +154,7 @@ pub(super) fn decide(me: &Hello, asked: &[Asked]) -> Step {
     let mut members: BTreeMap<BrokerId, Founder> = answered
         .iter()
         .map(|answer| (answer.1.node, founder(answer)))
-        .collect();
+        .collect_tree();
     members.entry(me.node).or_insert_with(|| Founder {
         directory: me.directory,
         address: String::new(),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_platform::collect::CollectTree as _;
 use uuid::Uuid;
 
 use crate::config::Peer;
@@ -77,7 +78,7 @@ impl PeersDigest {
                 Some(id) => format!("{id}@{}:{},", peer.host, peer.port),
                 None => format!("{}:{},", peer.host, peer.port),
             })
-            .collect();
+            .collect_tree();
         let mut hasher = crc32fast::Hasher::new();
         for peer in sorted {
             hasher.update(peer.as_bytes());

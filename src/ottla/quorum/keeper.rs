@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_raft::members::{self, Seating, Seen, Step};
 use ottla_raft::{Member, Metrics, NodeId, Raft, Term};
@@ -293,7 +294,7 @@ impl Reign {
         let nodes = metrics.replicas.keys().copied().chain(registry.nodes());
         self.known_since = nodes
             .map(|node| (node, before.get(&node).copied().unwrap_or(now)))
-            .collect();
+            .collect_tree();
         // A node that is on its way in has not been called yet.
         let arriving = seen
             .iter()
@@ -304,7 +305,7 @@ impl Reign {
             let answered = metrics.replicas.get(node).and_then(|it| it.since_answer);
             answered.unwrap_or(Duration::MAX).min(since.elapsed()) >= registry.replace_after
         });
-        dead.map(|(node, _)| *node).collect()
+        dead.map(|(node, _)| *node).collect_tree()
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_raft::{NodeId, Raft};
 
 use super::hello::Hello;
@@ -31,7 +32,7 @@ impl LeftBehind {
         let mut stored: BTreeMap<_, _> = members
             .map(|(node, member)| (node, member.address))
             .filter(|(_, address)| !is_listed(address))
-            .collect();
+            .collect_tree();
         let address = roster.address().or_else(|| address.map(str::to_owned));
         if stored
             .remove(&metrics.node)

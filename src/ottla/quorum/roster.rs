@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_raft::Metrics;
 
@@ -79,7 +80,7 @@ impl Roster {
         let mut learned = self.learned();
         learned.stored = members
             .filter_map(|(node, member)| Some((broker_id(*node)?, member.address.clone())))
-            .collect();
+            .collect_tree();
         learned.voters = metrics
             .voters
             .keys()

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_raft::{CallClass, CallFuture, Metrics, NodeId, Peer, Transport, TransportError};
 
@@ -133,7 +134,7 @@ impl Peers {
             .iter()
             .filter_map(|peer| Some((node_id(peer.id?), peer.address())));
         Self(Arc::new(Book {
-            named: Mutex::new(named.collect()),
+            named: Mutex::new(named.collect_tree()),
             links: Mutex::default(),
             security: security.clone(),
             roster: Arc::new(roster),

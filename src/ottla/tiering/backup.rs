@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::remote::BackupInfo;
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::sweep::Swept;
@@ -219,7 +220,7 @@ impl Attempt<'_> {
             .logs
             .into_iter()
             .map(|it| ((it.topic, it.partition, it.leader_epoch), it))
-            .collect();
+            .collect_tree();
         let (failures, ends, mut logs) = (
             BTreeMap::from_iter(outcome.failures),
             BTreeMap::from_iter(outcome.excluded),

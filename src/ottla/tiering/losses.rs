@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::sweep::Swept;
@@ -47,7 +48,7 @@ impl Losses {
             .borrow()
             .keys()
             .filter_map(|it| Some(Name::parse(it)?.nonce))
-            .collect()
+            .collect_tree()
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use futures_util::TryStreamExt;
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::{Bucket, Cloud, Limits, Result, Store};
 use uuid::Uuid;
@@ -58,7 +59,7 @@ async fn topics_in(cloud: &Cloud, root: &str) -> Result<BTreeSet<TopicId>> {
         .iter()
         .filter_map(|it| Uuid::try_parse(it).ok())
         .map(TopicId::new)
-        .collect())
+        .collect_tree())
 }
 
 /// Whether a prefix has records of one of this cluster's topics, and whether its mark has this cluster's id.

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::{Result, catalog};
 use tokio::time::sleep;
 
@@ -142,7 +143,7 @@ async fn copy(
         .into_iter()
         .filter(|it| it.topic == source_id)
         .map(|it| (it.partition, it))
-        .collect();
+        .collect_tree();
     let copies = stream::iter(led).map(async |partition: Partition| {
         let index = partition.key().partition.get();
         let end = partition::restore(
@@ -180,7 +181,9 @@ async fn finish(agent: &Agent, id: TopicId) -> Result<()> {
         .iter()
         .flatten()
         .flat_map(|it| parsed::<Vec<(i32, End)>>(it).unwrap_or_default());
-    let finished: BTreeMap<_, _> = finished.map(|(index, end)| ((index, end.0), end)).collect();
+    let finished: BTreeMap<_, _> = finished
+        .map(|(index, end)| ((index, end.0), end))
+        .collect_tree();
     if let Some(ends) = topic
         .partitions()
         .map(|(index, it)| finished.get(&(index.get(), it.leader_epoch.get())).copied())

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use futures_util::{StreamExt, stream};
 use ottla_client::remote::BrokerStatus;
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::copy::is_worth_tiering;
 use ottla_remote::plan::Survey;
 use ottla_remote::tier::{self, Leader};
@@ -100,7 +101,7 @@ impl Lane {
                 ),
             )
         });
-        self.waiting.replace(due.collect());
+        self.waiting.replace(due.collect_tree());
     }
 }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use ottla_client::remote::{BackupInfo, DeletedOffsets, StoredBackup, SweepReport};
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::catalog::{self, Expiry, Retention};
 use ottla_remote::name::Directory;
 use ottla_remote::sweep::{Order, Swept, sweep_by};
@@ -266,7 +267,7 @@ async fn findings(
         .keys()
         .chain(swept.skipped.keys())
         .copied()
-        .collect();
+        .collect_tree();
     let unrecorded = swept.backups.iter().filter(|it| it.recorded.is_none());
     let mut findings = Findings {
         problems: problems(agent, swept),

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::Directory;
 use ottla_storage::Offset;
@@ -72,7 +73,7 @@ impl Unreadable {
         all.iter()
             .filter(|(_, it)| it.key() == Some(key))
             .map(|(nonce, it)| (number(nonce), it.last_offset))
-            .collect()
+            .collect_tree()
     }
 
     /// The offsets that are known to be lost in each partition.
@@ -210,7 +211,7 @@ pub(super) async fn recheck_all(agent: &Agent) {
         .borrow()
         .values()
         .filter_map(Finding::key)
-        .collect();
+        .collect_tree();
     for key in keys {
         recheck(agent, key).await;
     }

@@ -12,9 +12,9 @@ use uuid::Uuid;
 
 use super::client::{Client, Coordinator, Producer, accepted};
 use super::ledger::{Fact, Ledger, Truth};
+use super::pause;
 use super::plan::pick;
 use super::topics::{PARTITIONS, SCRATCH, Topic};
-use super::{pause};
 use crate::frames::text;
 use crate::rng::Rng;
 

@@ -12,6 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ottla_coordinator::core::TopicPartition;
+use ottla_platform::collect::CollectTree as _;
 use ottla_replica::Replica;
 use ottla_replica::request::Writer;
 use ottla_replica::view::View;
@@ -123,7 +124,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
             asked.push((part, of, replica, unsent));
         }
     }
-    let partitions: BTreeSet<_> = asked.iter().map(|(_, of, ..)| of.clone()).collect();
+    let partitions: BTreeSet<_> = asked.iter().map(|(_, of, ..)| of.clone()).collect_tree();
     let refusals = confirm(&cx.broker, claim, &partitions).await;
     let mut first_unsent = cx.connection.learned.first_unsent.borrow_mut();
     for (part, of, replica, unsent) in asked {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_platform::collect::CollectTree as _;
 use serde_json::Value;
 
 use crate::consume::decoding::{Reading, Side};
@@ -339,7 +340,7 @@ impl Results {
             .scans
             .iter()
             .map(|(partition, scan)| (*partition, scan.position));
-        let mut places: BTreeMap<_, _> = earlier.collect();
+        let mut places: BTreeMap<_, _> = earlier.collect_tree();
         places.extend(now);
         let places = places
             .iter()

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use ottla_client::Topics;
+use ottla_platform::collect::CollectTree as _;
 
 use super::goal::Goal;
 use super::{Reset, check_group, conclude, of_scopes, plan};
@@ -57,7 +58,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         .with_context(|| format!("nothing was imported from {name}"))?;
     let goals = file.offsets.values().map(|offset| Goal::Offset(*offset));
     let committed = inspect::offsets(&mut client, &group, is_share).await?;
-    let goals = partitions.into_iter().zip(goals).collect();
+    let goals = partitions.into_iter().zip(goals).collect_tree();
     let reset = Reset {
         group,
         is_share,

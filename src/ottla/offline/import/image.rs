@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use ottla_client::offline::import::{Finding, ImportReport, ImportedTopic};
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::DirectoryId;
 use uuid::Uuid;
 
@@ -129,7 +130,7 @@ fn brokers(kafka: &KafkaMetadata, report: &mut ImportReport) -> Vec<Record> {
         .flat_map(|topic| topic.partitions.values());
     let holders: BTreeSet<i32> = partitions
         .flat_map(|state| state.replicas.iter().copied())
-        .collect();
+        .collect_tree();
     for id in holders.iter().filter(|id| !kafka.brokers.contains_key(id)) {
         report.warnings.push(format!(
             "broker {id} has replicas, but is not registered in Kafka. Move them with \

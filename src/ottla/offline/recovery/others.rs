@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::offline::recovery::RecoveryRequest;
+use ottla_platform::collect::CollectTree as _;
 use ottla_raft::Remains;
 use uuid::Uuid;
 
@@ -28,7 +29,7 @@ fn ask(config: &NodeConfig, addresses: Vec<String>) -> Result<Vec<(String, Prese
 /// Every address at which a node of this cluster may listen, with that node if it is known.
 fn addresses(config: &NodeConfig, remains: &Remains) -> BTreeMap<String, Option<BrokerId>> {
     let given = config.peers.iter().chain(&config.membership.join);
-    let mut all: BTreeMap<_, _> = given.map(|peer| (peer.address(), peer.id)).collect();
+    let mut all: BTreeMap<_, _> = given.map(|peer| (peer.address(), peer.id)).collect_tree();
     let stored = remains
         .members
         .iter()

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client::offline::recovery::{
     Inventory, ListedLog, Plan, RecoveryRequest, TopicPartitions, UnknownLogs,
 };
+use ottla_platform::collect::CollectTree as _;
 use ottla_storage::LeaderEpoch;
 use ottla_storage::time::WallMillis;
 
@@ -30,7 +31,11 @@ pub(super) fn decide(
     now: WallMillis,
 ) -> Result<(MetadataImage, Plan), RecoveryError> {
     let config = &request.config;
-    let mut lost: BTreeSet<_> = voters.iter().copied().chain(old.lost_brokers()).collect();
+    let mut lost: BTreeSet<_> = voters
+        .iter()
+        .copied()
+        .chain(old.lost_brokers())
+        .collect_tree();
     lost.extend(request.lost.iter().copied().filter_map(BrokerId::from_wire));
     let (mut logs, mut seen) = (Vec::new(), BTreeSet::new());
     let mut unknown: BTreeMap<(TopicId, i32), UnknownLogs> = BTreeMap::new();
@@ -207,7 +212,7 @@ fn adopted(
     let wanted = unknown.iter().filter(|(_, logs)| {
         request.adopts_all || request.adopt.iter().any(|name| is_named(logs, name))
     });
-    Ok(wanted.map(|((id, _), _)| *id).collect())
+    Ok(wanted.map(|((id, _), _)| *id).collect_tree())
 }
 
 fn losses(
@@ -220,7 +225,7 @@ fn losses(
         .logs
         .iter()
         .map(|log| (log.topic, log.partition))
-        .collect();
+        .collect_tree();
     let survives = |id: &BrokerId| !recovery.lost.contains(id);
     let holders = new.topics().loads().map(|(id, _)| id);
     let awaited = holders.filter(|id| survives(id) && *id != recovery.node);

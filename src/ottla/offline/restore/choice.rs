@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use ottla_client::offline::restore::{BackupContent, FoundBackup, RestoreRequest};
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::backup::Backup;
 use ottla_remote::catalog::{self, Entry};
 use ottla_remote::{Bucket, Cloud, Error, Limits};
@@ -61,7 +62,7 @@ async fn describe(all: Vec<Listed>) -> Vec<FoundBackup> {
                             .logs
                             .iter()
                             .map(|it| it.topic)
-                            .collect::<BTreeSet<_>>()
+                            .collect_tree::<BTreeSet<_>>()
                             .len(),
                         bytes: backup.bytes(),
                         cluster_id: backup.cluster_id,

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::backup::Backup;
 
 use crate::config::{Layers, StaticConfig, agreement, broker_keys};
@@ -49,7 +50,7 @@ impl Plan<'_> {
             .logs
             .iter()
             .map(|it| ((it.topic, it.partition), it.leader_epoch))
-            .collect();
+            .collect_tree();
         let mut placement = Placement::new(self.nodes);
         for mut record in self.backup.facts()?.into_iter().filter(|it| self.takes(it)) {
             if let Record::Partition {

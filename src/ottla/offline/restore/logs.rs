@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ottla_client::offline::restore::Progress;
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Bucket, Cloud, Error, Store as _};
@@ -256,7 +257,7 @@ impl Downloads<'_> {
             .await?
             .iter()
             .map(|(name, size)| (name.to_string(), *size))
-            .collect();
+            .collect_tree();
         let mut listing = self.cloud.list(&directory.to_string());
         while let Some(listed) = listing.try_next().await? {
             if missing

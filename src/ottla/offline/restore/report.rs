@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use ottla_client::offline::import::Finding;
 use ottla_client::offline::restore::{FoundBackup, RestoreReport, RestoredTopic};
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::backup::LogBackup;
 use ottla_storage::time::WallMillis;
 
@@ -138,7 +139,7 @@ fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Resu
         .iter()
         .filter(has_expired)
         .map(|it| it.key().0)
-        .collect();
+        .collect_tree();
     if let Some(topic) = expired.first().and_then(|id| image.topics().by_id(*id)) {
         warnings.push(format!(
             "{} of the topics, such as {}, hold records that are older than their retention.ms, \

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_raft::members::Seating;
 use ottla_raft::{Metrics, NodeId};
 
@@ -47,7 +48,7 @@ impl Registry {
                 .nodes()
                 .filter(|(_, it)| is_one(it))
                 .map(|(id, _)| node_id(id))
-                .collect()
+                .collect_tree()
         };
         let racks = image
             .brokers()
@@ -62,7 +63,7 @@ impl Registry {
             withdrawn: those(|it| it.seat == Seat::Withdrawn),
             racks: racks
                 .filter_map(|(id, rack)| Some((node_id(id), rack.clone()?)))
-                .collect(),
+                .collect_tree(),
             ..Seating::default()
         }
     }
