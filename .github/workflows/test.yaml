@@ -12,7 +12,6 @@ permissions:
 env:
   RUSTUP_TOOLCHAIN: "1.95"
   CARGO_INCREMENTAL: "0"
-  CARGO_PROFILE_DEV_DEBUG: "0"
 
 jobs:
   linux:
