@@ -10,11 +10,13 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from lab import ROOT, cases, recorded
-from lab.binaries import binary, fault_binary
+from lab.binaries import binary, fault_binary, named
 from lab.proof import check, output
 from lab.runner import ACCEPTED, LOGS, Item, Result
 
 USES_FAULT_BINARY = r"fault_binary|lossy|lab\.(faults|simulators)|from lab import .*(faults|simulators)"
+#: The binary that the caller has named. A journal sets the variable later.
+GIVEN_BINARY = named("OTTLA_BIN")
 
 
 @functools.cache
@@ -27,6 +29,13 @@ def repository() -> list[str]:
 @functools.cache
 def digest(path: Path) -> str:
     return hashlib.sha256(path.read_bytes()).hexdigest()
+
+
+@functools.cache
+def uncommitted() -> set[str]:
+    changed = output("git", "diff", "-z", "--name-only", "HEAD", cwd=ROOT)
+    new = output("git", "ls-files", "-z", "--others", "--exclude-standard", cwd=ROOT)
+    return {*changed.split("\0"), *new.split("\0")}
 
 
 @functools.cache
@@ -50,7 +59,15 @@ def inputs(item: Item, is_full: bool) -> list[object]:
     if item.compiles:
         # The release binary is not an input, because it contains the commit and so changes with every one.
         names = repository() if is_full else matching(declared_inputs(item))
-        return [compiler(), *((name, digest(ROOT / name)) for name in names)]
+        found: list[object] = [compiler(), *((name, digest(ROOT / name)) for name in names)]
+        text = item.path.read_text()
+        if '"clone"' in text:
+            # This proof tests the last commit, so a pass beside uncommitted changes says nothing about them.
+            found.append(sorted(uncommitted().intersection(names)))
+        if GIVEN_BINARY and "benches/gates" in text:
+            # The gates then measure that binary, whatever the sources are.
+            found.append(digest(Path(GIVEN_BINARY)))
+        return found
     programs = [binary()]
     if re.search(USES_FAULT_BINARY, item.path.read_text()):
         programs.append(fault_binary())

@@ -68,8 +68,9 @@ class Item:
             return 300
         if is_full or self.area == "benches":
             return math.inf
-        # Without OTTLA_BIN, any proof may have to build the release first.
-        return 3600 if self.compiles or "OTTLA_BIN" not in os.environ else 900
+        may_build_this_release = "OTTLA_BIN" not in os.environ
+        may_build_an_earlier_one = "released_binary" in self.path.read_text()
+        return 3600 if self.compiles or may_build_this_release or may_build_an_earlier_one else 900
 
 
 @dataclass
