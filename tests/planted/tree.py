@@ -226,9 +226,9 @@ def cargo(*arguments: str, profile: str = "debug") -> bytes:
         for part, copy in {"deps": os.link, "build": shutil.copy2, ".fingerprint": shutil.copy2}.items():
             shutil.copytree(ready / part, own / part, copy_function=copy, symlinks=True, ignore=shutil.ignore_patterns("*ottla*"))
     environment = {**os.environ, "CARGO_TARGET_DIR": str(BUILD)}
-    # Unoptimised, the simulators of these crates are so slow that a busy machine makes them look hung.
-    optimised = [f"--config=profile.dev.package.{name}.opt-level=1" for name in ("ottla-raft", "ottla-jepsen")]
-    ended = subprocess.run(["cargo", *optimised, *arguments], cwd=TREE, env=environment, stdout=subprocess.PIPE)
+    # Unoptimised, the simulators are so slow that a busy machine makes them look hung.
+    optimised = "--config=profile.dev.package.ottla-jepsen.opt-level=1"
+    ended = subprocess.run(["cargo", optimised, *arguments], cwd=TREE, env=environment, stdout=subprocess.PIPE)
     if ended.returncode != 0:
         sys.exit("the copy with switched-off rules can't be built: see tests/planted/rules")
     return ended.stdout
