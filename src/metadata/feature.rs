@@ -79,7 +79,7 @@ features! {
     /// A deleted topic can be kept and restored.
     KeptTopics: 8, "restoring deleted topics", blocked by [], loses [KeptTopics];
     /// Nodes can join, have a single role, and be added to or removed from the voters.
-    Nodes: 9, "joining, separate roles and choosing the voters", blocked by [RecoveredQuorum, NodeRecords], loses [];
+    Nodes: 9, "joining, separate roles and changes of the quorum", blocked by [RecoveredQuorum, NodeRecords], loses [];
     /// The metadata name the directories that are full or cordoned.
     DirectoryStates: 9, "cordoned log directories", blocked by [Cordons], loses [];
     /// The cluster can mirror another one.
