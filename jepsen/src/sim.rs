@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn r13_answers_in_flight_count_for_nothing_and_end_with_their_epoch() {
-        for seed in [1, 305] {
+        for seed in [1, 27, 305] {
             let outcome = <Plan as Simulated>::draw(seed, 300).play(false);
             assert_eq!(outcome.violation, None);
             assert!(outcome.counts.of("answer sent ahead of an acknowledgement") > 0);

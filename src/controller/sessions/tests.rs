@@ -64,6 +64,16 @@ fn expired(sessions: &mut Sessions, now: u64, image: &MetadataImage) -> Option<i
     taken.map(|(id, _)| id.get())
 }
 
+/// Under load, heartbeats wait in the controller's queue. Each one earns a whole session from the moment at which it is taken.
+#[test]
+fn a_heartbeat_renews_the_session_when_it_is_heard() {
+    let image = image(1);
+    let mut sessions = active(&image, 0);
+    sessions.hear(at(150), &Command::Heartbeat(heartbeat(&image, 1)));
+    assert_eq!(expired(&mut sessions, 249, &image), None);
+    assert_eq!(expired(&mut sessions, 251, &image), Some(1));
+}
+
 /// A blip of 7 s ended a session of 9 s whenever it began just before a heartbeat was due.
 #[test]
 fn the_session_of_a_silent_broker_counts_from_the_start_of_its_silence() {
