@@ -1,5 +1,5 @@
 //! Clients' regular expressions over names: of topics in a subscription, of transactional ids in a listing, of clients whose
-//! metrics are wanted.
+//! metrics are wanted. Pure.
 //!
 //! - A pattern matches whole names. The syntax is RE2's as far as the `regex` crate has it: no look-around and no
 //!   back-references, so that matching takes time linear in the name.
