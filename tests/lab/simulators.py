@@ -31,11 +31,11 @@ def median(report: str, figure: str) -> int:
     return int(re.findall(rf"(?m)^{figure}: median (\d+)", report)[0])
 
 
-def simulate_and_repeat(simulator: str, work: Path, seeds: int, repeated: int) -> str:
+def simulate_and_repeat(simulator: str, work: Path, seeds: int, repeated: int, first: int = 1) -> str:
     """Runs `seeds` histories and returns the report. The first `repeated` of them must come out the same in another process."""
-    report = simulate(simulator, work, seeds)
+    report = simulate(simulator, work, seeds, first)
     say(report)
     check(median(report, EVENTS) >= 300, f"the median history has only {median(report, EVENTS)} events")
-    first = report if repeated >= seeds else simulate(simulator, work, repeated)
-    check(first == simulate(simulator, work, min(repeated, seeds)), "the same seeds produced different histories")
+    once = report if repeated >= seeds else simulate(simulator, work, repeated, first)
+    check(once == simulate(simulator, work, min(repeated, seeds), first), "the same seeds produced different histories")
     return report
