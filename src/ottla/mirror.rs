@@ -24,6 +24,7 @@ mod lending;
 mod local;
 mod orders;
 mod origin;
+mod partition;
 mod problems;
 mod progress;
 mod promote;

@@ -36,7 +36,8 @@ impl Access {
     /// Updates the lists in `mirror` and `history`.
     pub(super) fn copy_into(
         &self,
-        (mirror, history): (&mut Mirror, &mut MirrorHistory),
+        mirror: &mut Mirror,
+        history: &mut MirrorHistory,
         here: &Here<'_>,
         status: &mut SyncStatus,
     ) {
@@ -85,7 +86,8 @@ impl Access {
     /// sync then treats them as copies.
     pub(super) fn adopt(
         &self,
-        (mirror, history): (&mut Mirror, &mut MirrorHistory),
+        mirror: &mut Mirror,
+        history: &mut MirrorHistory,
         here: &Here<'_>,
         since: &SincePromotion,
         notes: &mut Vec<String>,

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 
 use ottla_client::mirror::{OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 
 use super::freeze::{Endings, NotYet};
-use super::source::Offsets;
+use super::partition::{Offsets, TopicPartition};
 use crate::telemetry::listing::listed;
 
 /// Everything that a copy lacks.
@@ -125,20 +126,29 @@ pub(super) fn missing_start(status: &PartitionStatus) -> Option<&OffsetRange> {
 /// A promotion also needs logs that end exactly where the source's do, without an open transaction.
 pub(super) fn check_ends(endings: &Endings, source: &Offsets) -> Result<(), NotYet> {
     let own = endings.iter().flat_map(|(name, it)| {
-        (0..)
-            .zip(&it.end_offsets)
-            .map(|(index, end)| ((name.clone(), index), *end))
+        (0..).zip(&it.end_offsets).filter_map(|(index, end)| {
+            Some((
+                TopicPartition::from_wire(name, index)?,
+                Offset::from_wire(*end)?,
+            ))
+        })
     });
     let own: Offsets = own.collect_tree();
+    let only_here = own.keys().filter(|it| !source.contains_key(*it));
+    let only_there = source.keys().filter(|it| !own.contains_key(*it));
+    let unmatched = named(only_here.chain(only_there));
+    if !unmatched.is_empty() {
+        return Err(NotYet(format!(
+            "only one of the clusters has reported the end of {unmatched}"
+        )));
+    }
     if own != *source {
-        let lag: i64 = source
-            .iter()
-            .map(|(key, end)| (end - own.get(key).unwrap_or(&0)).max(0))
-            .fold(0, i64::saturating_add);
-        let behind = own
-            .keys()
-            .filter(|it| !source.contains_key(*it))
-            .chain(source.keys().filter(|it| source.get(*it) != own.get(*it)));
+        let lags = source
+            .values()
+            .zip(own.values())
+            .filter_map(|(there, here)| there.since(*here));
+        let lag = lags.fold(0, u64::saturating_add);
+        let behind = source.keys().filter(|it| source.get(*it) != own.get(*it));
         return Err(NotYet(format!(
             "the mirror has a lag of {lag} in {}",
             named(behind)
@@ -157,6 +167,6 @@ pub(super) fn check_ends(endings: &Endings, source: &Offsets) -> Result<(), NotY
     }
 }
 
-pub(super) fn named<'a>(partitions: impl Iterator<Item = &'a (String, i32)>) -> String {
-    listed(partitions.map(|(topic, index)| format!("{topic}-{index}")))
+pub(super) fn named<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> String {
+    listed(partitions.map(ToString::to_string))
 }

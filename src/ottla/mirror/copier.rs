@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_client::{At, HostPort, Metadata, Said, Topic};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::LeaderEpoch;
 use ottla_storage::pace::Backoff;
-use ottla_storage::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -147,7 +147,7 @@ impl Router {
             .copier
             .lanes()
             .iter()
-            .map(|it| it.name().0)
+            .map(|it| it.name().topic)
             .collect_tree();
         if names.is_empty() {
             self.feeds.clear();
@@ -161,7 +161,7 @@ impl Router {
         let lanes = self.copier.lanes().into_iter();
         let starting: BTreeSet<_> = lanes
             .filter(|it| it.is_active() && it.route().is_none())
-            .map(|it| it.name().0)
+            .map(|it| it.name().topic)
             .collect_tree();
         let described = source.settings(&Vec::from_iter(starting)).await?;
         let mut source = source.clone();
@@ -199,8 +199,7 @@ impl Router {
         let (ends, _) = source.offsets(&names, At::Latest).await;
         let (starts, _) = source.offsets(&names, At::Earliest).await;
         for lane in resting {
-            let [start, end] =
-                [&starts, &ends].map(|all| Offset::from_wire(*all.get(&lane.name())?));
+            let [start, end] = [&starts, &ends].map(|all| all.get(&lane.name()).copied());
             if let Some(end) = end {
                 lane.saw(at, start, end);
             }

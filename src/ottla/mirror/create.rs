@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt};
 use ottla_client::{At, Metadata, Topics};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 
 use super::access::{Access, Here};
 use super::acls::Names;
@@ -78,11 +79,13 @@ pub(super) async fn create(
         check_named(&mirror.options.topics, &metadata)?;
     }
 
-    let wanted = topics::wanted(&image, (name, &mirror), &sync.selection, &metadata);
+    let wanted = topics::wanted(&image, name, &mirror, &sync.selection, &metadata);
     topics::compare_sets(
         &image,
-        (name, &mirror),
-        (&sync.selection, &[]),
+        name,
+        &mirror,
+        &sync.selection,
+        &[],
         &metadata,
         &mut sync.status,
     );
@@ -94,7 +97,10 @@ pub(super) async fn create(
     let (groups, mut group_settings) = (sync.groups(false).await?, group_settings::Settings::new());
     if let Some(groups) = &groups {
         groups.check(
-            &partitions.into_iter().map(|it| (it, 0..=0)).collect_tree(),
+            &partitions
+                .into_iter()
+                .map(|it| (it, Offset::ZERO..=Offset::ZERO))
+                .collect_tree(),
             &mut sync.status,
         );
         group_settings = sync.read_group_settings(groups).await?;
@@ -108,7 +114,8 @@ pub(super) async fn create(
     if is_reversal {
         plan = Plan::make(
             &mut sync,
-            (&metadata, &described),
+            &metadata,
+            &described,
             direction == Direction::ReverseLater,
         )
         .await?;
@@ -217,7 +224,8 @@ impl Creation<'_> {
         let mut changes = Vec::new();
         if self.is_reversal {
             access.adopt(
-                (&mut mirror, &mut history),
+                &mut mirror,
+                &mut history,
                 &here,
                 &plan.since,
                 &mut status.notes,
@@ -225,7 +233,7 @@ impl Creation<'_> {
             // A mirror removes only what it owns, so the rights change in a second step.
             let (mut between, mut after) = (image.clone(), mirror.clone());
             between.apply_records(&[Record::of_mirror(name, &mirror)])?;
-            access.copy_into((&mut after, &mut history.clone()), &here, &mut status);
+            access.copy_into(&mut after, &mut history.clone(), &here, &mut status);
             changes = effects(
                 &MirrorChange {
                     mirror: Some(after),
@@ -243,7 +251,7 @@ impl Creation<'_> {
                 ));
             }
         } else {
-            access.copy_into((&mut mirror, &mut history), &here, &mut status);
+            access.copy_into(&mut mirror, &mut history, &here, &mut status);
         }
         let mut change = MirrorChange {
             mirror: Some(mirror),

@@ -414,7 +414,7 @@ impl Task {
             let led = lane
                 .led()
                 .filter(|(_, log)| asked.is_some_and(|it| it.offset == log.end));
-            let [start, end] = [&starts, &ends].map(|all| Offset::from_wire(*all.get(name)?));
+            let [start, end] = [&starts, &ends].map(|all| all.get(name).copied());
             match (led, start.zip(end)) {
                 // Kafka also gives this answer while it cannot find a tiered segment.
                 (Some((_, log)), Some((start, end))) if !(start..end).contains(&log.end) => {

@@ -5,37 +5,59 @@ use std::ops::Range;
 
 use ottla_client::{At, Client, ClientError, Isolation, Topics};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 
-use super::source::Offsets;
+use super::partition::{Offsets, TopicPartition};
 use super::verify::epoch_at;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 
-pub(super) type Epochs = BTreeMap<(String, i32), i32>;
+pub(super) type Epochs = BTreeMap<TopicPartition, i32>;
 
+/// Fails unless every partition has such an offset.
 pub(super) async fn offsets(
     client: &mut Client,
-    partitions: &[(String, i32)],
+    partitions: &[TopicPartition],
     at: At,
 ) -> Result<Offsets, ClientError> {
+    let found = existing_offsets(client, partitions, at).await?;
+    match partitions.iter().find(|it| !found.contains_key(*it)) {
+        Some(silent) => Err(ClientError::Partition {
+            topic: silent.topic.clone(),
+            partition: silent.index.get(),
+            code: ErrorCode::OffsetNotAvailable,
+        }),
+        None => Ok(found),
+    }
+}
+
+/// Leaves out the partitions that have no such offset, as happens for a time after their last record.
+pub(super) async fn existing_offsets(
+    client: &mut Client,
+    partitions: &[TopicPartition],
+    at: At,
+) -> Result<Offsets, ClientError> {
+    let partitions: Vec<_> = partitions.iter().map(TopicPartition::to_wire).collect();
     let found = client
-        .all_offsets(partitions, at, Isolation::ReadUncommitted)
+        .all_offsets(&partitions, at, Isolation::ReadUncommitted)
         .await?;
-    Ok(found
-        .into_iter()
-        .map(|(key, offset)| (key, offset.unwrap_or_default()))
-        .collect_tree())
+    let offsets = found.into_iter().filter_map(|((topic, index), offset)| {
+        let offset = Offset::from_wire(offset?)?;
+        Some((TopicPartition::from_wire(&topic, index)?, offset))
+    });
+    Ok(offsets.collect_tree())
 }
 
 /// Lowers each of the `shared` ends to where the leader epochs of the two logs differ, as a follower does. `epochs` has the last epoch
 /// that each pair may share. Returns the partitions for which the other log no longer lists an epoch that this one knows.
 pub(super) async fn compare_epochs(
-    (own, other): (&mut Client, &mut Client),
+    own: &mut Client,
+    other: &mut Client,
     mut epochs: Epochs,
     shared: &mut Offsets,
-) -> Result<Vec<(String, i32)>, ClientError> {
+) -> Result<Vec<TopicPartition>, ClientError> {
     let mut undecided = Vec::new();
     while !epochs.is_empty() {
         let there = epoch_ends(other, &epochs).await?;
@@ -67,21 +89,24 @@ pub(super) async fn compare_epochs(
 /// The first of these offsets whose batch has different leader epochs in the two logs, or the end of the range. A tiered log lists
 /// only the epochs of its local part, so the earlier ones have to be read from its batches.
 pub(super) async fn compare_batches(
-    (own, other): (&mut Client, &mut Client),
-    key: &(String, i32),
-    mut open: Range<i64>,
-) -> Result<i64, ClientError> {
+    own: &mut Client,
+    other: &mut Client,
+    key: &TopicPartition,
+    mut open: Range<Offset>,
+) -> Result<Offset, ClientError> {
     // Logs that agree at an offset also agree before it, so the usual case needs one probe.
-    let mut probe = open.end - 1;
+    let mut probe = open.end.saturating_sub(1);
     while !open.is_empty() {
         let (here, there) =
             tokio::try_join!(epoch_at(own, key, probe), epoch_at(other, key, probe))?;
         if here.zip(there).is_some_and(|(here, there)| here != there) {
             open.end = probe;
         } else {
-            open.start = probe + 1;
+            open.start = probe.next();
         }
-        probe = open.start.midpoint(open.end);
+        probe = open
+            .start
+            .saturating_add(open.end.get().abs_diff(open.start.get()) / 2);
     }
     Ok(open.end)
 }
@@ -90,7 +115,7 @@ pub(super) async fn compare_batches(
 async fn epoch_ends(
     client: &mut Client,
     epochs: &Epochs,
-) -> Result<BTreeMap<(String, i32), (i32, i64)>, ClientError> {
+) -> Result<BTreeMap<TopicPartition, (i32, Offset)>, ClientError> {
     let refused = |topic: &str, partition, code| ClientError::Partition {
         topic: topic.to_owned(),
         partition,
@@ -99,21 +124,23 @@ async fn epoch_ends(
     client
         .ask_brokers(Topics::All, async |client, metadata| {
             let mut by_leader = BTreeMap::<i32, BTreeMap<&str, Vec<_>>>::new();
-            for ((topic, partition), epoch) in epochs {
+            for (key, epoch) in epochs {
+                let topic = key.topic.as_str();
+                let partition = key.index.get();
                 let leader = metadata
                     .existing(topic)?
                     .partitions
-                    .get(partition)
+                    .get(&partition)
                     .and_then(|it| it.leader);
                 let leader = leader
-                    .ok_or_else(|| refused(topic, *partition, ErrorCode::LeaderNotAvailable))?;
+                    .ok_or_else(|| refused(topic, partition, ErrorCode::LeaderNotAvailable))?;
                 by_leader
                     .entry(leader)
                     .or_default()
                     .entry(topic)
                     .or_default()
                     .push(OffsetForLeaderPartition {
-                        partition: *partition,
+                        partition,
                         leader_epoch: *epoch,
                         current_leader_epoch: -1,
                     });
@@ -138,11 +165,10 @@ async fn epoch_ends(
                         if it.error_code.is_error() {
                             return Err(refused(&topic.topic, it.partition, it.error_code));
                         }
-                        if it.end_offset >= 0 {
-                            ends.insert(
-                                (topic.topic.to_string(), it.partition),
-                                (it.leader_epoch, it.end_offset),
-                            );
+                        if let Some(key) = TopicPartition::from_wire(&topic.topic, it.partition)
+                            && let Some(end) = Offset::from_wire(it.end_offset)
+                        {
+                            ends.insert(key, (it.leader_epoch, end));
                         }
                     }
                 }

@@ -10,13 +10,16 @@ use std::ops::RangeInclusive;
 
 use anyhow::{Context as _, Result};
 use ottla_client::mirror::SyncStatus;
-use ottla_client::{Client, ClientError, Committed, CommittedOffsets, Said, Topics};
+use ottla_client::{Client, ClientError, CommittedOffsets, Said, Topics};
+use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 use tokio::time::Instant;
 
 use super::acls::Names;
 use super::complete::named;
 use super::history;
 use super::local::Local;
+use super::partition::TopicPartition;
 use super::source::explained;
 use super::sync::Syncer;
 use crate::config::{agreement, broker_keys};
@@ -28,9 +31,36 @@ use crate::wire::messages::list_groups::ListGroupsRequest;
 pub(super) use switching::{renew, rewind};
 
 /// The local log start and high watermark of each partition whose offsets are copied.
-pub(super) type Bounds = BTreeMap<(String, i32), RangeInclusive<i64>>;
+pub(super) type Bounds = BTreeMap<TopicPartition, RangeInclusive<Offset>>;
 
-type Commits<'a> = Vec<(&'a (String, i32), i64, &'a str)>;
+type Commits<'a> = Vec<(&'a TopicPartition, Offset, &'a str)>;
+
+/// For each partition: nothing committed, a position, or why that is not known.
+type Positions = BTreeMap<TopicPartition, Result<Option<Position>, ErrorCode>>;
+
+/// Where a group continues in one partition.
+#[derive(Clone)]
+struct Position {
+    offset: Offset,
+    leader_epoch: Option<i32>,
+    metadata: String,
+}
+
+/// A negative offset means that nothing is committed.
+fn positions(committed: CommittedOffsets) -> Positions {
+    let positions = committed.into_iter().filter_map(|((topic, index), found)| {
+        let position = found.map(|it| {
+            let it = it?;
+            Some(Position {
+                offset: Offset::from_wire(it.offset)?,
+                leader_epoch: it.leader_epoch,
+                metadata: it.metadata,
+            })
+        });
+        Some((TopicPartition::from_wire(&topic, index)?, position))
+    });
+    positions.collect_tree()
+}
 
 /// Why offsets are copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,7 +96,7 @@ pub(super) struct Group {
     has_had_members: bool,
     is_shared: bool,
     /// `None` if its coordinator has refused to tell them.
-    offsets: Option<CommittedOffsets>,
+    offsets: Option<Positions>,
 }
 
 /// Groups of one cluster, by name.
@@ -101,9 +131,9 @@ impl Groups {
                     has_had_members: !is_shared && !listed.protocol_type.is_empty(),
                     is_shared,
                     offsets: if is_shared {
-                        requests::start_offsets(&link, &name).await?
+                        requests::start_offsets(&link, &name).await?.map(positions)
                     } else {
-                        offsets.remove(&name)
+                        offsets.remove(&name).map(positions)
                     },
                 };
                 groups.insert(name, group);
@@ -157,7 +187,7 @@ impl Groups {
                     ..
                 })
                 | Ok(None) => continue,
-                offsets => offsets.map_err(explained)?,
+                offsets => offsets.map_err(explained)?.map(positions),
             };
             self.0.insert(
                 name,
@@ -215,7 +245,7 @@ impl Groups {
                 .offsets
                 .iter()
                 .flatten()
-                .any(|((topic, _), _)| topics.contains(topic.as_str()))
+                .any(|(key, _)| topics.contains(key.topic.as_str()))
         };
         self.0
             .iter()
@@ -326,7 +356,7 @@ impl Group {
             .any(|(key, _)| bounds.contains_key(key))
     }
 
-    fn offset(&self, key: &(String, i32)) -> Option<&Committed> {
+    fn offset(&self, key: &TopicPartition) -> Option<&Position> {
         self.offsets.as_ref()?.get(key)?.as_ref().ok()?.as_ref()
     }
 
@@ -362,10 +392,7 @@ impl Group {
                         .and_then(|it| it.offset(key))
                         .is_some_and(|it| it.offset > there.offset);
                     if here.offset > offset && (own.has_members || (has_moved && !is_replay)) {
-                        kept.push(format!(
-                            "{}-{} at {} instead of {offset}",
-                            key.0, key.1, here.offset
-                        ));
+                        kept.push(format!("{key} at {} instead of {offset}", here.offset));
                         true
                     } else if own.has_members || own.is_shared {
                         here.offset.max(*log.start()) == offset

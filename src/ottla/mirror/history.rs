@@ -63,8 +63,9 @@ fn local_settings(image: &MetadataImage, id: TopicId) -> Overrides {
 
 pub(super) fn group_setting<'i>(
     image: &'i MetadataImage,
-    (group, key): &(String, String),
+    place: &(String, String),
 ) -> Option<&'i String> {
+    let (group, key) = place;
     image
         .configs()
         .find(&ConfigResource::Group(group.as_str().into()))?

@@ -13,6 +13,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::feed::Feed;
+use super::partition::{ADDED_LATER, TopicPartition};
 use super::progress::{Fork, Log, Progress, Rules, Verdict, unusable};
 use super::status::{PartitionReport, Producers, Scope};
 use crate::broker::Broker;
@@ -99,8 +100,8 @@ impl Lane {
         self.replica.key().partition.get()
     }
 
-    pub(super) fn name(&self) -> (String, i32) {
-        (self.replica.topic().to_string(), self.index())
+    pub(super) fn name(&self) -> TopicPartition {
+        TopicPartition::new(self.replica.topic(), self.replica.key().partition)
     }
 
     /// Takes over what the metadata say.
@@ -117,7 +118,7 @@ impl Lane {
             tombstones_last: config.cleanup.compact.then_some(config.delete_retention),
             allows_missed_deletes: mirror.options.allow_missed_deletes,
             fork: state.reversal.as_ref().map(|it| Fork {
-                shared_end: own(&it.shared_ends).unwrap_or_default(),
+                shared_end: own(&it.shared_ends).unwrap_or(ADDED_LATER),
                 own_end: own(&it.own_ends),
                 first_epoch: it.first_epoch,
             }),

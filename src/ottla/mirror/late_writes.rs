@@ -7,16 +7,18 @@ use anyhow::Result;
 use ottla_client::mirror::OffsetRange;
 use ottla_client::{At, Metadata, Topic};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 
 use super::BrokerReport;
 use super::local::{find, topics_of};
+use super::partition::TopicPartition;
 use super::source::partitions_of;
 use super::status::beyond;
 use super::sync::Syncer;
 use super::topics::is_same_topic;
-use crate::metadata::MetadataImage;
 use crate::metadata::epochs::MIRROR_LEAD;
 use crate::metadata::mirror::MirrorState;
+use crate::metadata::{MetadataImage, PartitionIndex};
 use crate::telemetry::listing::listed;
 
 pub(super) const FILE: &str = "late-writes.json";
@@ -92,8 +94,8 @@ impl Syncer<'_> {
             .await;
         let mut written: Vec<_> = ends
             .into_iter()
-            .filter(|(_, end)| *end > 0)
-            .map(|((name, _), _)| name)
+            .filter(|(_, end)| *end > Offset::ZERO)
+            .map(|(key, _)| key.topic)
             .collect();
         written.dedup();
         if !written.is_empty() {
@@ -136,10 +138,12 @@ impl Syncer<'_> {
             .offsets(&partitions_of(metadata, &names), At::Latest)
             .await;
         for (name, promotion) in promoted {
-            let ends = ends.range((name.clone(), 0)..=(name.clone(), i32::MAX));
+            let ends = ends
+                .range(TopicPartition::new(&name, PartitionIndex::ZERO)..)
+                .take_while(|(key, _)| key.topic == name);
             let late = beyond(
                 &promotion.end_offsets,
-                ends.map(|((_, index), end)| (*index, *end)),
+                ends.map(|(key, end)| (key.index.get(), end.get())),
             );
             if !late.is_empty() {
                 found.insert(name, late);

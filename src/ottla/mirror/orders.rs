@@ -105,7 +105,7 @@ pub(super) async fn carry_out(
             topic,
             partition,
             from,
-        } => return verify::records(local, name, (topic, partition), from).await,
+        } => return verify::records(local, name, &topic, partition, from).await,
         Order::Delete => {
             local
                 .update(name, &mut |image| {

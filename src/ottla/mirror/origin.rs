@@ -123,7 +123,7 @@ pub(super) async fn accept(local: &Local, name: &str, dry_run: bool) -> Result<R
     let mut sync = Syncer::new(local, name, mirror)?;
     sync.incarnation = incarnation(&mut sync.source).await?;
     let metadata = sync.source.metadata(None).await?;
-    let wanted = topics::wanted(&image, (name, mirror), &sync.selection, &metadata);
+    let wanted = topics::wanted(&image, name, mirror, &sync.selection, &metadata);
     let described = sync.source.settings(&wanted).await?;
     let access = sync.source.access(&mirror.options).await?;
     let mut outcome = Receipt::default();
@@ -140,15 +140,18 @@ pub(super) async fn accept(local: &Local, name: &str, dry_run: bool) -> Result<R
         mirror.state = MirrorState::Running;
         topics::compare_sets(
             image,
-            (name, &mirror),
-            (&sync.selection, &[]),
+            name,
+            &mirror,
+            &sync.selection,
+            &[],
             &metadata,
             &mut status,
         );
         status.notes.push("the copy also follows the source's log starts, and the offsets and settings of its groups".to_owned());
         history.source_incarnation.clone_from(&sync.incarnation);
         access.copy_into(
-            (&mut mirror, &mut history),
+            &mut mirror,
+            &mut history,
             &sync.here(image, &wanted),
             &mut status,
         );

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt, TopicStatus};
 use ottla_client::{At, RETRY_BACKOFF};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 use tokio::time::{Instant, sleep};
 
 use super::complete::{Gaps, check_ends, named};
@@ -18,9 +19,10 @@ use super::create::receipt;
 use super::freeze::{Endings, NotYet, SETTLE_WITHIN, ending, settle, thaw};
 use super::groups::{self, Bounds, Occasion};
 use super::local::{Local, edited, find, topics_of};
+use super::partition::Offsets;
 use super::reversal::REVERSING;
 use super::selection::is_chosen;
-use super::source::{Offsets, partitions_of};
+use super::source::partitions_of;
 use super::status::{self, Gathered, Scope};
 use super::sync::Syncer;
 use super::{aborts, history, topics};
@@ -103,7 +105,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
             &mut sync,
             &ends
                 .into_iter()
-                .map(|(key, end)| (key, 0..=end))
+                .map(|(key, end)| (key, Offset::ZERO..=end))
                 .collect_tree(),
         )
         .await?;
@@ -293,7 +295,8 @@ impl<'a> Attempt<'a> {
         let (metadata, image) = (sync.source.metadata(None).await?, self.local.image());
         let wanted = topics::wanted(
             &image,
-            (self.mirror, find(&image, self.mirror)?),
+            self.mirror,
+            find(&image, self.mirror)?,
             &sync.selection,
             &metadata,
         );

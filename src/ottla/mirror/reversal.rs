@@ -9,11 +9,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{KeptTopic, OffsetRange, SincePromotion, TopicReceipt, TopicStatus};
 use ottla_client::{At, Metadata, Topic};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 
 use super::fork::{self, Epochs};
 use super::local::{Local, find, topics_of};
+use super::partition::{ADDED_LATER, Offsets, TopicPartition, offset, promoted_end};
 use super::settings::{Described, Setting, tombstones_last, value};
-use super::source::{Offsets, explained};
+use super::source::explained;
 use super::starts::retained_below;
 use super::status::set_aside;
 use super::sync::Syncer;
@@ -85,15 +87,16 @@ struct Logs {
     source_starts: Offsets,
     source_ends: Offsets,
     /// The partitions in which only the source, or only this cluster, has unexpired records at the start.
-    early_there: BTreeSet<(String, i32)>,
-    early_here: BTreeSet<(String, i32)>,
+    early_there: BTreeSet<TopicPartition>,
+    early_here: BTreeSet<TopicPartition>,
 }
 
 impl Plan {
     /// With `before_promotion`, it assumes a planned promotion of the topics that the source still mirrors.
     pub(super) async fn make(
         sync: &mut Syncer<'_>,
-        (metadata, described): (&Metadata, &Described),
+        metadata: &Metadata,
+        described: &Described,
         before_promotion: bool,
     ) -> Result<Self> {
         let (local, image, mut plan) = (sync.local, sync.local.image(), Self::default());
@@ -206,7 +209,9 @@ impl Plan {
         let (local, image, mut client) = (sync.local, sync.local.image(), sync.local.client());
         let epochs: Epochs = pairs
             .iter()
-            .flat_map(|it| keys(it.own).map(|key| (key, it.promotion.first_epoch - 1)))
+            .flat_map(|it| {
+                TopicPartition::all_of(it.own).map(|key| (key, it.promotion.first_epoch - 1))
+            })
             .collect_tree();
         let partitions: Vec<_> = epochs.keys().cloned().collect();
         let starts = fork::offsets(&mut client, &partitions, At::Earliest)
@@ -222,32 +227,33 @@ impl Plan {
             .await
             .map_err(explained)?;
         for pair in pairs {
-            for key in keys(pair.own) {
+            for key in TopicPartition::all_of(pair.own) {
                 let end = pair
-                    .promoted_end(key.1)
-                    .min(at(&source_ends, &key))
-                    .min(at(&ends, &key));
+                    .promoted_end(key.index)?
+                    .min(key.offset_in(&source_ends)?)
+                    .min(key.offset_in(&ends)?);
                 self.shared_ends.insert(key, end);
             }
         }
         let undecided = fork::compare_epochs(
-            (&mut client, &mut sync.source.client),
+            &mut client,
+            &mut sync.source.client,
             epochs,
             &mut self.shared_ends,
         )
         .await
         .context("cannot compare the leader epochs of the two clusters")?;
         for key in undecided {
-            let common =
-                at(&starts, &key).max(at(&source_starts, &key))..at(&self.shared_ends, &key);
-            let end = fork::compare_batches((&mut client, &mut sync.source.client), &key, common)
+            let common = key.offset_in(&starts)?.max(key.offset_in(&source_starts)?)
+                ..key.offset_in(&self.shared_ends)?;
+            let end = fork::compare_batches(&mut client, &mut sync.source.client, &key, common)
                 .await
                 .context("cannot compare the records in tiered storage; repair the store, or delete the local topic to copy it again")?;
             self.shared_ends.insert(key, end);
         }
-        let later = |one: &Offsets, other| {
+        let later = |one: &Offsets, other: &Offsets| -> Offsets {
             one.iter()
-                .filter(|(key, start)| **start > at(other, key))
+                .filter(|(key, start)| other.get(*key).is_some_and(|it| *start > it))
                 .map(|(key, start)| (key.clone(), *start))
                 .collect_tree()
         };
@@ -286,38 +292,43 @@ impl Plan {
         } = pair;
         let (image, name, mut receipt) =
             (sync.local.image(), own.name().to_string(), receipt_of(own));
-        for key in keys(own) {
-            let (shared, end) = (at(&self.shared_ends, &key), at(&logs.ends, &key));
-            let range = |start, end| {
+        for key in TopicPartition::all_of(own) {
+            let shared = key.offset_in(&self.shared_ends)?;
+            let end = key.offset_in(&logs.ends)?;
+            let range = |start: Offset, end: Offset| {
                 (start < end).then_some(OffsetRange {
-                    partition: key.1,
-                    start,
-                    end,
+                    partition: key.index.get(),
+                    start: start.get(),
+                    end: end.get(),
                 })
             };
             let open = promotion
                 .aborted
                 .iter()
-                .filter(|it| it.partition == key.1 && end > shared)
+                .filter(|it| it.partition == key.index.get() && end > shared)
                 .map(|it| it.first_offset)
-                .min();
+                .min()
+                .map(offset)
+                .transpose()?;
             receipt.set_aside.extend(range(shared, end));
             receipt
                 .aborted
                 .extend(open.and_then(|first| range(first, shared)));
             receipt.trimmed.extend(range(
-                at(&logs.starts, &key),
-                at(&logs.source_starts, &key).min(shared),
+                key.offset_in(&logs.starts)?,
+                key.offset_in(&logs.source_starts)?.min(shared),
             ));
         }
         self.receipts.insert(name.clone(), receipt);
         let reversal = Reversal {
             shared_ends: promotion.end_offsets.clone(),
             first_epoch: promotion.first_epoch,
-            own_ends: keys(own).map(|key| at(&logs.ends, &key)).collect(),
+            own_ends: TopicPartition::all_of(own)
+                .map(|key| key.offset_in(&logs.ends).map(Offset::get))
+                .collect::<Result<_>>()?,
         };
         let state = first_state(sync.name, source, promotion.at_ms, reversal);
-        match pair.obstacle(sync.local, logs, &self.shared_ends, &state) {
+        match pair.obstacle(sync.local, logs, &self.shared_ends, &state)? {
             Some(obstacle @ (Obstacle::Compacted | Obstacle::MissedDeletes))
                 if !image.supports(Feature::Failover) =>
             {
@@ -377,7 +388,7 @@ impl Plan {
         let starts = bounds
             .iter()
             .map(|(key, log)| (key.clone(), *log.start()))
-            .filter(|(_, start)| *start > 0)
+            .filter(|(_, start)| *start > Offset::ZERO)
             .collect_tree();
         // The source may be gone for good, and the sync finds a missing start too.
         let early_there = sync.retained_at_source(&starts).await.unwrap_or_default();
@@ -399,7 +410,7 @@ impl Plan {
                 .or_insert_with(|| receipt_of(own))
                 .set_aside = set_aside(state);
             let promotion = copies.get(topic).and_then(|it| it.promotion.as_ref());
-            let lacks_start = keys(own)
+            let lacks_start = TopicPartition::all_of(own)
                 .any(|key| early_there.contains(&key))
                 .then_some(Obstacle::LacksStart);
             match lacks_start.or_else(|| obstacle_to_cut(local, own, state, promotion)) {
@@ -420,13 +431,11 @@ impl Plan {
 }
 
 impl Pair<'_> {
-    fn promoted_end(&self, partition: i32) -> i64 {
-        usize::try_from(partition)
-            .ok()
-            .filter(|_| !self.is_recreated)
-            .and_then(|it| self.promotion.end_offsets.get(it))
-            .copied()
-            .unwrap_or(0)
+    fn promoted_end(&self, index: PartitionIndex) -> Result<Offset> {
+        if self.is_recreated {
+            return Ok(ADDED_LATER);
+        }
+        promoted_end(&self.promotion.end_offsets, index)
     }
 
     fn obstacle(
@@ -435,7 +444,7 @@ impl Pair<'_> {
         logs: &Logs,
         shared: &Offsets,
         state: &MirroredTopic,
-    ) -> Option<Obstacle> {
+    ) -> Result<Option<Obstacle>> {
         let Self {
             own,
             source,
@@ -444,7 +453,7 @@ impl Pair<'_> {
             is_recreated,
         } = self;
         let image = local.image();
-        let any = |holds: &dyn Fn(&(String, i32)) -> bool| keys(own).any(|key| holds(&key));
+
         let (compacts, tombstones_last) = (
             config(local, &image, own).cleanup.compact,
             tombstones_last(settings),
@@ -462,31 +471,41 @@ impl Pair<'_> {
             .topic(own.id())
             .and_then(|it| it.promotion())
             .map_or(&[][..], |it| &it.end_offsets);
-        [
+        let mut is_unfinished = false;
+        let mut has_diverged = false;
+        let mut is_trimmed = false;
+        let mut has_news = false;
+        for key in TopicPartition::all_of(own) {
+            let shared = key.offset_in(shared)?;
+            is_unfinished |= shared < promoted_end(copied_ends, key.index)?;
+            has_diverged |= shared
+                < self
+                    .promoted_end(key.index)?
+                    .min(key.offset_in(&logs.ends)?);
+            is_trimmed |= logs.early_here.contains(&key) && key.offset_in(&logs.starts)? < shared;
+            has_news |= key.offset_in(&logs.source_ends)? > shared;
+        }
+        Ok([
             is_recreated.then_some(Obstacle::Recreated),
-            keys(own)
-                .zip(copied_ends)
-                .any(|(key, end)| at(shared, &key) < *end)
-                .then_some(Obstacle::Unfinished),
+            is_unfinished.then_some(Obstacle::Unfinished),
             (has_passed || origin::has_jumped(source, promotion.first_epoch))
                 .then_some(Obstacle::NewHistory),
-            any(&|key| at(shared, key) < self.promoted_end(key.1).min(at(&logs.ends, key)))
-                .then_some(Obstacle::Diverged),
-            any(&|key| logs.early_there.contains(key)).then_some(Obstacle::LacksStart),
+            has_diverged.then_some(Obstacle::Diverged),
+            TopicPartition::all_of(own)
+                .any(|key| logs.early_there.contains(&key))
+                .then_some(Obstacle::LacksStart),
             (compacts != tombstones_last.is_some()
                 || (compacts
                     && (differs(topic_keys::MIN_COMPACTION_LAG_MS.key.name)
                         || differs(topic_keys::DELETE_RETENTION_MS.key.name))))
             .then_some(Obstacle::OtherCompaction),
-            any(&|key| logs.early_here.contains(key) && at(&logs.starts, key) < at(shared, key))
-                .then_some(Obstacle::Trimmed),
+            is_trimmed.then_some(Obstacle::Trimmed),
             obstacle_to_cut(local, own, state, Some(promotion)),
-            (is_late && any(&|key| at(&logs.source_ends, key) > at(shared, key)))
-                .then_some(Obstacle::MissedDeletes),
+            (is_late && has_news).then_some(Obstacle::MissedDeletes),
         ]
         .into_iter()
         .flatten()
-        .next()
+        .next())
     }
 }
 
@@ -586,24 +605,20 @@ fn own_setting(
         .0
 }
 
-fn keys(topic: &TopicImage) -> impl Iterator<Item = (String, i32)> {
-    topic
-        .partitions()
-        .map(|(index, _)| (topic.name().to_string(), index.get()))
-}
-
-fn at(offsets: &Offsets, key: &(String, i32)) -> i64 {
-    offsets.get(key).copied().unwrap_or(0)
-}
-
 /// Where the partitions are cut that have records of their own.
 fn cuts(states: &BTreeMap<String, MirroredTopic>) -> Offsets {
     states
         .iter()
-        .flat_map(|(name, state)| {
-            set_aside(state)
-                .into_iter()
-                .map(|it| ((name.clone(), it.partition), it.start))
-        })
+        .flat_map(|(name, state)| cuts_of(name, state))
         .collect_tree()
+}
+
+pub(super) fn cuts_of(name: &str, state: &MirroredTopic) -> Offsets {
+    let cuts = set_aside(state).into_iter().filter_map(|it| {
+        Some((
+            TopicPartition::from_wire(name, it.partition)?,
+            Offset::from_wire(it.start)?,
+        ))
+    });
+    cuts.collect_tree()
 }

@@ -6,8 +6,10 @@ use ottla_registry::Registry;
 use ottla_storage::batch::Batches;
 
 use super::fork;
+use super::partition::TopicPartition;
 use super::sync::Syncer;
 use super::verify::fetch;
+use crate::metadata::PartitionIndex;
 use crate::metadata::schemas::TOPIC;
 
 const LISTED_MAX: usize = 100;
@@ -69,9 +71,10 @@ async fn only_here(local: &mut Client, source: Option<&mut Client>) -> Result<Ve
 
 /// Reads the topic itself, because the mirror's user needs no rights on subjects and the registry may be an outside one.
 async fn read(client: &mut Client) -> Result<Registry> {
-    let (key, mut registry) = ((TOPIC.to_owned(), 0), Registry::default());
+    let key = TopicPartition::new(TOPIC, PartitionIndex::ZERO);
+    let mut registry = Registry::default();
     let starts = fork::offsets(client, std::slice::from_ref(&key), At::Earliest).await?;
-    let mut next = starts.get(&key).copied().unwrap_or(0);
+    let mut next = key.offset_in(&starts)?;
     loop {
         let from = next;
         let fetched = fetch(client, &key, from, Isolation::ReadUncommitted)
@@ -79,9 +82,9 @@ async fn read(client: &mut Client) -> Result<Registry> {
             .context("its records were deleted meanwhile")?;
         for batch in Batches::new(&fetched.bytes).map_while(Result::ok) {
             registry.replay(&batch)?;
-            next = batch.header().next_offset().get();
+            next = batch.header().next_offset();
         }
-        if next >= fetched.stable_end {
+        if next.get() >= fetched.stable_end {
             return Ok(registry);
         }
         ensure!(next > from, "it has no valid batch at offset {from}");

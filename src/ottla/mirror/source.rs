@@ -1,6 +1,5 @@
 //! What a mirror asks of its source, apart from records and groups. No request here changes anything there.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +10,10 @@ use ottla_client::{
 };
 use ottla_platform::collect::CollectTree as _;
 use ottla_security::allowlist::Allowlist;
+use ottla_storage::Offset;
 
 use super::access::{Access, Quota};
+use super::partition::{Offsets, TopicPartition};
 use super::settings::{Described, Setting};
 use crate::broker::Broker;
 use crate::config::ConfigSource;
@@ -31,9 +32,6 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 /// The resource type of topics in `DescribeConfigs`, and how many of them one request names.
 const TOPIC: i8 = 2;
 const TOPICS_IN_REQUEST: usize = 200;
-
-/// An offset for each partition, by topic name and index.
-pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 
 #[derive(Clone)]
 pub(super) struct Source {
@@ -89,20 +87,24 @@ impl Source {
     /// The offsets that the leaders name at the first try, and why a leader could not be asked.
     pub(super) async fn offsets(
         &mut self,
-        partitions: &[(String, i32)],
+        partitions: &[TopicPartition],
         at: At,
     ) -> (Offsets, Result<()>) {
         if partitions.is_empty() {
             return (Offsets::new(), Ok(()));
         }
+        let partitions: Vec<_> = partitions.iter().map(TopicPartition::to_wire).collect();
         let asked = self
             .client
-            .offsets_now(partitions, at, Isolation::ReadUncommitted)
+            .offsets_now(&partitions, at, Isolation::ReadUncommitted)
             .await;
         let offsets = asked
             .answers
             .into_iter()
-            .filter_map(|(key, found)| Some((key, found.ok()?.offset?)));
+            .filter_map(|((topic, index), found)| {
+                let offset = Offset::from_wire(found.ok()?.offset?)?;
+                Some((TopicPartition::from_wire(&topic, index)?, offset))
+            });
         (
             offsets.collect_tree(),
             asked.failure.map_or(Ok(()), |error| Err(explained(error))),
@@ -259,12 +261,17 @@ const fn allows(operations: i32, operation: Operation) -> bool {
 }
 
 /// The partitions that the named topics have in `metadata`.
-pub(super) fn partitions_of(metadata: &Metadata, names: &[String]) -> Vec<(String, i32)> {
+pub(super) fn partitions_of(metadata: &Metadata, names: &[String]) -> Vec<TopicPartition> {
     let topics = names
         .iter()
         .filter_map(|name| metadata.topics.get_key_value(name));
     topics
-        .flat_map(|(name, topic)| topic.partitions.keys().map(|index| (name.clone(), *index)))
+        .flat_map(|(name, topic)| {
+            topic
+                .partitions
+                .keys()
+                .filter_map(|index| TopicPartition::from_wire(name, *index))
+        })
         .collect()
 }
 

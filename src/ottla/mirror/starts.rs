@@ -4,17 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::{At, Client, ClientError, Isolation};
+use ottla_client::{At, Client, ClientError};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 use tokio::time::Instant;
 
 use super::complete::{missing_start, named};
+use super::fork;
 use super::groups::Groups;
 use super::local::topics_of;
-use super::reversal::{Plan, REVERSING};
+use super::partition::{Offsets, TopicPartition};
+use super::reversal::{Plan, REVERSING, cuts_of};
 use super::settings::{Described, value};
-use super::source::{Offsets, explained};
-use super::status::{Gathered, set_aside};
+use super::source::explained;
+use super::status::Gathered;
 use super::sync::Syncer;
 use super::topics::is_same_topic;
 use crate::clock;
@@ -33,11 +36,11 @@ pub(super) async fn retained_below(
     client: &mut Client,
     ends: &Offsets,
     retention: &dyn Fn(&str) -> Option<Duration>,
-) -> Result<BTreeSet<(String, i32)>, ClientError> {
+) -> Result<BTreeSet<TopicPartition>, ClientError> {
     let mut by_retention = BTreeMap::<_, Vec<_>>::new();
     for key in ends.keys() {
         by_retention
-            .entry(retention(&key.0))
+            .entry(retention(&key.topic))
             .or_default()
             .push(key.clone());
     }
@@ -46,17 +49,12 @@ pub(super) async fn retained_below(
         let since = retention
             .map(|it| clock::wall().saturating_sub(it).as_millis())
             .filter(|it| *it > 0);
-        let firsts = client
-            .all_offsets(
-                &partitions,
-                since.map_or(At::Earliest, At::TimestampMs),
-                Isolation::ReadUncommitted,
-            )
-            .await?;
+        let at = since.map_or(At::Earliest, At::TimestampMs);
+        let firsts = fork::existing_offsets(client, &partitions, at).await?;
         retained.extend(
             firsts
                 .into_iter()
-                .filter(|(key, first)| first.is_some() && first.as_ref() < ends.get(key))
+                .filter(|(key, first)| ends.get(key).is_some_and(|end| first < end))
                 .map(|(key, _)| key),
         );
     }
@@ -82,17 +80,17 @@ impl Syncer<'_> {
         for (name, (topic, _)) in &topics {
             starts.extend(gathered.about(topic).filter_map(|(index, report)| {
                 Some((
-                    ((*name).to_owned(), index),
-                    missing_start(&report?.status)?.end,
+                    TopicPartition::new(name, index),
+                    Offset::from_wire(missing_start(&report?.status)?.end)?,
                 ))
             }));
         }
         let retained = self.retained_at_source(&starts).await?;
-        let expired = &mut self.status.expired_starts;
-        *expired = starts
+        let expired: Vec<_> = starts
             .into_keys()
             .filter(|it| !retained.contains(it))
             .collect();
+        self.status.expired_starts = expired.iter().map(TopicPartition::to_wire).collect();
         if !expired.is_empty() {
             self.status.notes.push(format!(
                 "the source still has records before the start of {}, which are older than its \
@@ -102,7 +100,7 @@ impl Syncer<'_> {
         }
         let lacking = retained
             .iter()
-            .filter_map(|(name, _)| topics.get(&**name))
+            .filter_map(|it| topics.get(it.topic.as_str()))
             .filter(|(_, it)| it.phase == Phase::Following && it.stops.is_empty());
         self.lacks_start_since = lacking
             .map(|(it, _)| {
@@ -126,8 +124,8 @@ impl Syncer<'_> {
     pub(super) async fn retained_at_source(
         &mut self,
         below: &Offsets,
-    ) -> Result<BTreeSet<(String, i32)>> {
-        let mut names: Vec<_> = below.keys().map(|(name, _)| name.clone()).collect();
+    ) -> Result<BTreeSet<TopicPartition>> {
+        let mut names: Vec<_> = below.keys().map(|it| it.topic.clone()).collect();
         names.dedup();
         let described = self.source.settings(&names).await?;
         retained_below(&mut self.source.client, below, &|name| {
@@ -172,17 +170,10 @@ impl Syncer<'_> {
             });
             let mut shared_ends = Offsets::new();
             for (name, (topic, state)) in &due {
-                shared_ends.extend(
-                    topic
-                        .partitions()
-                        .map(|(index, _)| (((*name).to_owned(), index.get()), i64::MAX)),
-                );
-                shared_ends.extend(
-                    set_aside(state)
-                        .iter()
-                        .filter(|_| *phase == REVERSING)
-                        .map(|it| (((*name).to_owned(), it.partition), it.start)),
-                );
+                shared_ends.extend(TopicPartition::all_of(topic).map(|key| (key, Offset::MAX)));
+                if *phase == REVERSING {
+                    shared_ends.extend(cuts_of(name, state));
+                }
             }
             plan = Plan {
                 shared_ends,

@@ -7,15 +7,17 @@ use ottla_client::mirror::{
     MirrorStatus, OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus,
 };
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 use serde::{Deserialize, Serialize};
 
 use super::complete::{Gaps, missing_start};
 use super::groups::Bounds;
 use super::history;
 use super::local::{Local, find, topics_of};
+use super::partition::{ADDED_LATER, TopicPartition};
 use super::sync::Findings;
 use crate::metadata::mirror::{MirrorState, MirroredTopic, MissedRecords, OpenTransaction, Phase};
-use crate::metadata::{MetadataImage, TopicId, TopicImage};
+use crate::metadata::{MetadataImage, PartitionIndex, TopicId, TopicImage};
 use crate::telemetry::listing::listed;
 use crate::wire::Uuid;
 
@@ -124,14 +126,14 @@ impl Gathered {
     pub(super) fn about<'a>(
         &'a self,
         topic: &'a TopicImage,
-    ) -> impl Iterator<Item = (i32, Option<&'a PartitionReport>)> {
+    ) -> impl Iterator<Item = (PartitionIndex, Option<&'a PartitionReport>)> {
         topic.partitions().map(|(index, partition)| {
             let key = (
                 topic.id().to_bytes(),
                 index.get(),
                 partition.leader_epoch.get(),
             );
-            (index.get(), self.partitions.get(&key))
+            (index, self.partitions.get(&key))
         })
     }
 
@@ -232,46 +234,44 @@ impl Gathered {
                 )
             })?;
             Some((
-                (topic.clone(), index),
-                status.start_offset?..=status.end_offset?,
+                TopicPartition::new(topic, index),
+                Offset::from_wire(status.start_offset?)?..=Offset::from_wire(status.end_offset?)?,
             ))
         });
         bounds.collect_tree()
     }
 
     fn partitions(&self, topic: &TopicImage, state: &MirroredTopic) -> Vec<PartitionStatus> {
-        let statuses = self
-            .about(topic)
-            .enumerate()
-            .map(|(position, (partition, report))| {
-                let unknown = PartitionStatus {
-                    partition,
-                    ..PartitionStatus::default()
-                };
-                match (&state.phase, report, state.stop_of(partition)) {
-                    (Phase::Promoted(promotion), ..) => {
-                        let end_offset = promotion.end_offsets.get(position).copied();
-                        PartitionStatus {
-                            state: PartitionState::Promoted,
-                            end_offset,
-                            ..unknown
-                        }
-                    }
-                    (_, Some(report), _) => report.status.clone(),
-                    (_, None, Some(reason)) => PartitionStatus {
-                        state: PartitionState::Stopped,
-                        reason: Some(reason.to_owned()),
+        let statuses = self.about(topic).map(|(index, report)| {
+            let partition = index.get();
+            let unknown = PartitionStatus {
+                partition,
+                ..PartitionStatus::default()
+            };
+            match (&state.phase, report, state.stop_of(partition)) {
+                (Phase::Promoted(promotion), ..) => {
+                    let end_offset = promotion.end_offsets.get(index.position()).copied();
+                    PartitionStatus {
+                        state: PartitionState::Promoted,
+                        end_offset,
                         ..unknown
-                    },
-                    (_, None, None) => {
-                        let reason = "no local leader has answered: run `ottla cluster health`";
-                        PartitionStatus {
-                            reason: Some(reason.to_owned()),
-                            ..unknown
-                        }
                     }
                 }
-            });
+                (_, Some(report), _) => report.status.clone(),
+                (_, None, Some(reason)) => PartitionStatus {
+                    state: PartitionState::Stopped,
+                    reason: Some(reason.to_owned()),
+                    ..unknown
+                },
+                (_, None, None) => {
+                    let reason = "no local leader has answered: run `ottla cluster health`";
+                    PartitionStatus {
+                        reason: Some(reason.to_owned()),
+                        ..unknown
+                    }
+                }
+            }
+        });
         statuses.collect()
     }
 }
@@ -349,7 +349,7 @@ pub(super) fn beyond(
             .and_then(|at| shared_ends.get(at));
         OffsetRange {
             partition,
-            start: start.copied().unwrap_or(0),
+            start: start.copied().unwrap_or(ADDED_LATER.get()),
             end,
         }
     });

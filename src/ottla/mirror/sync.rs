@@ -265,7 +265,8 @@ impl<'a> Syncer<'a> {
                 if state.phase != Phase::Following {
                     return;
                 }
-                for (partition, report) in gathered.about(topic) {
+                for (index, report) in gathered.about(topic) {
+                    let partition = index.get();
                     let reason = report
                         .and_then(|it| it.new_stop.clone())
                         .filter(|_| state.stop_of(partition).is_none());
@@ -296,7 +297,8 @@ impl<'a> Syncer<'a> {
         let image = self.local.image();
         let mut wanted = topics::wanted(
             &image,
-            (self.name, find(&image, self.name)?),
+            self.name,
+            find(&image, self.name)?,
             &self.selection,
             metadata,
         );
@@ -311,8 +313,10 @@ impl<'a> Syncer<'a> {
         );
         topics::compare_sets(
             &image,
-            (self.name, find(&image, self.name)?),
-            (&self.selection, chosen),
+            self.name,
+            find(&image, self.name)?,
+            &self.selection,
+            chosen,
             metadata,
             &mut self.status,
         );
@@ -395,7 +399,7 @@ impl<'a> Syncer<'a> {
         );
         self.store_access(
             &access,
-            &topics::wanted(&image, (self.name, mirror), &self.selection, metadata),
+            &topics::wanted(&image, self.name, mirror, &self.selection, metadata),
             false,
         )
         .await
@@ -416,7 +420,8 @@ impl<'a> Syncer<'a> {
             let (mut mirror, mut history) = (old.clone(), history::of(image, self.name));
             status = self.status.clone();
             access.copy_into(
-                (&mut mirror, &mut history),
+                &mut mirror,
+                &mut history,
                 &Here {
                     is_creation,
                     ..self.here(image, wanted)

@@ -22,7 +22,8 @@ const KAFKA_OWN: [&str; 2] = ["__remote_log_metadata", "__share_group_state"];
 /// The topics that a mirror has to look at: those that it follows, and those that it selects.
 pub(super) fn wanted(
     image: &MetadataImage,
-    (name, mirror): (&str, &Mirror),
+    name: &str,
+    mirror: &Mirror,
     selection: &Selection,
     source: &Metadata,
 ) -> Vec<String> {
@@ -40,8 +41,10 @@ pub(super) fn wanted(
 /// Reports the topics that only one of the clusters has, apart from those that the sync is about to create.
 pub(super) fn compare_sets(
     image: &MetadataImage,
-    (name, mirror): (&str, &Mirror),
-    (selection, chosen): (&Selection, &[String]),
+    name: &str,
+    mirror: &Mirror,
+    selection: &Selection,
+    chosen: &[String],
     source: &Metadata,
     status: &mut SyncStatus,
 ) {

@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result, ensure};
 use ottla_client::mirror::{Compared, Holder, Receipt};
 use ottla_client::{At, Client, ClientError, Isolation, Topics};
 use ottla_platform::collect::CollectTree as _;
-use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::{Batches, EndTxnMarker};
+use ottla_storage::{LeaderEpoch, Offset};
 use siphasher::sip::SipHasher13;
 use tokio::time::Instant;
 
@@ -19,6 +19,7 @@ use super::complete::Gaps;
 use super::create::receipt;
 use super::fork;
 use super::local::{Local, find, topics_of};
+use super::partition::{TopicPartition, offset, promoted_end};
 use super::source::{Source, explained};
 use super::status::Scope;
 use super::sync::Syncer;
@@ -55,30 +56,30 @@ pub(super) async fn sync(local: &Local, name: &str) -> Result<Receipt> {
 pub(super) async fn records(
     local: &Local,
     name: &str,
-    key: (String, i32),
+    topic: &str,
+    partition: i32,
     from: i64,
 ) -> Result<Receipt> {
     const HERE: &str = "cannot read the copy";
-    let (image, began) = (local.image(), Instant::now());
+    let image = local.image();
+    let began = Instant::now();
+    let key = TopicPartition::from_wire(topic, partition)
+        .with_context(|| format!("{partition} is not a valid partition"))?;
     let (topic, state) = topics_of(&image, name)
-        .remove(key.0.as_str())
-        .with_context(|| format!("the mirror {name} has no topic {}", key.0))?;
-    let (mut source, mut own) = (
-        Source::of(&local.broker, find(&image, name)?)?,
-        local.client(),
-    );
+        .remove(topic)
+        .with_context(|| format!("the mirror {name} has no topic {topic}"))?;
+    let mut source = Source::of(&local.broker, find(&image, name)?)?;
+    let mut own = local.client();
     source.metadata(Some(&[])).await?;
     let is_compacted = topic_config(local.broker.here(), &image, topic.id())
         .cleanup
         .compact;
-    let promoted_end = state.promotion().map(|it| {
-        usize::try_from(key.1)
-            .ok()
-            .and_then(|at| it.end_offsets.get(at))
-            .copied()
-            .unwrap_or(0)
-    });
-    let (keys, limit) = (std::slice::from_ref(&key), promoted_end.unwrap_or(i64::MAX));
+    let limit = match state.promotion() {
+        Some(promotion) => promoted_end(&promotion.end_offsets, key.index)?,
+        None => Offset::MAX,
+    }
+    .get();
+    let keys = std::slice::from_ref(&key);
     let starts = [
         fork::offsets(&mut own, keys, At::Earliest)
             .await
@@ -91,16 +92,17 @@ pub(super) async fn records(
         next: starts
             .iter()
             .flat_map(BTreeMap::values)
-            .copied()
+            .map(|it| it.get())
             .fold(from, i64::max),
         source_end: limit,
         ..Compared::default()
     };
     loop {
         let from = compared.next;
+        let position = offset(from)?;
         let (here, there) = tokio::join!(
-            fetch(&mut own, &key, from, Isolation::ReadCommitted),
-            fetch(&mut source.client, &key, from, Isolation::ReadCommitted)
+            fetch(&mut own, &key, position, Isolation::ReadCommitted),
+            fetch(&mut source.client, &key, position, Isolation::ReadCommitted)
         );
         let Some((here, there)) = here.context(HERE)?.zip(there.map_err(explained)?) else {
             // Retention has passed the offset, or one log ends before the other starts.
@@ -125,7 +127,7 @@ pub(super) async fn records(
             break;
         }
     }
-    if promoted_end.is_some() {
+    if state.promotion().is_some() {
         // Later records of either cluster may have replaced any of these.
         compared.keyed.clear();
     }
@@ -240,8 +242,8 @@ impl Fetched {
 /// The leader epoch of the batch that holds an offset, or `None` if the offset is outside the log.
 pub(super) async fn epoch_at(
     client: &mut Client,
-    key: &(String, i32),
-    offset: i64,
+    key: &TopicPartition,
+    offset: Offset,
 ) -> Result<Option<LeaderEpoch>, ClientError> {
     let fetched = fetch(client, key, offset, Isolation::ReadUncommitted).await?;
     Ok(fetched.and_then(|it| {
@@ -256,13 +258,15 @@ pub(super) async fn epoch_at(
 /// `None` if the offset is outside the log.
 pub(super) async fn fetch(
     client: &mut Client,
-    (topic, partition): &(String, i32),
-    from: i64,
+    key: &TopicPartition,
+    from: Offset,
     isolation: Isolation,
 ) -> Result<Option<Fetched>, ClientError> {
+    let topic = &key.topic;
+    let partition = key.index.get();
     let refused = |code| ClientError::Partition {
         topic: topic.clone(),
-        partition: *partition,
+        partition,
         code,
     };
     client
@@ -275,12 +279,12 @@ pub(super) async fn fetch(
                 let known = metadata.existing(topic)?;
                 let leader = known
                     .partitions
-                    .get(partition)
+                    .get(&partition)
                     .and_then(|it| it.leader)
                     .ok_or_else(|| refused(ErrorCode::LeaderNotAvailable))?;
                 let partitions = vec![FetchPartition {
-                    partition: *partition,
-                    fetch_offset: from,
+                    partition,
+                    fetch_offset: from.get(),
                     partition_max_bytes: FETCH_BYTES,
                     ..FetchPartition::default()
                 }];
@@ -310,7 +314,7 @@ pub(super) async fn fetch(
                     .to_vec();
                 match data.error_code {
                     // The broker may still be reading the records from tiered storage.
-                    ErrorCode::None if bytes.is_empty() && from < data.last_stable_offset => {
+                    ErrorCode::None if bytes.is_empty() && from.get() < data.last_stable_offset => {
                         Err(refused(ErrorCode::OffsetNotAvailable))
                     }
                     ErrorCode::None => Ok(Some(Fetched {

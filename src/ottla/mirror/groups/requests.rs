@@ -92,17 +92,15 @@ async fn set_starts(
     commits: &Commits<'_>,
 ) -> Result<Vec<ErrorCode>, ClientError> {
     let topics = commits
-        .chunk_by(|one, next| one.0.0 == next.0.0)
+        .chunk_by(|one, next| one.0.topic == next.0.topic)
         .map(|commits| AlterShareGroupOffsetsRequestTopic {
-            topic_name: commits[0].0.0.as_str().into(),
+            topic_name: commits[0].0.topic.as_str().into(),
             partitions: commits
                 .iter()
-                .map(
-                    |((_, index), offset, _)| AlterShareGroupOffsetsRequestPartition {
-                        partition_index: *index,
-                        start_offset: *offset,
-                    },
-                )
+                .map(|(key, offset, _)| AlterShareGroupOffsetsRequestPartition {
+                    partition_index: key.index.get(),
+                    start_offset: offset.get(),
+                })
                 .collect(),
         });
     let answer = client
@@ -128,19 +126,19 @@ async fn commit(
     commits: &Commits<'_>,
 ) -> Result<Vec<ErrorCode>, ClientError> {
     let topics = commits
-        .chunk_by(|one, next| one.0.0 == next.0.0)
+        .chunk_by(|one, next| one.0.topic == next.0.topic)
         .map(|commits| {
             let partitions =
-                commits.iter().map(
-                    |((_, index), offset, metadata)| OffsetCommitRequestPartition {
-                        partition_index: *index,
-                        committed_offset: *offset,
+                commits
+                    .iter()
+                    .map(|(key, offset, metadata)| OffsetCommitRequestPartition {
+                        partition_index: key.index.get(),
+                        committed_offset: offset.get(),
                         committed_leader_epoch: -1,
                         committed_metadata: Some((*metadata).into()),
-                    },
-                );
+                    });
             OffsetCommitRequestTopic {
-                name: commits[0].0.0.as_str().into(),
+                name: commits[0].0.topic.as_str().into(),
                 partitions: partitions.collect(),
                 ..OffsetCommitRequestTopic::default()
             }

@@ -3,21 +3,22 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use ottla_client::{Committed, Said};
+use ottla_client::Said;
+use ottla_storage::Offset;
 use tokio::time::timeout;
 
-use super::{Bounds, Commits, Group, Groups, requests};
+use super::{Bounds, Commits, Group, Groups, Position, requests};
 use crate::mirror::freeze::NotYet;
 use crate::mirror::local::Local;
+use crate::mirror::partition::{Offsets, TopicPartition};
 use crate::mirror::reversal::Plan;
-use crate::mirror::source::Offsets;
 
 /// A coordinator that is down delays a forced promotion by at most this much.
 const RENEW_WITHIN: Duration = Duration::from_secs(15);
 
 impl Group {
     /// The commits that give each offset the value that `choose` returns for it.
-    fn moved(&self, choose: impl Fn(&(String, i32), &Committed) -> Option<i64>) -> Commits<'_> {
+    fn moved(&self, choose: impl Fn(&TopicPartition, &Position) -> Option<Offset>) -> Commits<'_> {
         let offsets = self.offsets.iter().flatten().filter_map(|(key, _)| {
             let it = self.offset(key)?;
             Some((key, choose(key, it)?, it.metadata.as_str()))
@@ -105,7 +106,7 @@ impl Groups {
     ) -> Result<Vec<String>> {
         self.move_all(local, &|name, key, own| {
             plan.states
-                .contains_key(&key.0)
+                .contains_key(&key.topic)
                 .then_some(source.0.get(name)?.offset(key)?.offset.min(own.offset))
         })
         .await
@@ -119,7 +120,7 @@ impl Groups {
         plan: &Plan,
     ) -> Result<Vec<String>> {
         self.move_all(local, &|name, key, own| {
-            carried(source, plan, (name, key), own)
+            carried(source, plan, name, key, own)
         })
         .await
     }
@@ -132,11 +133,9 @@ impl Groups {
     ) -> Vec<String> {
         let mut changes = Vec::new();
         for (name, group) in &self.0 {
-            let commits = group.moved(|key, own| carried(source, plan, (name, key), own));
-            changes.extend(commits.iter().map(|((topic, index), offset, _)| {
-                format!(
-                    "Group:{name}: commit the offset {offset} in the new copy of {topic}-{index}"
-                )
+            let commits = group.moved(|key, own| carried(source, plan, name, key, own));
+            changes.extend(commits.iter().map(|(key, offset, _)| {
+                format!("Group:{name}: commit the offset {offset} in the new copy of {key}")
             }));
         }
         changes
@@ -146,7 +145,7 @@ impl Groups {
     async fn move_all(
         &self,
         local: &Local,
-        choose: &impl Fn(&str, &(String, i32), &Committed) -> Option<i64>,
+        choose: &impl Fn(&str, &TopicPartition, &Position) -> Option<Offset>,
     ) -> Result<Vec<String>> {
         let (mut client, mut notes) = (local.client(), Vec::new());
         for (name, group) in &self.0 {
@@ -172,10 +171,11 @@ impl Groups {
 fn carried(
     source: Option<&Groups>,
     plan: &Plan,
-    (group, key): (&str, &(String, i32)),
-    own: &Committed,
-) -> Option<i64> {
-    let is_due = plan.kept.contains_key(&key.0)
+    group: &str,
+    key: &TopicPartition,
+    own: &Position,
+) -> Option<Offset> {
+    let is_due = plan.kept.contains_key(&key.topic)
         && source.and_then(|it| it.0.get(group)?.offset(key)).is_none();
     is_due.then_some(own.offset.min(*plan.shared_ends.get(key)?))
 }
