@@ -207,6 +207,7 @@ fn c4_a_reset_reaches_a_session_that_stayed_open_and_new_partitions_start_at_0()
         topics: vec![AlterShareGroupOffsetsRequestTopic {
             topic_name: "t".into(),
             partitions,
+            copies: Vec::new(),
         }],
     };
     let reset = || lab.connect(1).call(0, &reset, |it| it.error_code);

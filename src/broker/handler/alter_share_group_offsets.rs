@@ -1,21 +1,24 @@
 //! `AlterShareGroupOffsets`: sets the start offsets of a share group without members, and creates the group if necessary.
+//!
+//! A mirror also sends the whole progress of a partition, which takes the place of its start offset.
 
 use std::collections::BTreeMap;
 
 use ottla_coordinator::group::share::AlterShareOffsets;
+use ottla_coordinator::share::Progress;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     AlterShareGroupOffsetsResponsePartition as Partition,
-    AlterShareGroupOffsetsResponseTopic as Topic,
+    AlterShareGroupOffsetsResponseTopic as Topic, CopiedProgress,
 };
 
 use super::share;
-use crate::authorize::{Operation, find_allowed_topic};
+use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
 use crate::context::Context;
 use crate::partitions::{Named, find_partition};
-use crate::share::{Refusal, inspect};
+use crate::share::{Refusal, inspect, store};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -38,11 +41,18 @@ async fn alter<'r>(
     request: AlterShareGroupOffsetsRequest<'r>,
 ) -> Result<Vec<Topic<'r>>, Refusal> {
     let group = share::admit_named(cx, Operation::Read, &request.group_id)?;
-    let (image, mut starts, mut responses) =
-        (cx.broker.metadata.image(), BTreeMap::new(), Vec::new());
+    let has_copies = request.topics.iter().any(|it| !it.copies.is_empty());
+    if has_copies && !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
+        return Err(ErrorCode::ClusterAuthorizationFailed.into());
+    }
+    let image = cx.broker.metadata.image();
+    let mut starts = BTreeMap::new();
+    let mut copies = BTreeMap::new();
+    let mut responses = Vec::new();
     for asked in request.topics {
         let topic = find_allowed_topic(cx, &image, Operation::Read, Named::Name(&asked.topic_name))
             .map_err(|it| it.error_code());
+        let mut copied = decode(&asked.copies)?;
         let mut note = |index, start: i64| -> Result<(), Refusal> {
             let (index, _) = find_partition(topic?, index).map_err(|it| it.error_code())?;
             if start < -1 {
@@ -51,7 +61,9 @@ async fn alter<'r>(
                     "The start offset must be at least 0, or -1 to apply share.auto.offset.reset.",
                 ));
             }
-            starts.insert((topic?.id(), index), (start >= 0).then_some(start));
+            let of = (topic?.id(), index);
+            starts.insert(of, (start >= 0).then_some(start));
+            copies.extend(copied.remove(&index.get()).map(|it| (of, it)));
             Ok(())
         };
         let partitions = asked.partitions.iter().map(|it| {
@@ -81,10 +93,24 @@ async fn alter<'r>(
         AlterShareOffsets {
             group: group.clone(),
             starts,
+            copies,
         },
     )
     .await?;
     // A leader that misses this finds out with its next session, fetch or acknowledgement.
     inspect::everywhere(cx, &group, keys, true, &|_| false).await;
     Ok(responses)
+}
+
+/// The progress by partition index.
+fn decode(copies: &[CopiedProgress<'_>]) -> Result<BTreeMap<i32, Progress>, ErrorCode> {
+    let mut decoded = BTreeMap::new();
+    for copy in copies {
+        let progress = store::decode(&copy.progress)?.progress;
+        decoded.insert(
+            copy.partition_index,
+            progress.ok_or(ErrorCode::InvalidRequest)?,
+        );
+    }
+    Ok(decoded)
 }

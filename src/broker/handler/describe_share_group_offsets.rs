@@ -1,4 +1,4 @@
-//! `DescribeShareGroupOffsets`: the start offsets and the lag of share groups, and on request their counts of records.
+//! `DescribeShareGroupOffsets`: the start offsets and the lag of share groups, and on request their counts of records and their whole progress.
 //!
 //! A figure that needs a partition's leader is -1 if that leader does not answer.
 
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_coordinator::group::share::{FetchShareOffsets, ShareOffsets};
-use ottla_coordinator::share::{Fate, Progress};
+use ottla_coordinator::share::{Fate, Progress, Stored};
 use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
 use ottla_wire::Uuid;
 use ottla_wire::api::ApiKey;
@@ -25,21 +25,32 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::share::{Key, Refusal, admit, inspect, problems, session, store};
 
+/// What a request wants beyond Kafka's fields.
+#[derive(Clone, Copy)]
+struct Extras {
+    with_counts: bool,
+    with_progress: bool,
+}
+
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeShareGroupOffsetsRequest<'r>,
 ) -> DescribeShareGroupOffsetsResponse<'r> {
-    let (mut groups, mut seen) = (Vec::new(), BTreeSet::new());
+    let extras = Extras {
+        with_counts: request.with_counts,
+        with_progress: request.with_progress,
+    };
+    let mut groups = Vec::new();
+    let mut seen = BTreeSet::new();
     for group in request
         .groups
         .into_iter()
         .filter(|it| seen.insert(it.group_id.clone()))
     {
-        let (topics, refusal) =
-            match describe(cx, &group.group_id, group.topics, request.with_counts).await {
-                Ok(topics) => (topics, Refusal::default()),
-                Err(refusal) => (Vec::new(), refusal),
-            };
+        let (topics, refusal) = match describe(cx, &group.group_id, group.topics, extras).await {
+            Ok(topics) => (topics, Refusal::default()),
+            Err(refusal) => (Vec::new(), refusal),
+        };
         groups.push(Group {
             group_id: group.group_id,
             topics,
@@ -62,7 +73,11 @@ impl Broker {
         let broker = self.clone();
         let work = move |core| async move {
             let cx = Context::of_node(broker, core, ApiKey::DescribeShareGroupOffsets);
-            describe(&cx, &group, None, true).await.ok()
+            let extras = Extras {
+                with_counts: true,
+                with_progress: false,
+            };
+            describe(&cx, &group, None, extras).await.ok()
         };
         self.aside.run(work).await.flatten()
     }
@@ -72,7 +87,7 @@ async fn describe<'r>(
     cx: &Context,
     id: &str,
     wanted: Option<Vec<Wanted<'r>>>,
-    with_counts: bool,
+    extras: Extras,
 ) -> Result<Vec<Topic<'r>>, Refusal> {
     let group = admit(cx, Operation::Describe, id)?;
     session::check_size(
@@ -120,7 +135,14 @@ async fn describe<'r>(
                 partition.start_offset = progress.start.max(log.log_start_offset);
                 partition.lag = progress.lag(log.log_start_offset, log.high_watermark);
             }
-            if with_counts {
+            if extras.with_progress {
+                let state = Stored {
+                    progress: Some(progress.clone()),
+                    ..Stored::default()
+                };
+                partition.progress = Some(store::encode(&cx.broker, &state)?.into());
+            }
+            if extras.with_counts {
                 add_counts(partition, progress, log, store::has_tally(&cx.broker));
                 // After a restart, the leader knows no reason until its first attempt has failed.
                 let is_dying = progress

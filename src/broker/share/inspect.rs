@@ -144,7 +144,7 @@ async fn inspect(
             // The group's settings may have changed.
             lender.work.notify_one();
         }
-    } else if wanted.has_work {
+    } else if wanted.has_work && !is_mirrored(cx, wanted) {
         Lender::attach(cx, group, &replica).detach();
     }
     let led = partitions::open_view(cx, &replica, LeaderEpoch::ZERO).await?;
@@ -156,4 +156,11 @@ async fn inspect(
         answer.trouble = downloads::explain(&cx.broker, group, &replica, &led).map(Into::into);
     }
     Ok(answer)
+}
+
+/// The source of a mirror writes the dead letters and times the retry delays. A leader that did so too would change the copied progress.
+fn is_mirrored(cx: &Context, wanted: &WantedPartition) -> bool {
+    let image = cx.broker.metadata.load();
+    let writer = image.mirrors().writer_of(TopicId::new(wanted.topic_id));
+    writer.is_some()
 }

@@ -87,6 +87,7 @@ pub(crate) async fn partitions(client: &mut Client, group: &str) -> Result<Share
             topics: None,
         }],
         with_counts: true,
+        with_progress: false,
     };
     let answer = client.call_coordinator(group, &request).await?;
     let found = answer.decode()?.groups.pop();
@@ -164,6 +165,7 @@ pub(crate) async fn alter(
         .map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
             topic_name: name.into(),
             partitions,
+            copies: Vec::new(),
         });
     let request = AlterShareGroupOffsetsRequest {
         group_id: group.into(),

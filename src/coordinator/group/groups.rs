@@ -386,10 +386,11 @@ impl Groups {
                 id
             }
             Request::AlterShareOffsets(alter) => {
-                let share = self.share(&alter.group, true);
-                let answer = share.and_then(|share| share.alter(cx.image, alter.starts, &mut fx));
+                let id = alter.group.clone();
+                let share = self.share(&id, true);
+                let answer = share.and_then(|share| share.alter(cx.image, alter, &mut fx));
                 fx.answer(ask, Response::AlterShareOffsets(answer));
-                alter.group
+                id
             }
             Request::DeleteShareOffsets(delete) => {
                 let answer = self.share(&delete.group, false).and_then(|share| {

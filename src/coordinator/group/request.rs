@@ -608,9 +608,7 @@ impl Request {
             Self::Sync(sync) => sync.bytes(),
             Self::ConsumerHeartbeat(heartbeat) => heartbeat.bytes(),
             Self::ShareHeartbeat(heartbeat) => heartbeat.bytes(),
-            Self::AlterShareOffsets(alter) => {
-                alter.starts.len() * (RECORD_BYTES + alter.group.as_str().len())
-            }
+            Self::AlterShareOffsets(alter) => alter.bytes(),
             Self::StoreShare(store) => store.state.bytes(),
             Self::CommitOffsets(commit) => {
                 let all = commit.offsets.iter();

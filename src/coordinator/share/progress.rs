@@ -71,6 +71,29 @@ impl Progress {
         }
     }
 
+    /// The same progress for another log, which has the same records up to `end`. It says nothing about later offsets, and names no
+    /// leader epoch. Records that are only lent leave no trace, so two results are equal if a leader would treat them alike.
+    #[must_use]
+    pub fn copied_up_to(&self, end: i64) -> Self {
+        let start = self.start.min(end);
+        let mut spans: Vec<Span> = Vec::new();
+        for span in &self.spans {
+            let first = spans.last().map_or(start, |last| last.end);
+            let end = span.end.min(end);
+            if first < end {
+                spans.push(Span { end, ..*span });
+            }
+        }
+        spans.pop_if(|last| last.fate == Fate::Open && last.failures == 0);
+        Self {
+            start,
+            log_epoch: -1,
+            dead: self.dead,
+            spans,
+            tally: self.tally,
+        }
+    }
+
     /// The number of unfinished offsets in a log with these bounds.
     pub fn lag(&self, log_start: i64, log_end: i64) -> i64 {
         self.count(log_start..log_end, |fate| fate != Fate::Finished)
@@ -140,12 +163,12 @@ impl Stored {
         })
     }
 
-    /// The state after an operator has set the start offset. No revision is higher, so the leader has to load it.
-    pub(crate) fn reset(&self, start: Option<i64>) -> Self {
+    /// The state after an operator or a mirror has replaced the progress. No revision is higher, so the leader has to load it.
+    pub(crate) fn reset(&self, progress: Option<Progress>) -> Self {
         Self {
             claim: self.claim,
             revision: Revision(i64::MAX),
-            progress: start.map(Progress::at),
+            progress,
         }
     }
 }

@@ -188,3 +188,34 @@ fn retention_counts_the_waiting_offsets_once_and_spares_the_lent_ones() {
     assert_eq!(queue.0.follow_log_start(12), 0);
     assert_eq!(queue.0.lent_count(), 5);
 }
+
+#[test]
+fn a_copy_says_nothing_about_offsets_beyond_its_log() {
+    let span = |end, fate, failures| Span {
+        end,
+        fate,
+        failures,
+    };
+    let delayed = span(4, Fate::Delayed, 2);
+    let finished = span(8, Fate::Finished, 0);
+    let lent = span(12, Fate::Open, 0);
+    let progress = Progress {
+        log_epoch: 5,
+        spans: vec![delayed, finished, lent],
+        ..Progress::at(3)
+    };
+    for (end, start, spans) in [
+        (20, 3, vec![delayed, finished]),
+        (8, 3, vec![delayed, finished]),
+        (6, 3, vec![delayed, span(6, Fate::Finished, 0)]),
+        (4, 3, vec![delayed]),
+        (3, 3, vec![]),
+        (1, 1, vec![]),
+    ] {
+        let expected = Progress {
+            spans,
+            ..Progress::at(start)
+        };
+        assert_eq!(progress.copied_up_to(end), expected, "{end}");
+    }
+}

@@ -35,6 +35,7 @@ impl<'a> AlterShareGroupOffsetsRequest<'a> {
 pub struct AlterShareGroupOffsetsRequestTopic<'a> {
     pub topic_name: Cow<'a, str>,
     pub partitions: Vec<AlterShareGroupOffsetsRequestPartition>,
+    pub copies: Vec<CopiedProgress<'a>>,
 }
 
 impl<'a> AlterShareGroupOffsetsRequestTopic<'a> {
@@ -42,14 +43,24 @@ impl<'a> AlterShareGroupOffsetsRequestTopic<'a> {
         let mut m = Self::default();
         m.topic_name = r.string()?;
         m.partitions = r.array(|r| AlterShareGroupOffsetsRequestPartition::decode(r, v))?;
-        r.skip_tags()?;
+        r.tags(|r, tag| {
+            match tag {
+                31000 => m.copies = r.array(|r| CopiedProgress::decode(r, v))?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(m)
     }
 
     fn encode(&self, w: &mut Writer, v: i16) {
         w.string(&self.topic_name);
         w.array(&self.partitions, |w, e| e.encode(w, v));
-        w.no_tags();
+        let has_copies = !self.copies.is_empty();
+        w.tag_count(&[has_copies]);
+        if has_copies {
+            w.tag(31000, |w| w.array(&self.copies, |w, e| e.encode(w, v)));
+        }
     }
 }
 
@@ -71,6 +82,28 @@ impl AlterShareGroupOffsetsRequestPartition {
     fn encode(&self, w: &mut Writer, v: i16) {
         w.i32(self.partition_index);
         w.i64(self.start_offset);
+        w.no_tags();
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct CopiedProgress<'a> {
+    pub partition_index: i32,
+    pub progress: Cow<'a, [u8]>,
+}
+
+impl<'a> CopiedProgress<'a> {
+    fn decode(r: &mut Reader<'a>, v: i16) -> Result<Self, DecodeError> {
+        let mut m = Self::default();
+        m.partition_index = r.i32()?;
+        m.progress = r.bytes()?;
+        r.skip_tags()?;
+        Ok(m)
+    }
+
+    fn encode(&self, w: &mut Writer, v: i16) {
+        w.i32(self.partition_index);
+        w.bytes(&self.progress);
         w.no_tags();
     }
 }

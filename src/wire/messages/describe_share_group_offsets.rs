@@ -11,6 +11,7 @@ use crate::{Uuid, api::ApiKey, error_code::ErrorCode, reader::{DecodeError, Read
 pub struct DescribeShareGroupOffsetsRequest<'a> {
     pub groups: Vec<DescribeShareGroupOffsetsRequestGroup<'a>>,
     pub with_counts: bool,
+    pub with_progress: bool,
 }
 
 impl<'a> DescribeShareGroupOffsetsRequest<'a> {
@@ -21,6 +22,7 @@ impl<'a> DescribeShareGroupOffsetsRequest<'a> {
         r.tags(|r, tag| {
             match tag {
                 31000 if v >= 1 => m.with_counts = r.bool()?,
+                31001 if v >= 1 => m.with_progress = r.bool()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -32,9 +34,13 @@ impl<'a> DescribeShareGroupOffsetsRequest<'a> {
         w.set_flexible(true);
         w.array(&self.groups, |w, e| e.encode(w, v));
         let has_with_counts = v >= 1 && self.with_counts;
-        w.tag_count(&[has_with_counts]);
+        let has_with_progress = v >= 1 && self.with_progress;
+        w.tag_count(&[has_with_counts, has_with_progress]);
         if has_with_counts {
             w.tag(31000, |w| w.bool(self.with_counts));
+        }
+        if has_with_progress {
+            w.tag(31001, |w| w.bool(self.with_progress));
         }
     }
 }
@@ -185,6 +191,7 @@ pub struct DescribeShareGroupOffsetsResponsePartition<'a> {
     pub timed_out: i64,
     pub expired: i64,
     pub incomplete_letters: i64,
+    pub progress: Option<Cow<'a, [u8]>>,
 }
 
 impl Default for DescribeShareGroupOffsetsResponsePartition<'_> {
@@ -204,6 +211,7 @@ impl Default for DescribeShareGroupOffsetsResponsePartition<'_> {
             timed_out: -1,
             expired: -1,
             incomplete_letters: -1,
+            progress: None,
         }
     }
 }
@@ -229,6 +237,7 @@ impl<'a> DescribeShareGroupOffsetsResponsePartition<'a> {
                 31005 if v >= 1 => m.timed_out = r.i64()?,
                 31006 if v >= 1 => m.expired = r.i64()?,
                 31007 if v >= 1 => m.incomplete_letters = r.i64()?,
+                31008 if v >= 1 => m.progress = r.nullable_bytes(true)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -253,7 +262,8 @@ impl<'a> DescribeShareGroupOffsetsResponsePartition<'a> {
         let has_timed_out = v >= 1 && self.timed_out != -1;
         let has_expired = v >= 1 && self.expired != -1;
         let has_incomplete_letters = v >= 1 && self.incomplete_letters != -1;
-        w.tag_count(&[has_end_offset, has_lent, has_dead, has_delayed, has_redelivered, has_timed_out, has_expired, has_incomplete_letters]);
+        let has_progress = v >= 1 && self.progress.is_some();
+        w.tag_count(&[has_end_offset, has_lent, has_dead, has_delayed, has_redelivered, has_timed_out, has_expired, has_incomplete_letters, has_progress]);
         if has_end_offset {
             w.tag(31000, |w| w.i64(self.end_offset));
         }
@@ -277,6 +287,9 @@ impl<'a> DescribeShareGroupOffsetsResponsePartition<'a> {
         }
         if has_incomplete_letters {
             w.tag(31007, |w| w.i64(self.incomplete_letters));
+        }
+        if has_progress {
+            w.tag(31008, |w| w.nullable_bytes(true, self.progress.as_deref()));
         }
     }
 }

@@ -97,6 +97,7 @@ pub(super) fn counts(lab: &Lab) -> Option<([i64; 4], String)> {
         &DescribeShareGroupOffsetsRequest {
             groups,
             with_counts: true,
+            with_progress: false,
         },
         |response| {
             let it = &response.groups[0].topics.first()?.partitions[0];

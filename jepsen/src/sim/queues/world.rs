@@ -247,6 +247,7 @@ impl World {
         let alter = AlterShareOffsets {
             group: GROUP.into(),
             starts: [(PARTITION, Some(start))].into(),
+            copies: [].into(),
         };
         self.coordinator.handle(
             Event::Ask(AskId(0), Request::AlterShareOffsets(alter)),

@@ -7,7 +7,10 @@ use ottla_metadata::{PartitionIndex, TopicId};
 
 use crate::group::names::{GroupId, MemberId};
 use crate::group::request::{Client, FIELD_BYTES, Partitions, RECORD_BYTES};
-use crate::share::{Stored, Supplement};
+use crate::share::{Progress, Stored, Supplement};
+
+/// What one span takes in a record.
+const SPAN_BYTES: usize = 10;
 
 /// Progress is stored by topic id, so it follows a topic that is deleted and restored.
 pub type SharePartition = (TopicId, PartitionIndex);
@@ -48,6 +51,8 @@ pub struct FetchShareOffsets(pub GroupId);
 pub struct AlterShareOffsets {
     pub group: GroupId,
     pub starts: BTreeMap<SharePartition, Option<i64>>,
+    /// The progress that a mirror has read from its source. It replaces the partition's entry in `starts`.
+    pub copies: BTreeMap<SharePartition, Progress>,
 }
 
 /// Deletes the progress in topics. The answer names those that had any.
@@ -105,9 +110,22 @@ impl ShareHeartbeat {
     }
 }
 
+impl AlterShareOffsets {
+    pub(in crate::group) fn bytes(&self) -> usize {
+        let spans: usize = self.copies.values().map(|it| it.spans.len()).sum();
+        // A copy with a tally takes a second record.
+        let records = self.starts.len() + self.copies.len();
+        records * (RECORD_BYTES + self.group.as_str().len()) + SPAN_BYTES * spans
+    }
+}
+
 impl Stored {
     pub(in crate::group) fn bytes(&self) -> usize {
-        FIELD_BYTES + self.progress.as_ref().map_or(0, |it| 10 * it.spans.len())
+        FIELD_BYTES
+            + self
+                .progress
+                .as_ref()
+                .map_or(0, |it| SPAN_BYTES * it.spans.len())
     }
 }
 

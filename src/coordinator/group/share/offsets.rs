@@ -1,11 +1,11 @@
 //! A share group's progress: the leaders of the partitions load and save it, and operators read, reset and delete it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::{MetadataImage, TopicId};
 
-use super::{ShareFact, ShareGroup, ShareOffsets, SharePartition};
+use super::{AlterShareOffsets, ShareFact, ShareGroup, ShareOffsets, SharePartition};
 use crate::core::TopicPartition;
 use crate::group::effects::Effects;
 use crate::group::error::GroupError;
@@ -155,13 +155,14 @@ impl ShareGroup {
     pub(in crate::group) fn alter(
         &mut self,
         image: &MetadataImage,
-        starts: BTreeMap<SharePartition, Option<i64>>,
+        mut alter: AlterShareOffsets,
         fx: &mut Effects,
     ) -> Result<(), GroupError> {
         self.check_empty()?;
-        for (of, start) in starts {
+        for (of, start) in alter.starts {
             self.adopt(image, of.0);
-            let reset = self.written(of).unwrap_or_default().reset(start);
+            let progress = alter.copies.remove(&of).or_else(|| start.map(Progress::at));
+            let reset = self.written(of).unwrap_or_default().reset(progress);
             self.write_state(image, of, &reset, fx);
         }
         self.write_value(fx);

@@ -27,6 +27,7 @@ pub(super) async fn start_offsets(
             topics: None,
         }],
         with_counts: false,
+        with_progress: false,
     };
     let answer = match coordinator.call(&request).await {
         Err(ClientError::NoCommonVersion { .. }) => return Ok(None),
@@ -95,6 +96,7 @@ async fn set_starts(
         .chunk_by(|one, next| one.0.topic == next.0.topic)
         .map(|commits| AlterShareGroupOffsetsRequestTopic {
             topic_name: commits[0].0.topic.as_str().into(),
+            copies: Vec::new(),
             partitions: commits
                 .iter()
                 .map(|(key, offset, _)| AlterShareGroupOffsetsRequestPartition {
