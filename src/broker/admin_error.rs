@@ -144,8 +144,8 @@ impl ToErrorCode for AlterConfigsError {
             | Self::NoControllerLeft
             | Self::ValueTooLong { .. } => ErrorCode::InvalidConfig,
             Self::NoRoom { .. } | Self::NobodyLeft => ErrorCode::InvalidReplicationFactor,
-            Self::TooLarge(_) | Self::Mirrored(_) => ErrorCode::PolicyViolation,
-        }
+            Self::TooLarge(_) | Self::Mirrored(_) | Self::ReadOnlyCluster(_) => ErrorCode::PolicyViolation,
+}
     }
 }
 

@@ -28,6 +28,7 @@ use super::admin::NoAnswer;
 use super::core::Core;
 use super::fetch_session::LastFetch;
 use super::quota::{Allowance, is_unmetered};
+use super::read_only;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 
 /// How long a request that names no time waits for the controller: Kafka's default of request.timeout.ms.
@@ -170,12 +171,24 @@ impl Context {
         self.client_id.as_deref() == Some(OWN_CLIENT_ID)
     }
 
-    /// Waits for the controller's answer as long as the client does.
+    /// Whether a node makes the request for its own work, such as a mirror's. An operator with `--secret-file` has the principal of a
+    /// node too, but comes over a socket.
+    pub(crate) fn is_own_work(&self) -> bool {
+        principal::is_node(&self.connection.principal) && self.connection.peer.port() == 0
+    }
+
+    /// Waits for the controller's answer as long as the client does, unless the cluster is read-only for this request.
     pub(crate) async fn ask<T>(
         &self,
         timeout_ms: i32,
         answer: impl Future<Output = Result<T, ControllerError>>,
     ) -> Result<T, NoAnswer> {
+        if let Some(reason) = read_only::refusal(self) {
+            return Err(NoAnswer {
+                code: ErrorCode::PolicyViolation,
+                message: reason.to_string(),
+            });
+        }
         match self.unanswered {
             Some(error) => Err(error.into()),
             None => self.broker.ask(timeout_ms, answer).await,

@@ -267,6 +267,7 @@ fn is_long(cx: &Context, body: &Body) -> bool {
         | ApiKey::DescribeTransactions
         | ApiKey::ListTransactions
         | ApiKey::ListGroups
+        | ApiKey::DescribeMirrors
         // These match patterns, decompress, and share a lock with the page of metrics.
         | ApiKey::GetTelemetrySubscriptions
         | ApiKey::PushTelemetry => true,

@@ -39,6 +39,7 @@ pub mod peers;
 mod problems;
 pub mod purgatory;
 pub mod quota;
+mod read_only;
 mod recently_live;
 pub mod registry;
 mod rehearsal;

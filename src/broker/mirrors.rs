@@ -1,7 +1,9 @@
 //! How the handlers reach the part of the node that runs mirrors. That part needs a Kafka client, so it lies above this crate.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
+use ottla_metadata::MetadataImage;
 use ottla_wire::error_code::ErrorCode;
 use tokio::sync::oneshot;
 
@@ -19,6 +21,17 @@ pub enum Asked {
         name: Option<String>,
         scope: i8,
     },
+    /// A mirror of this cluster asks for the inventory.
+    Inventory {
+        /// The image to describe.
+        image: Arc<MetadataImage>,
+        /// How many of its topics the caller may not describe.
+        hidden_topics: usize,
+        /// Why the caller does not get the users' credentials.
+        export_refusal: Option<String>,
+    },
+    /// The principal that may read the users' credentials asks for them.
+    Users,
 }
 
 /// An authorized request, and where its JSON or the reason for its refusal goes.

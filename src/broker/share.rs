@@ -40,6 +40,7 @@ use crate::Broker;
 use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
 use crate::context::Context;
 use crate::partitions::{self, Missing, Named};
+use crate::read_only;
 use lender::Lender;
 
 /// How long a request waits for its saves. franz-go closes its connection 5 seconds after the wait of a fetch has ended.
@@ -118,6 +119,9 @@ pub(crate) fn admit(cx: &Context, operation: Operation, group: &str) -> Result<G
     }
     if !authorize(cx, operation, Resource::Group(group)) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
+    }
+    if let Some(reason) = read_only::refusal(cx) {
+        return Err(Refusal::new(ErrorCode::PolicyViolation, reason.to_string()));
     }
     Ok(group.into())
 }

@@ -1,5 +1,6 @@
 //! The orders and the status of mirrors, which `ManageMirror` and `DescribeMirrors` carry as JSON.
 
+mod inventory;
 pub mod login;
 mod reports;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Client, ClientError, told};
 
+pub use inventory::Inventory;
 pub use reports::{Compared, Holder, KeptTopic, KeyedRecord, SincePromotion, SplitTransaction};
 
 /// How long a broker may work on an order. It asks the source several times, and a promotion copies the offsets of all groups.
@@ -66,6 +68,27 @@ pub enum Order {
         partition: i32,
         from: i64,
     },
+    /// Like [`Self::Create`], for a standby. It is an order of its own, so that an earlier release refuses it.
+    CreateStandby {
+        options: MirrorOptions,
+        secret: SourceSecret,
+        paused: bool,
+        reverse: bool,
+        dry_run: bool,
+        before_promotion: bool,
+    },
+    /// Turns a mirror of a whole cluster into a standby.
+    MakeStandby {
+        dry_run: bool,
+    },
+    /// Makes the cluster read-only, or ends that, and returns once all live brokers know. It is about no mirror.
+    SetReadOnly {
+        is_on: bool,
+    },
+    /// Names the principal that may read the users' credentials. It is about no mirror.
+    ExportUsers {
+        principal: Option<String>,
+    },
 }
 
 impl Order {
@@ -74,6 +97,8 @@ impl Order {
         match self {
             Self::Create { dry_run: true, .. }
             | Self::Promote { dry_run: true, .. }
+            | Self::CreateStandby { dry_run: true, .. }
+            | Self::MakeStandby { dry_run: true }
             | Self::AcceptSource { dry_run: true } => "validate only",
             Self::Create { reverse: true, .. } => "create reversed",
             Self::Create { .. } => "create",
@@ -87,6 +112,13 @@ impl Order {
             Self::AcceptSource { .. } => "accept a new source",
             Self::Sync => "sync",
             Self::Verify { .. } => "verify",
+            Self::CreateStandby { reverse: true, .. } => "create reversed standby",
+            Self::CreateStandby { .. } => "create standby",
+            Self::MakeStandby { .. } => "make standby",
+            Self::SetReadOnly { is_on: true } => "make the cluster read-only",
+            Self::SetReadOnly { .. } => "make the cluster writable",
+            Self::ExportUsers { principal: Some(_) } => "allow the export of users",
+            Self::ExportUsers { .. } => "deny the export of users",
         }
     }
 }
@@ -112,6 +144,10 @@ pub struct Receipt {
     pub split_transactions: Vec<SplitTransaction>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compared: Option<Compared>,
+    /// The same as [`SyncStatus::differences`].
+    pub differences: Vec<String>,
+    /// What the creation of a standby, or a conversion to one, removes from this cluster or overwrites.
+    pub removals: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -155,6 +191,9 @@ pub struct MirrorStatus {
     pub missing: Vec<String>,
     #[serde(default)]
     pub since_promotion: SincePromotion,
+    /// Whether the mirror is a standby, or was one until its promotion.
+    #[serde(default)]
+    pub standby: bool,
 }
 
 /// The result of the last comparison of topics, settings, offsets, ACLs and quotas with the source.
@@ -176,6 +215,12 @@ pub struct SyncStatus {
     pub expired_starts: Vec<(String, i32)>,
     /// The partitions that had a hole or a missing start.
     pub lacking: Vec<String>,
+    /// What differs between the clusters, and the mirror does not copy. A promotion names these and goes ahead.
+    pub differences: Vec<String>,
+    /// The number of users, if the mirror copies them.
+    pub users: Option<usize>,
+    /// How many topics the source hides from a mirror of all topics.
+    pub hidden_topics: usize,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -791,6 +791,9 @@ pub enum AlterConfigsError {
     /// More facts than one operation may make.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
+    /// The cluster is read-only, and the setting is not one that stays local.
+    #[error(transparent)]
+    ReadOnlyCluster(ottla_metadata::mirror::ReadOnly),
 }
 
 /// A broker's process that wants to be registered.

@@ -102,6 +102,8 @@ features! {
     Schemas: 18, "the schema registry", blocked by [], loses [RegistrySettings];
     /// A running leader hands its partition over, instead of being replaced at once.
     Handovers: 19, "handing over leaderships", blocked by [Handovers], loses [];
+    /// A mirror can be a standby. A cluster can be read-only, can export its users, and has a random incarnation.
+    Standby: 20, "standbys", blocked by [Standby], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several stand in the way of a downgrade, the first in this order is reported.
@@ -111,6 +113,8 @@ pub enum Usage {
     RecoveredQuorum,
     /// A leader is handing its partition over.
     Handovers,
+    /// The cluster is a standby, or was made read-only.
+    Standby,
     /// A topic is being restored from a backup, is excluded from backups, or is behind its object store.
     Stamps,
     /// A topic that a mirror writes is tiered.
@@ -226,7 +230,7 @@ mod tests {
     use super::*;
     use crate::record;
 
-    /// Stored metadata and the nodes of other releases rely on these numbers. Only ever append to this list.
+    /// Stored metadata and the nodes of other releases rely on these numbers. Only ever append to these lists.
     #[test]
     fn released_levels_never_change() {
         let released = [
@@ -251,7 +255,10 @@ mod tests {
             (Feature::Schemas, record::SCHEMAS_SINCE, 18),
             (Feature::Handovers, record::HANDOVERS_SINCE, 19),
         ];
-        assert_eq!(Feature::ALL, released.map(|(feature, ..)| feature));
+        let (with_constants, later) = Feature::ALL.split_at(released.len());
+        assert_eq!(with_constants, released.map(|(feature, ..)| feature));
+        let later: Vec<_> = later.iter().map(|it| (*it, it.level())).collect();
+        assert_eq!(later, [(Feature::Standby, 20)]);
         for (feature, constant, level) in released {
             assert_eq!(feature.level(), level, "{feature:?}");
             assert_eq!(constant, level, "{feature:?}");

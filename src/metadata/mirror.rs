@@ -4,6 +4,7 @@
 
 mod effects;
 mod history;
+mod standby;
 
 use std::fmt;
 
@@ -16,6 +17,10 @@ use crate::{Overrides, TopicImage};
 
 pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN;
 pub use history::{MirrorHistory, MissedRecords, PromotedTopic};
+pub use standby::{
+    BrokerStart, INVENTORY_SCOPE, PasswordPair, ReadOnly, Site, SourcePosition, StandbyChange,
+    Standing, USERS_SCOPE,
+};
 
 /// A promotion moves the next producer id this far above every id that the mirror has seen.
 pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
@@ -23,10 +28,15 @@ pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
 /// The mirror of a topic that has none. While such a topic is read-only, its leaders copy it from a backup (decision 0047).
 pub const NO_MIRROR: &str = "";
 
+/// The mirror of a copy that its mirror has deleted. No mirror can have this name, so a restored copy does not follow a source again.
+pub const FORMER_MIRROR: &str = "(former mirror)";
+
 /// A deleted topic has this setting only if a mirror has deleted it. It is then not purged early when a disk fills up.
 pub const DELETE_PROTECTION: &str = "delete.protection";
 /// An encoded change ends with these bytes if it has an [`Addition`]. Any other ends with a boolean.
 const HAS_ADDITION: &[u8] = b"v16";
+/// It ends with these if it has a [`StandbyChange`].
+const HAS_STANDBY_CHANGE: &[u8] = b"v20";
 
 /// The topic settings that describe a cluster and not a topic's records. An operator can change them on a mirrored topic.
 const LOCAL_SETTINGS: [&str; 7] = [
@@ -328,6 +338,8 @@ pub struct MirrorChange {
     pub validate_only: bool,
     #[rkyv(with = rkyv::with::Skip)]
     pub addition: Addition,
+    #[rkyv(with = rkyv::with::Skip)]
+    pub standby: StandbyChange,
 }
 
 /// The part of a change that needs feature level 16.
@@ -344,6 +356,11 @@ pub struct Addition {
 impl MirrorChange {
     /// The bytes of an `UpdateMirror` request. A change that is too large gives bytes that do not decode.
     pub fn encode(&self) -> Vec<u8> {
+        if self.standby != StandbyChange::default() {
+            let all = (self.clone(), self.addition.clone(), self.standby.clone());
+            let all = rkyv::to_bytes::<rancor::Error>(&all);
+            return [&all.unwrap_or_default()[..], HAS_STANDBY_CHANGE].concat();
+        }
         if self.addition == Addition::default() {
             return rkyv::to_bytes::<rancor::Error>(self)
                 .unwrap_or_default()
@@ -354,6 +371,15 @@ impl MirrorChange {
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
+        if let Some(all) = bytes.strip_suffix(HAS_STANDBY_CHANGE) {
+            let (change, addition, standby) =
+                rkyv::from_bytes::<(Self, Addition, StandbyChange), rancor::Error>(all).ok()?;
+            return Some(Self {
+                addition,
+                standby,
+                ..change
+            });
+        }
         if let Some(both) = bytes.strip_suffix(HAS_ADDITION) {
             let (change, addition) =
                 rkyv::from_bytes::<(Self, Addition), rancor::Error>(both).ok()?;

@@ -15,7 +15,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::acl::Acl;
 use crate::credential::{Credential, ScramHash};
 use crate::feature::Feature;
-use crate::mirror::{Mirror, MirrorHistory, MirroredTopic};
+use crate::mirror::{Mirror, MirrorHistory, MirroredTopic, Site, Standing};
 use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use crate::remote::{BackupRef, RemoteLog, RemoteStore, StoreHistory};
@@ -236,6 +236,10 @@ pub enum Record {
         partition: i32,
         is_asked: bool,
     },
+    /// A mirror's kind, and what it has seen of its source. It is removed with the mirror. Since version 20.
+    MirrorStanding { name: String, value: Box<Standing> },
+    /// This cluster as the source of mirrors. Since version 20.
+    Site(Box<Site>),
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -306,6 +310,7 @@ const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
 const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
 const NO_HISTORIES: EncodeError = EncodeError::Unknown("histories of mirrors");
 const NO_HANDOVERS: EncodeError = EncodeError::Unknown("handovers");
+const NO_STANDBYS: EncodeError = EncodeError::Unknown("standbys");
 const NO_STAMPS: EncodeError = EncodeError::Unknown("stamps of the object store");
 const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
@@ -369,6 +374,11 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
     let is_handover = |it: &Record| matches!(it, Record::Handover { .. });
     if !Feature::Handovers.exists_at(level) && records.iter().any(is_handover) {
         return Err(NO_HANDOVERS);
+    }
+    let is_about_standbys =
+        |it: &Record| matches!(it, Record::MirrorStanding { .. } | Record::Site(_));
+    if !Feature::Standby.exists_at(level) && records.iter().any(is_about_standbys) {
+        return Err(NO_STANDBYS);
     }
     Ok(())
 }

@@ -99,6 +99,9 @@ fn congested() -> Reply {
 }
 
 fn why_read_only(image: &MetadataImage) -> Option<String> {
+    if let Some(reason) = image.read_only() {
+        return Some(format!("The schema registry is read-only. {reason}"));
+    }
     let reason = match image
         .topics()
         .by_name(TOPIC)

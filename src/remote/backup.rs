@@ -297,6 +297,8 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
             | Record::Quota { .. }
             | Record::Mirror { .. }
             | Record::MirrorHistory { .. }
+            | Record::MirrorStanding { .. }
+            | Record::Site(_)
             | Record::MirroredTopic { .. } => facts.push(record),
         }
     }

@@ -5,9 +5,11 @@
 
 use ottla_coordinator::transaction::request::{Answer, Operation};
 use ottla_coordinator::transaction::state::State;
+use ottla_metadata::mirror::USERS_SCOPE;
 use ottla_metadata::{MetadataImage, TopicId};
-use ottla_security::{principal, shortened};
+use ottla_security::shortened;
 use ottla_wire::api::ApiKey;
+use ottla_wire::messages::describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use ottla_wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_wire::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
 use ottla_wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
@@ -27,14 +29,14 @@ pub(super) enum Intervention {
     Reset,
     /// `LeaveGroup` in the name of members.
     Removal,
+    /// `DescribeMirrors` asks for the users' credentials.
+    Export,
 }
 
 /// Mirrors use the command line's client too, and copy offsets every few seconds.
 fn is_tool(cx: &Context) -> bool {
-    // An operator with `--secret-file` has the principal of a node too, but comes over a socket.
-    let is_mirror = principal::is_node(&cx.connection.principal) && cx.connection.peer.port() == 0;
     let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT);
-    (cx.is_own_client() || cx.client_id.as_deref().is_some_and(is_admin)) && !is_mirror
+    (cx.is_own_client() || cx.client_id.as_deref().is_some_and(is_admin)) && !cx.is_own_work()
 }
 
 impl Intervention {
@@ -55,6 +57,10 @@ impl Intervention {
                 asked.member_id.is_empty().then_some(Self::Reset)
             }
             ApiKey::LeaveGroup if is_tool(cx) => Some(Self::Removal),
+            ApiKey::DescribeMirrors => {
+                let asked = DescribeMirrorsRequest::decode(&mut body.reader(), cx.version).ok()?;
+                (asked.scope == USERS_SCOPE).then_some(Self::Export)
+            }
             _ => None,
         }
     }
@@ -95,6 +101,11 @@ impl Intervention {
                 &OffsetCommitRequest::decode(request, version)?,
                 &OffsetCommitResponse::decode(response, version)?,
             ),
+            Self::Export => {
+                let error = DescribeMirrorsResponse::decode(response, version)?.error_code;
+                let detail = "export the credentials of all users".to_owned();
+                vec![target("Cluster".to_owned(), detail, error)]
+            }
             Self::Removal => {
                 let name = group(&LeaveGroupRequest::decode(request, version)?.group_id);
                 let told = LeaveGroupResponse::decode(response, version)?;

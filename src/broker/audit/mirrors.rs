@@ -22,8 +22,11 @@ pub(super) fn expand(
     let mirror = change
         .mirror
         .as_ref()
-        .or_else(|| Some(before.mirrors().find(name)?))?;
-    let source = format!("source {}", mirror.options.source.join(","));
+        .or_else(|| Some(before.mirrors().find(name)?));
+    let source = match mirror {
+        Some(mirror) => format!("source {}", mirror.options.source.join(",")),
+        None => "no source".to_owned(),
+    };
     let whole = targets.first_mut()?;
     whole.detail.get_or_insert_with(|| source.clone());
     let error = whole.error;

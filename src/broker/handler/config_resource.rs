@@ -5,6 +5,7 @@ use ottla_wire::error_code::ErrorCode;
 
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
+use crate::read_only;
 
 /// A topic's number.
 pub(crate) const TOPIC: i8 = 2;
@@ -44,9 +45,13 @@ pub(crate) fn check_access(
         | NamedResource::Loggers(_)
         | NamedResource::Other { .. } => (Resource::Cluster, ErrorCode::ClusterAuthorizationFailed),
     };
-    if authorize(cx, operation, resource) {
-        Ok(())
-    } else {
-        Err(refusal)
+    if !authorize(cx, operation, resource) {
+        return Err(refusal);
     }
+    let changes_group =
+        operation == Operation::AlterConfigs && matches!(resource, Resource::Group(_));
+    if changes_group && read_only::refuses_group_settings(cx) {
+        return Err(ErrorCode::PolicyViolation);
+    }
+    Ok(())
 }

@@ -21,6 +21,7 @@ use crate::apply::partition_config;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::partitions::{self, Named};
+use crate::read_only;
 use crate::remote::Call;
 use crate::wait::{Wait, outcome_or_timeout};
 
@@ -108,6 +109,9 @@ async fn find(
 ) -> Result<(Arc<Replica>, Option<Offset>), ErrorCode> {
     if !authorize(cx, Operation::Delete, Resource::Topic(topic)) {
         return Err(ErrorCode::TopicAuthorizationFailed);
+    }
+    if read_only::refusal(cx).is_some() {
+        return Err(ErrorCode::PolicyViolation);
     }
     let named = Named::Name(topic);
     let replica = partitions::find_leader_now(&cx.broker, named, asked.partition_index).await?;

@@ -1,10 +1,13 @@
-//! `DescribeMirrors`: the status of mirrors, or this broker's part of it.
+//! `DescribeMirrors`: the status of mirrors, or this broker's part of it. Other clusters' mirrors also use it to ask about this cluster.
 
 use std::borrow::Cow;
 
+use ottla_metadata::mirror::{INVENTORY_SCOPE, USERS_SCOPE};
+use ottla_metadata::{MetadataImage, is_internal};
+use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
-use crate::authorize::Operation;
+use crate::authorize::{Operation, Resource, has_authorizer, permits};
 use crate::context::Context;
 use crate::mirrors::{Asked, ask};
 
@@ -12,15 +15,131 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeMirrorsRequest<'r>,
 ) -> DescribeMirrorsResponse<'r> {
-    let asked = Asked::Describe {
-        name: request.name.map(Cow::into_owned),
-        scope: request.scope,
+    let (error_code, error_message, mirrors) = match asked(cx, request) {
+        Ok(asked) => ask(cx, Operation::Describe, asked).await,
+        Err(reason) => (
+            ErrorCode::ClusterAuthorizationFailed,
+            Some(reason.into()),
+            Vec::new(),
+        ),
     };
-    let (error_code, error_message, mirrors) = ask(cx, Operation::Describe, asked).await;
     DescribeMirrorsResponse {
         throttle_time_ms: 0,
         error_code,
         error_message,
         mirrors: mirrors.into(),
+    }
+}
+
+fn asked(cx: &Context, request: DescribeMirrorsRequest<'_>) -> Result<Asked, String> {
+    let image = cx.broker.metadata.image();
+    match request.scope {
+        INVENTORY_SCOPE => Ok(Asked::Inventory {
+            hidden_topics: hidden_topics(cx, &image),
+            export_refusal: Export::of(cx, &image).check().err(),
+            image,
+        }),
+        USERS_SCOPE => Export::of(cx, &image).check().map(|()| Asked::Users),
+        scope => Ok(Asked::Describe {
+            name: request.name.map(Cow::into_owned),
+            scope,
+        }),
+    }
+}
+
+fn hidden_topics(cx: &Context, image: &MetadataImage) -> usize {
+    let names = image.topics().iter().map(|it| it.name());
+    names
+        .filter(|name| {
+            !is_internal(name) && !permits(cx, Operation::Describe, Resource::Topic(name))
+        })
+        .count()
+}
+
+/// What decides whether a caller gets the users' credentials (A3).
+#[derive(Clone, Copy)]
+struct Export<'a> {
+    allowed: Option<&'a str>,
+    caller: &'a str,
+    has_authorizer: bool,
+    has_tls: bool,
+}
+
+impl<'a> Export<'a> {
+    fn of(cx: &'a Context, image: &'a MetadataImage) -> Self {
+        let mut listeners = cx.broker.config.security.listeners.iter();
+        Self {
+            allowed: image.mirrors().site().user_export.as_deref(),
+            caller: &cx.connection.principal,
+            has_authorizer: has_authorizer(cx),
+            has_tls: listeners.any(|it| *it.name == *cx.connection.listener && it.tls.is_some()),
+        }
+    }
+
+    fn check(self) -> Result<(), String> {
+        let caller = self.caller;
+        if !self.has_authorizer {
+            return Err("the source exports no users without an authorizer".to_owned());
+        }
+        if self.allowed != Some(caller) {
+            return Err(format!(
+                "the source does not export its users to {caller}: run `ottla user allow-export` there"
+            ));
+        }
+        if !self.has_tls {
+            return Err(
+                "the source exports its users only over TLS: use a listener with TLS".to_owned(),
+            );
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A3
+    #[test]
+    fn only_the_named_principal_gets_the_users_and_only_with_an_authorizer_and_tls() {
+        let allowed = Export {
+            allowed: Some("User:standby"),
+            caller: "User:standby",
+            has_authorizer: true,
+            has_tls: true,
+        };
+        assert_eq!(allowed.check(), Ok(()));
+        for (export, reason) in [
+            (
+                Export {
+                    allowed: None,
+                    ..allowed
+                },
+                "allow-export",
+            ),
+            (
+                Export {
+                    caller: "User:admin",
+                    ..allowed
+                },
+                "User:admin",
+            ),
+            (
+                Export {
+                    has_authorizer: false,
+                    ..allowed
+                },
+                "authorizer",
+            ),
+            (
+                Export {
+                    has_tls: false,
+                    ..allowed
+                },
+                "TLS",
+            ),
+        ] {
+            assert!(export.check().unwrap_err().contains(reason), "{reason}");
+        }
     }
 }

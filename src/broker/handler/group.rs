@@ -15,6 +15,7 @@ use ottla_wire::error_code::ErrorCode;
 use crate::ToErrorCode;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
+use crate::read_only;
 
 /// Asks the coordinator of a group. The caller has seen to it that the client may.
 pub(super) async fn ask<Q: Question>(
@@ -53,10 +54,12 @@ pub(super) fn member_of(cx: &Context, group: &str) -> Result<GroupId, ErrorCode>
 
 /// Whether the client may.
 pub(super) fn check(cx: &Context, operation: Operation, group: &str) -> Result<(), ErrorCode> {
-    if authorize(cx, operation, Resource::Group(group)) {
-        Ok(())
-    } else {
-        Err(ErrorCode::GroupAuthorizationFailed)
+    if !authorize(cx, operation, Resource::Group(group)) {
+        return Err(ErrorCode::GroupAuthorizationFailed);
+    }
+    match read_only::refusal(cx) {
+        Some(_) => Err(ErrorCode::PolicyViolation),
+        None => Ok(()),
     }
 }
 

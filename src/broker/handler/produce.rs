@@ -47,6 +47,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
 use crate::context::{Body, Context};
 use crate::partitions::{self, Missing, Named};
+use crate::read_only;
 use crate::reply::{CloseReason, Reply};
 use crate::transactions::Claim;
 use crate::wait::{Outcome, Wait, outcome_or_timeout};
@@ -268,7 +269,10 @@ fn has_no_open_log(replica: &Replica) -> bool {
 
 fn topic_refusal(cx: &Context, image: &MetadataImage, name: &str) -> Option<ErrorCode> {
     let is_closed = is_internal(name) && cx.client_id.as_deref() != Some(ADMIN_CLIENT_ID);
-    (is_closed || image.is_registry_topic(name)).then_some(ErrorCode::InvalidTopicException)
+    if is_closed || image.is_registry_topic(name) {
+        return Some(ErrorCode::InvalidTopicException);
+    }
+    read_only::refusal_in(cx, image).map(|_| ErrorCode::PolicyViolation)
 }
 
 /// Cuts the frame into its batches, and checks them.

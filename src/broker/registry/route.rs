@@ -73,7 +73,10 @@ async fn attempt(
             .answer_without_topic(awaited_from_mirror(broker, &image))
         {
             Some(reply) => Ok(reply),
-            None => Err(create_topic(cx).await),
+            None => Err(match image.read_only() {
+                Some(reason) => Code::NotPermitted.because(reason.to_string()),
+                None => create_topic(cx).await,
+            }),
         };
     };
     if topic.partition_count() != 1 || image.is_tiered(topic.id()) {

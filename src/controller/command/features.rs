@@ -208,4 +208,9 @@ pub enum FeatureErrorKind {
         "A partition is changing its leader: try again in a moment, and run `ottla cluster health` if this continues."
     )]
     HandingOver,
+    /// Older releases would let clients write.
+    #[error(
+        "The cluster is a standby or was made read-only: promote or delete the standby, or run `ottla cluster writable`."
+    )]
+    ReadOnly,
 }

@@ -200,6 +200,14 @@ fn alter_one(
     {
         return Err(Mirrored(mirror.to_owned()).into());
     }
+    if matches!(resource, ConfigResource::Topic(_))
+        && let Some(reason) = image.read_only()
+        && facts
+            .iter()
+            .any(|it| matches!(it, Record::Config { key, .. } if follows_source(key)))
+    {
+        return Err(AlterConfigsError::ReadOnlyCluster(reason));
+    }
     let assignments = new.get(ASSIGNMENTS);
     let are_limited =
         assignments.is_some_and(|value| Assignments::parse(value) != Assignments::All);

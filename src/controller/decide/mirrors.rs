@@ -12,7 +12,8 @@ use ottla_metadata::acl::Acl;
 use ottla_metadata::epochs::{self, RaiseError, beginning_in};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{
-    Addition, DELETE_PROTECTION, MirrorState, MirroredTopic, Phase, SourceTopic,
+    Addition, DELETE_PROTECTION, FORMER_MIRROR, MirrorChange, MirrorState, MirroredTopic, Phase,
+    SourceTopic, StandbyChange,
 };
 use ottla_metadata::record::{Record, Resource};
 use ottla_metadata::{ConfigResource, MetadataImage, TopicId, TopicImage, is_internal};
@@ -79,9 +80,23 @@ impl Plan<'_> {
         if !self.image.supports(Feature::Mirrors) {
             return Err(MirrorError::Level);
         }
-        let is_downgraded =
+        let lacks_failover =
             !self.image.supports(Feature::Failover) && change.addition != Addition::default();
-        if is_downgraded || change.revision != self.image.mirrors().revision() {
+        let lacks_standby =
+            !self.image.supports(Feature::Standby) && change.standby != StandbyChange::default();
+        if lacks_failover || lacks_standby || change.revision != self.image.mirrors().revision() {
+            return Err(MirrorError::Outdated);
+        }
+        if !change
+            .standby
+            .facts
+            .iter()
+            .all(Record::is_copied_by_standby)
+        {
+            return Err(MirrorError::Outdated);
+        }
+        let has_mirror = change.mirror.is_some() || self.image.mirrors().find(self.name).is_some();
+        if !has_mirror && needs_mirror(change) {
             return Err(MirrorError::Outdated);
         }
         // A large change takes several entries, and a mirror must not count as promoted before its topics are.
@@ -92,20 +107,11 @@ impl Plan<'_> {
         for id in &change.addition.keep {
             self.keep(*id, WallMillis::from_millis(change.addition.now_ms))?;
         }
-        if let Some(mirror) = &change.mirror {
-            let mut records = vec![Record::of_mirror(self.name, mirror)];
-            records.extend(mirror.access_records(self.name, &self.image));
-            self.add(records);
-        }
-        let mirror = self
-            .image
-            .mirrors()
-            .find(self.name)
-            .ok_or(MirrorError::Outdated)?;
+        self.store_mirror(change);
+        let Some(mirror) = self.image.mirrors().find(self.name) else {
+            return Ok(());
+        };
         let replication_factor = mirror.options.replication_factor;
-        if let Some(history) = &change.addition.history {
-            self.add(vec![Record::of_mirror_history(self.name, history)]);
-        }
         for topic in &change.topics {
             match &topic.first_state {
                 Some(state) if state.reversal.is_none() => {
@@ -123,6 +129,36 @@ impl Plan<'_> {
             self.remove()?;
         }
         Ok(())
+    }
+
+    /// A cluster becomes a standby before it ends its read-only state, so clients can change it at no moment in between.
+    fn store_mirror(&mut self, change: &MirrorChange) {
+        let name = self.name;
+        let mut records = Vec::new();
+        records.extend(change.mirror.iter().map(|it| Record::of_mirror(name, it)));
+        records.extend(
+            change
+                .standby
+                .standing
+                .iter()
+                .map(|it| Record::of_mirror_standing(name, it)),
+        );
+        records.extend(
+            change
+                .standby
+                .site
+                .iter()
+                .map(|it| Record::Site(Box::new(it.clone()))),
+        );
+        records.extend(change.access_records(name, &self.image));
+        records.extend(
+            change
+                .addition
+                .history
+                .iter()
+                .map(|it| Record::of_mirror_history(name, it)),
+        );
+        self.add(records);
     }
 
     fn add(&mut self, records: Vec<Record>) {
@@ -148,6 +184,20 @@ impl Plan<'_> {
                  change that setting, or leave the topic out with --exclude",
             ));
         }
+        let copy = self
+            .image
+            .mirrors()
+            .topic(topic.id())
+            .filter(|it| it.is_read_only());
+        let release = copy
+            .filter(|_| self.image.supports(Feature::Standby))
+            .map(|state| {
+                let released = MirroredTopic {
+                    mirror: FORMER_MIRROR.to_owned(),
+                    ..MirroredTopic::clone(state)
+                };
+                Record::of_mirrored_topic(topic.id(), &released)
+            });
         let topic = DeletedTopic {
             id: topic.id(),
             name: topic.name().to_string(),
@@ -159,7 +209,7 @@ impl Plan<'_> {
             key: DELETE_PROTECTION.to_owned(),
             value: Some("true".to_owned()),
         };
-        self.add(vec![deletion, protection]);
+        self.add([deletion, protection].into_iter().chain(release).collect());
         Ok(())
     }
 
@@ -318,6 +368,15 @@ impl Plan<'_> {
         self.add(records);
         Ok(())
     }
+}
+
+/// The site, and the states of topics whose mirror is gone, change without a mirror.
+fn needs_mirror(change: &MirrorChange) -> bool {
+    change.is_removal
+        || !change.topics.is_empty()
+        || change.addition != Addition::default()
+        || change.standby.standing.is_some()
+        || !change.standby.facts.is_empty()
 }
 
 /// The leader epoch in which a copy of the topic begins, if the topic can be mirrored at all.

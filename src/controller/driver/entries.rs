@@ -80,7 +80,11 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
         (Record::PartitionChange(_), Record::UncleanElection { .. } | Record::Handover { .. })
         | (
             Record::Mirror { .. },
-            Record::Acl { .. } | Record::Quota { .. } | Record::MirrorHistory { .. },
+            Record::Acl { .. }
+            | Record::Quota { .. }
+            | Record::MirrorHistory { .. }
+            | Record::MirrorStanding { .. }
+            | Record::Site(_),
         )
         | (
             Record::RemoteLog { .. } | Record::StoreHistory(_),
@@ -118,6 +122,8 @@ pub(super) fn estimated_size(record: &Record) -> usize {
         Record::Mirror { .. }
         | Record::MirroredTopic { .. }
         | Record::MirrorHistory { .. }
+        | Record::MirrorStanding { .. }
+        | Record::Site(_)
         | Record::RemoteStore(_)
         | Record::RemoteLog { .. }
         | Record::Backup { .. }

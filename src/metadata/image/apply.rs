@@ -156,6 +156,17 @@ impl MetadataImage {
                 self.mirrors.set_history(name, Some(value));
                 Ok(())
             }
+            Record::MirrorStanding { name, value } => {
+                self.mirrors
+                    .find(name)
+                    .ok_or(RecordError::Field("mirror"))?;
+                self.mirrors.set_standing(name, Some(value));
+                Ok(())
+            }
+            Record::Site(site) => {
+                self.mirrors.set_site(site);
+                Ok(())
+            }
             Record::MirroredTopic { topic, value } => {
                 let id = topic_id(topic)?;
                 self.existing_or_kept(id).ok_or(RecordError::UnknownTopic)?;
@@ -330,6 +341,9 @@ impl MetadataImage {
         }
         if lacks(Feature::DirectoryStates) {
             self.directory_states = DirectoryStatesImage::default();
+        }
+        if lacks(Feature::Standby) {
+            self.mirrors.forget_standbys();
         }
         if lacks(Feature::Failover) {
             self.mirrors.forget_histories();

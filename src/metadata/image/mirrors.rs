@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::TopicId;
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
-use crate::mirror::{Mirror, MirrorHistory, MirroredTopic};
+use crate::mirror::{Mirror, MirrorHistory, MirroredTopic, NO_MIRROR, Site, Standing};
 use crate::record::Record;
 
 /// All mirrors and their topics.
@@ -14,6 +14,8 @@ pub struct MirrorsImage {
     by_name: CowMap<Arc<str>, Arc<Mirror>>,
     pub(crate) topics: CowMap<TopicId, Arc<MirroredTopic>>,
     histories: CowMap<Arc<str>, Arc<MirrorHistory>>,
+    standings: CowMap<Arc<str>, Arc<Standing>>,
+    site: Arc<Site>,
     digest: u64,
 }
 
@@ -25,6 +27,20 @@ impl MirrorsImage {
     /// A mirror gets its history with its first change at feature level 16.
     pub fn history(&self, name: &str) -> Option<&Arc<MirrorHistory>> {
         self.histories.find(name)
+    }
+
+    /// A mirror gets this with its first change at feature level 20.
+    pub fn standing(&self, name: &str) -> Option<&Arc<Standing>> {
+        self.standings.find(name)
+    }
+
+    pub(crate) fn standings(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Standing>)> {
+        self.standings.iter()
+    }
+
+    /// This cluster as the source of mirrors.
+    pub fn site(&self) -> &Site {
+        &self.site
     }
 
     /// Every mirror, by name.
@@ -54,7 +70,7 @@ impl MirrorsImage {
         own.map(|(id, it)| (*id, it))
     }
 
-    /// A digest of all mirrors and their topics. It is 0 if there are none.
+    /// A digest of all mirrors, their topics and the site. It is 0 if there are none.
     pub const fn revision(&self) -> u64 {
         self.digest
     }
@@ -67,6 +83,7 @@ impl MirrorsImage {
         self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirror(name, it?))));
         if value.is_none() {
             self.set_history(name, None);
+            self.set_standing(name, None);
         }
     }
 
@@ -82,6 +99,39 @@ impl MirrorsImage {
         for (name, _) in self.histories.clone().iter() {
             self.set_history(name, None);
         }
+    }
+
+    pub(super) fn set_standing(&mut self, name: &str, value: Option<&Standing>) {
+        let old = match value {
+            Some(value) => self.standings.insert(name.into(), Arc::new(value.clone())),
+            None => self.standings.remove(name),
+        };
+        self.replace([old.as_deref(), value].map(|it| Some(Record::of_mirror_standing(name, it?))));
+    }
+
+    pub(super) fn set_site(&mut self, site: &Site) {
+        let old = self.site_record();
+        self.site = Arc::new(site.clone());
+        self.replace([old, self.site_record()]);
+    }
+
+    fn site_record(&self) -> Option<Record> {
+        (*self.site != Site::default()).then(|| Record::Site(Box::new(Site::clone(&self.site))))
+    }
+
+    pub(super) fn forget_standbys(&mut self) {
+        for (name, _) in self.standings.clone().iter() {
+            self.set_standing(name, None);
+        }
+        self.set_site(&Site::default());
+    }
+
+    /// The read-only topics whose mirror no longer exists, each with the name that it had. Some of them may be deleted topics.
+    pub fn orphans(&self) -> impl Iterator<Item = (TopicId, &str)> {
+        let writers = self.topics.iter().filter(|(_, it)| it.is_read_only());
+        writers
+            .map(|(id, it)| (*id, it.mirror.as_str()))
+            .filter(|(_, mirror)| *mirror != NO_MIRROR && self.find(mirror).is_none())
     }
 
     pub(super) fn set_topic(&mut self, id: TopicId, value: Option<&MirroredTopic>) {
@@ -102,11 +152,18 @@ impl MirrorsImage {
             .histories
             .iter()
             .map(|(name, it)| Record::of_mirror_history(name, it));
-        mirrors.chain(histories).chain(
-            self.topics
-                .iter()
-                .map(|(id, it)| Record::of_mirrored_topic(*id, it)),
-        )
+        let standings = self
+            .standings()
+            .map(|(name, it)| Record::of_mirror_standing(name, it));
+        let topics = self
+            .topics
+            .iter()
+            .map(|(id, it)| Record::of_mirrored_topic(*id, it));
+        mirrors
+            .chain(histories)
+            .chain(standings)
+            .chain(topics)
+            .chain(self.site_record())
     }
 }
 
@@ -122,6 +179,14 @@ impl Record {
     /// The record that stores a mirror's history.
     pub fn of_mirror_history(name: &str, value: &MirrorHistory) -> Self {
         Self::MirrorHistory {
+            name: name.to_owned(),
+            value: Box::new(value.clone()),
+        }
+    }
+
+    /// The record that stores a mirror's standing.
+    pub fn of_mirror_standing(name: &str, value: &Standing) -> Self {
+        Self::MirrorStanding {
             name: name.to_owned(),
             value: Box::new(value.clone()),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic};
+use super::{Mirror, MirrorChange, MirrorState, Phase, Site, SourceTopic};
 use crate::record::Record;
 use crate::{MetadataImage, TopicId};
 
@@ -71,6 +71,22 @@ impl Mirror {
 }
 
 impl MirrorChange {
+    /// The facts about ACLs, quotas and users that this change of the mirror `name` brings.
+    pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
+        let is_standby = match &self.standby.standing {
+            Some(standing) => standing.is_standby,
+            None => image.mirrors().is_standby(name),
+        };
+        // All rights of a standby are copies, so it keeps no list of them.
+        if is_standby {
+            return self.standby.facts.clone();
+        }
+        match &self.mirror {
+            Some(mirror) => mirror.access_records(name, image),
+            None => Vec::new(),
+        }
+    }
+
     /// Each resource that this change of the mirror `name` affects, with a description of the effect.
     pub fn effects(&self, name: &str, image: &MetadataImage) -> Vec<(String, String)> {
         let topic = |id: &[u8; 16]| image.topics().by_id(TopicId::from_wire(*id)?);
@@ -109,28 +125,76 @@ impl MirrorChange {
                 effects.push((format!("Topic:{}", source.name), changes.join(", ")));
             }
         }
-        for record in self
-            .mirror
-            .iter()
-            .flat_map(|it| it.access_records(name, image))
-        {
-            match record {
-                Record::Acl { acl, is_present } => effects.push((
-                    "Acl".to_owned(),
-                    format!("{} {acl}", if is_present { "add" } else { "remove" }),
-                )),
-                Record::Quota { entity, key, value } => {
-                    let [old, new] = [image.quotas().find(entity.clone(), key), value]
-                        .map(|it| Some(it?.get().to_string()));
-                    effects.push((
-                        format!("Quota:{entity}"),
-                        assignment(key.name(), old.as_ref(), new.as_ref()),
-                    ));
-                }
-                _ => {}
-            }
+        let records = self.access_records(name, image);
+        effects.extend(records.iter().filter_map(|it| effect_of(it, image)));
+        if let Some(site) = &self.standby.site {
+            effects.extend(
+                site.changes_from(image.mirrors().site())
+                    .map(|it| ("Cluster".to_owned(), it)),
+            );
         }
         effects
+    }
+}
+
+fn effect_of(record: &Record, image: &MetadataImage) -> Option<(String, String)> {
+    Some(match record {
+        Record::Acl { acl, is_present } => {
+            let verb = if *is_present { "add" } else { "remove" };
+            ("Acl".to_owned(), format!("{verb} {acl}"))
+        }
+        Record::Quota { entity, key, value } => {
+            let [old, new] = [image.quotas().find(entity.clone(), *key), *value]
+                .map(|it| Some(it?.get().to_string()));
+            (
+                format!("Quota:{entity}"),
+                assignment(key.name(), old.as_ref(), new.as_ref()),
+            )
+        }
+        Record::Credential {
+            user,
+            hash,
+            credential,
+        } => {
+            let verb = match (credential, image.users().find(user, *hash)) {
+                (None, _) => "remove",
+                (Some(_), Some(_)) => "replace",
+                (Some(_), None) => "add",
+            };
+            (
+                format!("User:{user}"),
+                format!("{verb} the credential for {}", hash.mechanism()),
+            )
+        }
+        Record::Administrator { user } => {
+            let old = image.users().administrator().map(str::to_owned);
+            (
+                "Cluster".to_owned(),
+                assignment("administrator", old.as_ref(), user.as_ref()),
+            )
+        }
+        Record::Config { key, value, .. } => {
+            ("Cluster".to_owned(), assignment(key, None, value.as_ref()))
+        }
+        _ => return None,
+    })
+}
+
+impl Site {
+    fn changes_from(&self, old: &Self) -> impl Iterator<Item = String> {
+        let mut changes = Vec::new();
+        match (old.is_read_only, self.is_read_only) {
+            (false, true) => changes.push("make read-only".to_owned()),
+            (true, false) => changes.push("end the read-only state".to_owned()),
+            _ => {}
+        }
+        if old.user_export != self.user_export {
+            changes.push(match &self.user_export {
+                Some(principal) => format!("allow {principal} to export the users"),
+                None => "allow nobody to export the users".to_owned(),
+            });
+        }
+        changes.into_iter()
     }
 }
 

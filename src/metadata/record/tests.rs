@@ -531,3 +531,43 @@ fn histories_of_mirrors_need_version_16_and_keep_their_golden_bytes() {
     assert_eq!(Entry::decode(golden).unwrap(), entry);
     assert_eq!(entry.encode(15), Err(NO_HISTORIES));
 }
+
+#[test]
+fn standbys_need_version_20_and_keep_their_golden_bytes() {
+    use crate::mirror::{BrokerStart, PasswordPair, SourcePosition};
+
+    let standing = Standing {
+        is_standby: true,
+        is_contradicted: false,
+        position: Some(SourcePosition {
+            incarnation: Some([1; 16]),
+            version: 70,
+            starts: vec![BrokerStart {
+                broker: 2,
+                version: 9,
+                process: [4; 16],
+            }],
+        }),
+        passwords: vec![PasswordPair {
+            user: "shop".to_owned(),
+            there: 5,
+            here: 6,
+        }],
+    };
+    let site = Site {
+        incarnation: Some([7; 16]),
+        is_read_only: true,
+        user_export: Some("User:standby".to_owned()),
+    };
+    let entry = Entry {
+        decided_on: 3,
+        records: vec![
+            Record::of_mirror_standing("m", &standing),
+            Record::Site(Box::new(site)),
+        ],
+    };
+    let golden = include_bytes!("golden-v20.bin");
+    assert_eq!(entry.clone().encode(20).unwrap(), golden);
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.encode(19), Err(NO_STANDBYS));
+}

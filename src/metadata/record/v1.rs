@@ -144,6 +144,7 @@ impl TryFrom<Newest> for Record {
             | Newest::Quota { .. } => return Err(super::NO_SECURITY),
             Newest::Condition(_) => return Err(super::NO_CONDITIONS),
             Newest::MirrorHistory { .. } => return Err(super::NO_HISTORIES),
+            Newest::MirrorStanding { .. } | Newest::Site(_) => return Err(super::NO_STANDBYS),
             Newest::Handover { .. } => return Err(super::NO_HANDOVERS),
             Newest::StoreHistory(_) => return Err(super::NO_STAMPS),
             Newest::DirectoryStates { .. } => return Err(super::NO_DIRECTORY_STATES),

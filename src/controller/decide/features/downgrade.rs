@@ -77,6 +77,7 @@ fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
     match usage {
         Usage::RecoveredQuorum => Found::when(image.is_recovered(), E::Recovered),
         Usage::Handovers => Found::when(has_handovers(image), E::HandingOver),
+        Usage::Standby => Found::when(image.read_only().is_some(), E::ReadOnly),
         Usage::Stamps => Found::when(needs_stamps(image), E::NeedsStamps),
         Usage::TieredMirroredTopics => {
             Found::when(tiers_mirrored_topic(image), E::TiersMirroredTopic)

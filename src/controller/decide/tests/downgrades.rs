@@ -4,6 +4,7 @@ use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_metadata::TRANSACTION_TOPIC;
 use ottla_metadata::feature::{Feature, Usage};
 use ottla_metadata::image::{ASSIGNMENTS, COUNTER_MARGIN};
+use ottla_metadata::mirror::Site;
 use ottla_metadata::mirror::{
     Mirror, MirrorOptions, MirrorState, MirroredTopic, Phase, SourceSecret,
 };
@@ -43,6 +44,7 @@ fn cases() -> Vec<Case> {
     vec![
         obstacle(Usage::RecoveredQuorum, 9, E::Recovered),
         obstacle(Usage::Handovers, 19, E::HandingOver),
+        obstacle(Usage::Standby, 20, E::ReadOnly),
         obstacle(Usage::Stamps, 15, E::NeedsStamps),
         obstacle(Usage::TieredMirroredTopics, 16, E::TiersMirroredTopic),
         obstacle(Usage::MirrorLogins, 16, E::HasMirrorLogin),
@@ -85,6 +87,10 @@ fn begin(world: &mut World, usage: Usage) {
             partition: 0,
             is_asked: true,
         }]),
+        Usage::Standby => world.apply(vec![Record::Site(Box::new(Site {
+            is_read_only: true,
+            ..Site::default()
+        }))]),
         Usage::Stamps => world.apply(vec![of_topic(BACKUP_EXCLUDE, "true")]),
         Usage::TieredMirroredTopics => {
             world.apply(vec![mirror("{}"), mirrored(id), of_topic(TIERING, "true")]);

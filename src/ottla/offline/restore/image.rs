@@ -189,6 +189,7 @@ impl Plan<'_> {
 /// The feature level that a restored cluster needs for this record.
 fn level_of(record: &Record) -> u16 {
     match record {
+        Record::MirrorStanding { .. } | Record::Site(_) => Feature::Standby.level(),
         Record::MirrorHistory { .. } => Feature::Failover.level(),
         Record::Mirror {
             value: Some(it), ..
