@@ -65,6 +65,7 @@ impl ToErrorCode for GroupError {
             Self::NotAdmitted(error) => error.code(),
             Self::NonEmptyGroup => ErrorCode::NonEmptyGroup,
             Self::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
+            Self::ReadOnly => ErrorCode::PolicyViolation,
             Self::UnsupportedVersion(_) => ErrorCode::UnsupportedVersion,
             // Producers send offsets again after this one, and they are verified again.
             Self::Producer(ProducerError::NotVerified { .. }) => {

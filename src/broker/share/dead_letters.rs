@@ -43,7 +43,8 @@ const PRODUCE_TIMEOUT_MS: i32 = 5000;
 /// How much of the log is read for one batch of letters.
 const SOURCE_BYTES: u64 = 1 << 20;
 
-/// Writes the lender's dead letters whenever `dying` says that there are some. It never returns.
+/// Writes the lender's dead letters whenever `dying` says that there are some. It returns only if the cluster is read-only,
+/// because a standby that has been promoted would lack a later letter.
 pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
     let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
     loop {
@@ -62,6 +63,9 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
         {
             tokio::time::sleep(RETRY_PAUSE).await;
             continue;
+        }
+        if cx.broker.metadata.load().read_only().is_some() {
+            return;
         }
         // Boxed, because most lenders never need this future's memory.
         match Box::pin(write_some(cx, lender, letters)).await {

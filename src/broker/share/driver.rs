@@ -145,7 +145,8 @@ impl Driver {
     async fn serve(&mut self, epoch: LeaderEpoch, dying: &Notify) {
         let lender = self.lender.clone();
         let mut linger_end = None;
-        loop {
+        // The members of a read-only cluster cannot acknowledge, so their locks must not expire and count as failures.
+        while self.cx.broker.metadata.load().read_only().is_none() {
             let now = clock::mono();
             linger_end = linger_end.filter(|end| now < *end);
             lender

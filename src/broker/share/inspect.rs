@@ -144,7 +144,7 @@ async fn inspect(
             // The group's settings may have changed.
             lender.work.notify_one();
         }
-    } else if wanted.has_work && !is_mirrored(cx, wanted) {
+    } else if wanted.has_work && !rests(cx, wanted) {
         Lender::attach(cx, group, &replica).detach();
     }
     let led = partitions::open_view(cx, &replica, LeaderEpoch::ZERO).await?;
@@ -159,8 +159,8 @@ async fn inspect(
 }
 
 /// The source of a mirror writes the dead letters and times the retry delays. A leader that did so too would change the copied progress.
-fn is_mirrored(cx: &Context, wanted: &WantedPartition) -> bool {
+fn rests(cx: &Context, wanted: &WantedPartition) -> bool {
     let image = cx.broker.metadata.load();
     let writer = image.mirrors().writer_of(TopicId::new(wanted.topic_id));
-    writer.is_some()
+    writer.is_some() || image.read_only().is_some()
 }

@@ -97,6 +97,11 @@ pub enum GroupError {
     /// The log has refused a transaction's offsets or its marker.
     #[error(transparent)]
     Producer(ProducerError),
+    /// A read-only cluster has no members.
+    #[error(
+        "the cluster is a standby or was made read-only, so nobody can join a group: use the active cluster"
+    )]
+    ReadOnly,
 }
 
 impl From<Unserved> for GroupError {

@@ -476,6 +476,28 @@ impl Groups {
         outcomes
     }
 
+    /// Removes all members of all groups. A group's removals may not fit in one batch, so they are several outcomes.
+    pub(super) fn dismiss_members(&mut self, cx: &Cx<'_>) -> Outcomes {
+        let mut outcomes = Outcomes::new();
+        for (id, group) in &mut self.all {
+            while group.kind.has_members() {
+                let mut fx = Effects::default();
+                match &mut group.kind {
+                    Kind::Classic(classic) => classic.dismiss_all(cx, &mut fx),
+                    Kind::Consumer(consumer) => consumer.dismiss_one(cx, &mut fx),
+                    Kind::Share(share) => share.dismiss_one(&mut fx),
+                }
+                if !group.kind.has_members() {
+                    fx.note(format_args!(
+                        "all members were removed, because the cluster is read-only"
+                    ));
+                }
+                outcomes.push((id.clone(), fx));
+            }
+        }
+        self.noted(outcomes)
+    }
+
     /// Moves the offsets that had to wait for their transaction.
     pub(super) fn relocate_unsettled(&mut self, image: &MetadataImage) -> Outcomes {
         let unsettled = std::mem::take(&mut self.unsettled).into_iter();

@@ -571,6 +571,16 @@ pub struct Surveyed {
 }
 
 impl Request {
+    /// Whether it could add a member to a group.
+    pub(super) const fn joins(&self) -> bool {
+        match self {
+            Self::Join(_) => true,
+            Self::ConsumerHeartbeat(heartbeat) => heartbeat.epoch == 0,
+            Self::ShareHeartbeat(heartbeat) => heartbeat.epoch == 0,
+            _ => false,
+        }
+    }
+
     /// Whether it adds to what is on the way into the log. What a heartbeat of somebody who is in the group leads to has an
     /// end with the members, and one that is not heard costs the member its place.
     pub fn writes(&self) -> bool {

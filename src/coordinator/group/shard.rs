@@ -10,6 +10,7 @@
 //! - What is decided while a batch is on its way shares the next one (group commit).
 //! - The offsets of a transaction, and its marker, have a batch each. The log decides whether their producer is fenced, and
 //!   nothing rests on them before they are committed: if it refuses one, only that request fails.
+//! - A read-only cluster has no members. They could not commit their work, and would keep a mirror from storing offsets.
 
 use std::collections::BTreeMap;
 
@@ -110,6 +111,7 @@ impl Shard {
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         let outcomes = self.groups.start(cx);
         self.settle(cx, outcomes, actions);
+        self.dismiss_if_read_only(cx, actions);
         self.flush(actions);
     }
 
@@ -121,6 +123,7 @@ impl Shard {
             Event::Metadata(deleted) => {
                 let outcomes = self.groups.metadata_changed(cx.image, &deleted);
                 self.settle(cx, outcomes, actions);
+                self.dismiss_if_read_only(cx, actions);
             }
             Event::Appended(id, end) => self.uncommitted.appended(id, end),
             Event::Refused(id, error) => self.refused(id, error),
@@ -159,7 +162,17 @@ impl Shard {
         .min()
     }
 
+    fn dismiss_if_read_only(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
+        if cx.image.read_only().is_some() {
+            let outcomes = self.groups.dismiss_members(cx);
+            self.settle(cx, outcomes, actions);
+        }
+    }
+
     fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request, actions: &mut Vec<Action>) {
+        if request.joins() && cx.image.read_only().is_some() {
+            return actions.push(Action::Answer(ask, request.refused(GroupError::ReadOnly)));
+        }
         let is_full = self.uncommitted.record_count() + self.open.len() >= RECORDS_MAX;
         if is_full && request.writes() {
             let refused = request.refused(GroupError::NotAvailable);

@@ -54,7 +54,7 @@ pub(super) struct Appended {
 pub(super) struct News<M: Machine> {
     pub(super) image: Arc<MetadataImage>,
     pub(super) deleted: Vec<Arc<str>>,
-    /// Whether topics came, went or grew, or the feature level fell.
+    /// Whether topics came, went or grew, the feature level fell, or the cluster became read-only or writable.
     pub(super) concerns_shards: bool,
     pub(super) settings: M::Settings,
 }

@@ -61,6 +61,7 @@ impl<M: Machine> Worker<M> {
         let mut touched = mail.changed;
         if let Some(mut news) = mail.news {
             news.concerns_shards |= news.image.feature_level() < self.image.feature_level();
+            news.concerns_shards |= news.image.read_only() != self.image.read_only();
             self.news(&news, &mut touched);
         }
         let image = self.image.clone();

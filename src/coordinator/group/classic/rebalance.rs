@@ -63,6 +63,16 @@ impl ClassicGroup {
         }
     }
 
+    /// Removes every member, and leaves the group empty at once.
+    pub(in crate::group) fn dismiss_all(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+        for id in self.members.ids_of(|_| true) {
+            self.remove(&id, fx);
+        }
+        self.members.end_generation();
+        self.timers.cancel(&Timer::Sync);
+        self.complete_join(cx, fx);
+    }
+
     /// An initial rebalance lasts as long as it does: those that are there are not all that come.
     pub(super) fn complete_join_if_all_are_there(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let is_rebalance = self.state == State::Preparing(Preparing::Again);

@@ -63,6 +63,12 @@ impl ConsumerGroup {
         self.timers.cancel(&(id.clone(), Timer::Rebalance));
     }
 
+    /// Removes the first member.
+    pub(in crate::group) fn dismiss_one(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+        let first = self.facts.members().keys().next().cloned();
+        self.fence(cx, first.as_slice(), fx);
+    }
+
     /// These members are no more; the target follows with the next heartbeat of another one.
     pub(super) fn fence(&mut self, cx: &Cx<'_>, ids: &[MemberId], fx: &mut Effects) {
         let ids = ids.iter().filter(|id| self.facts.member(id).is_some());

@@ -16,6 +16,7 @@ use crate::group::request::{
 
 mod conversion;
 mod kept;
+mod read_only;
 mod share;
 mod transactions;
 

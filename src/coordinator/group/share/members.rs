@@ -64,6 +64,13 @@ impl ShareGroup {
         }
     }
 
+    /// Removes the first member.
+    pub(in crate::group) fn dismiss_one(&mut self, fx: &mut Effects) {
+        if let Some(id) = self.members.keys().next().cloned() {
+            self.remove(&id, fx);
+        }
+    }
+
     /// Answers a heartbeat that has passed [`ShareHeartbeat::check`].
     pub(in crate::group) fn heartbeat(
         &mut self,

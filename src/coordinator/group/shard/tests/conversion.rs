@@ -24,7 +24,7 @@ fn subscription(topics: &[&'static str]) -> Bytes {
 }
 
 /// A group at generation 5 that is in the log, of `a` or of nobody.
-fn with_classic(has_member: bool) -> World {
+pub(super) fn with_classic(has_member: bool) -> World {
     let member = ClassicMemberValue {
         member: "a".into(),
         instance: None,
@@ -51,7 +51,7 @@ fn with_classic(has_member: bool) -> World {
     world
 }
 
-fn joining(member: &str) -> ConsumerHeartbeat {
+pub(super) fn joining(member: &str) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         group: "g".into(),
         member: member.into(),
@@ -68,7 +68,7 @@ fn joining(member: &str) -> ConsumerHeartbeat {
     }
 }
 
-fn hear(world: &mut World, heartbeat: ConsumerHeartbeat) -> Result<i32, GroupError> {
+pub(super) fn hear(world: &mut World, heartbeat: ConsumerHeartbeat) -> Result<i32, GroupError> {
     let ask = world.ask(Request::ConsumerHeartbeat(heartbeat));
     world.append();
     world.commit();
@@ -149,7 +149,7 @@ fn join(world: &mut World, join: Join) -> i32 {
 }
 
 /// The group of `a`, which is classic, and of the static member `m` of the new protocol.
-fn with_both_kinds() -> World {
+pub(super) fn with_both_kinds() -> World {
     let mut world = with_classic(true);
     let m = ConsumerHeartbeat {
         instance: Some("i".into()),

@@ -11,7 +11,7 @@ use crate::group::request::{DeleteGroup, Describe, Question};
 use crate::group::share::{DescribeShare, ShareFact, ShareGroupValue, ShareHeartbeat, ShareMember};
 use crate::share::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Supplement, Tally};
 
-fn call<Q: Question>(world: &mut World, question: Q) -> Result<Q::Answer, GroupError> {
+pub(super) fn call<Q: Question>(world: &mut World, question: Q) -> Result<Q::Answer, GroupError> {
     let ask = world.ask(question.into_request());
     world.append();
     world.commit();
@@ -25,7 +25,7 @@ fn client() -> Client {
     }
 }
 
-fn beat(world: &mut World, member: &str, epoch: i32) -> Result<i32, GroupError> {
+pub(super) fn beat(world: &mut World, member: &str, epoch: i32) -> Result<i32, GroupError> {
     let topics = (epoch == 0).then(|| ["t".into()].into());
     call(
         world,
