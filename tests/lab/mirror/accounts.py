@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Any, Literal
 
 from lab.mirror.load import COMPACTED
 from lab.mirror.shop import READS, Event, tag_of
@@ -42,6 +42,12 @@ def contents(site: Site, topic: str, isolation: str = "read_committed") -> list[
 
 def check_none(entries: list[Entry], problem: str) -> None:
     check(not entries, f"{len(entries)} records of {sorted({one.topic for one in entries})} {problem}, such as {entries[:3]}")
+
+
+def is_named(entry: Entry, receipt: Any, kind: str) -> bool:
+    """Whether a reversal's receipt has the record in a range of this kind, such as `set_aside`."""
+    return any(one["partition"] == entry.partition and one["start"] <= entry.offset < one["end"]
+               for topic in receipt["topics"] if topic["name"] == entry.topic for one in topic[kind])
 
 
 class Accounts:

@@ -37,6 +37,8 @@ class Rules:
     def __init__(self, chance: random.Random, counts: Counter[str]) -> None:
         self.chance, self.counts = chance, counts
         self.acls: set[Acl] = set()
+        #: The ACLs that `remove` leaves alone.
+        self.standing = set(STANDING)
         self.quotas: dict[tuple[str, str], int] = {}
         #: The overrides of each topic and group.
         self.topics: dict[str, dict[str, str]] = {}
@@ -52,8 +54,9 @@ class Rules:
 
     def toggle(self, site: Site, acl: Acl) -> None:
         permission, principal, operation, kind, pattern, name = acl
+        resource = {"Cluster": "--cluster", "TransactionalId": f"--transactional-id={name}"}.get(kind, f"--{kind.lower()}={name}")
         site.run("acl", *(["remove", "--yes"] if acl in self.acls else ["add"]), f"--{permission.lower()}={principal}",
-                 f"--operation={operation.lower()}", f"--{kind.lower()}={name}", *(["--prefixed"] if pattern == "Prefixed" else []))
+                 f"--operation={operation.lower()}", resource, *(["--prefixed"] if pattern == "Prefixed" else []))
         self.acls ^= {acl}
 
     def add(self, site: Site) -> None:
@@ -75,7 +78,7 @@ class Rules:
         """Removes one of each kind that `add` sets."""
         choice = self.chance.choice
         for permission in ("Allow", "Deny"):
-            self.toggle(site, choice(sorted(acl for acl in self.acls if acl[0] == permission and acl not in STANDING)))
+            self.toggle(site, choice(sorted(acl for acl in self.acls if acl[0] == permission and acl not in self.standing)))
             self.counts["revoked ACLs"] += 1
         user, key = choice(list(self.quotas))
         site.run("quota", "set", f"user:{user}", QUOTAS[key], "off")

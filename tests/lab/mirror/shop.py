@@ -1,4 +1,4 @@
-"""The applications of `migration/ten-switches`: producers, a consumer group and a queue's worker, all on librdkafka.
+"""The applications of the proofs about switches: producers, a consumer group and a queue's worker, all on librdkafka.
 
 Each runs in a process of its own, so that it can be killed together with its cluster, and prints its events as lines of JSON.
 """
@@ -12,15 +12,16 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import AcknowledgeType, Consumer, KafkaError, Message, Producer, ShareConsumer
+from confluent_kafka import AcknowledgeType, Consumer, KafkaError, KafkaException, Message, Producer, ShareConsumer
 
 from lab import ROOT
 from lab.mirror.load import retried
-from lab.proof import LAUNCHED, PATIENCE, check, kill_group, wait_for
+from lab.proof import LAUNCHED, PATIENCE, Failed, check, kill_group, wait_for
 
 PARTITIONS = 2
 GROUP, QUEUE = "billing", "workers"
@@ -30,6 +31,8 @@ READS = {GROUP: ["archive", "payments"], QUEUE: ["jobs"]}
 WRITES = {"clerk": ["archive", "events", "profiles"], "teller-1": ["payments", "balances", "jobs"], "teller-2": ["payments", "jobs"]}
 #: The kind of an event, followed by its details. `lab.mirror.accounts.Accounts.book` interprets them.
 Event = list[Any]
+#: The settings with which librdkafka reaches a cluster: `bootstrap.servers`, and those of a login.
+Connection = dict[str, str]
 
 
 def tag_of(message: Message) -> str:
@@ -40,9 +43,9 @@ def tag_of(message: Message) -> str:
 class Writer:
     """Reports each record before it is sent, and again when it is acknowledged. `name` must be unique, and seeds the contents."""
 
-    def __init__(self, bootstrap: str, name: str, report: Callable[[Event], None], transactional_id: str = "") -> None:
+    def __init__(self, connection: Connection, name: str, report: Callable[[Event], None], transactional_id: str = "") -> None:
         transactional = {"transactional.id": transactional_id} if transactional_id else {}
-        self.producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 0,
+        self.producer = Producer({**connection, "enable.idempotence": True, "log_level": 0,
                                   "reconnect.backoff.max.ms": 500, **transactional})
         self.tags = (f"{name}/{number}" for number in itertools.count())
         self.report, self.chance, self.transaction = report, random.Random(name), ""
@@ -53,8 +56,8 @@ class Writer:
         self.transaction = next(self.tags)
         self.producer.begin_transaction()
 
-    def send(self, topics: Iterable[str]) -> None:
-        for topic, partition in itertools.product(topics, range(PARTITIONS)):
+    def send(self, topics: Iterable[str], partitions: int = PARTITIONS) -> None:
+        for topic, partition in itertools.product(topics, range(partitions)):
             # Rare keys keep their values through several switches.
             for key in (f"frequent-{self.chance.randrange(4)}", f"rare-{self.chance.randrange(200)}"):
                 tag, value = next(self.tags), None if self.chance.random() < 0.1 else self.chance.randbytes(50).hex()
@@ -76,8 +79,19 @@ def emit(event: Event) -> None:
     print(json.dumps(event), flush=True)
 
 
-def produce(role: str, bootstrap: str, name: str, stop: threading.Event) -> None:
-    writer = Writer(bootstrap, name, emit, "" if role == "clerk" else role)
+def produce(role: str, connection: Connection, name: str, stop: threading.Event) -> None:
+    writer = Writer(connection, name, emit, "" if role == "clerk" else role)
+    try:
+        write_rounds(role, writer, stop)
+    except (Failed, KafkaException):
+        # A switch waits for open transactions, so an application that fails aborts its own.
+        if writer.transaction:
+            with suppress(Failed, KafkaException):
+                writer.producer.abort_transaction(PATIENCE)
+        raise
+
+
+def write_rounds(role: str, writer: Writer, stop: threading.Event) -> None:
     while not stop.wait(0.3):
         if role == "clerk":
             writer.send(WRITES[role])
@@ -93,8 +107,8 @@ def produce(role: str, bootstrap: str, name: str, stop: threading.Event) -> None
         emit(["round"])
 
 
-def consume(bootstrap: str, stop: threading.Event) -> None:
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": GROUP, "auto.offset.reset": "earliest", "isolation.level": "read_committed",
+def consume(connection: Connection, stop: threading.Event) -> None:
+    consumer = Consumer({**connection, "group.id": GROUP, "auto.offset.reset": "earliest", "isolation.level": "read_committed",
                          "auto.commit.interval.ms": 300, "enable.auto.offset.store": False, "log_level": 0,
                          "session.timeout.ms": 6000, "heartbeat.interval.ms": 1000})
     consumer.subscribe(READS[GROUP])
@@ -107,8 +121,8 @@ def consume(bootstrap: str, stop: threading.Event) -> None:
     consumer.close()
 
 
-def work(bootstrap: str, stop: threading.Event) -> None:
-    with ShareConsumer({"bootstrap.servers": bootstrap, "group.id": QUEUE, "share.acknowledgement.mode": "explicit"}) as worker:
+def work(connection: Connection, stop: threading.Event) -> None:
+    with ShareConsumer({**connection, "group.id": QUEUE, "share.acknowledgement.mode": "explicit"}) as worker:
         worker.subscribe(READS[QUEUE])
         while not stop.is_set():
             for message in worker.poll(0.2):
@@ -122,24 +136,27 @@ def work(bootstrap: str, stop: threading.Event) -> None:
 class Application:
     """The process of one role, which is a key of `READS` or `WRITES`."""
 
-    def __init__(self, directory: Path, role: str, bootstrap: str, name: str, report: Callable[[Event], None]) -> None:
+    def __init__(self, directory: Path, role: str, connection: Connection, name: str, report: Callable[[Event], None]) -> None:
         self.name, self.report, self.rounds, self.position = name, report, 0, 0
         self.events, self.log = directory / f"{name}.events", directory / f"{name}.log"
         with self.events.open("wb") as events, self.log.open("wb") as log:
-            self.process = subprocess.Popen([sys.executable, "-m", __name__, role, bootstrap, name], stdout=events, stderr=log,
+            self.process = subprocess.Popen([sys.executable, "-m", __name__, role, json.dumps(connection), name], stdout=events, stderr=log,
                                             env={**os.environ, "PYTHONPATH": str(ROOT / "tests")}, start_new_session=True)
         LAUNCHED[self.process] = directory
 
     def follow(self) -> int:
         """Passes new events on, and returns the number of rounds so far."""
+        self.pass_on()
+        check(self.process.poll() in (None, 0, -signal.SIGKILL), f"{self.name} failed: {self.log.read_text()[-1000:]}")
+        return self.rounds
+
+    def pass_on(self) -> None:
         for line in self.events.read_bytes()[self.position:].split(b"\n")[:-1]:
             self.position += len(line) + 1
             if (event := json.loads(line)) == ["round"]:
                 self.rounds += 1
             else:
                 self.report(event)
-        check(self.process.poll() in (None, 0, -signal.SIGKILL), f"{self.name} failed: {self.log.read_text()[-1000:]}")
-        return self.rounds
 
     def stop(self) -> None:
         self.process.terminate()
@@ -150,16 +167,22 @@ class Application:
         kill_group(self.process)
         self.follow()
 
+    def abandon(self) -> str:
+        """Kills a process that was allowed to fail, and returns its log."""
+        kill_group(self.process)
+        self.pass_on()
+        return self.log.read_text()
+
 
 def main() -> None:
-    role, bootstrap, name = sys.argv[1:]
+    role, connection, name = sys.argv[1:]
     stop = threading.Event()
     # The handler interrupts the main thread, which may hold the event's lock.
     signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=stop.set).start())
     if role in WRITES:
-        produce(role, bootstrap, name, stop)
+        produce(role, json.loads(connection), name, stop)
     else:
-        (consume if role == GROUP else work)(bootstrap, stop)
+        (consume if role == GROUP else work)(json.loads(connection), stop)
 
 
 if __name__ == "__main__":

@@ -54,6 +54,7 @@ class Site:
     def __init__(self, servers: Cluster | Server) -> None:
         self.nodes: list[Any] = servers.nodes
         self.bootstrap = servers.bootstrap
+        self.connection = {"bootstrap.servers": servers.bootstrap}
         #: Everything that commands have printed.
         self.transcript: list[str] = []
 
