@@ -19,6 +19,7 @@ use ottla_client::{Client, all_acls_request, read_acls, told};
 use ottla_metadata::acl::Acl;
 
 pub(crate) use rules::Rules;
+pub(crate) use words::principal;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

@@ -1,9 +1,10 @@
-//! `ottla cluster`: the cluster's status, its health, its feature level, and its restore from a backup.
+//! `ottla cluster`: the cluster's status, its health, its feature level, its read-only state, and its restore from a backup.
 
 mod damage;
 mod disks;
 mod enforcement;
 mod health;
+mod read_only;
 pub mod restore;
 mod status;
 pub(crate) mod upgrade;
@@ -26,6 +27,10 @@ pub(super) enum Command {
     Health(HealthOptions),
     /// Raise the cluster's feature level after every node has been updated to a new release
     Upgrade(UpgradeOptions),
+    /// Refuse all changes by clients, until the cluster is made writable or becomes a standby
+    ReadOnly(read_only::Options),
+    /// Let clients change a cluster that was made read-only
+    Writable(read_only::WritableOptions),
     /// Create a new node's data directories from a backup in an object store
     Restore(Box<restore::Options>),
 }
@@ -44,6 +49,8 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Status(options) => status::run(options).await,
         Command::Health(options) => health::run(options).await,
         Command::Upgrade(options) => upgrade::run(options).await,
+        Command::ReadOnly(options) => read_only::set(options).await,
+        Command::Writable(options) => read_only::end(options).await,
         Command::Restore(_) => {
             bail!("this command cannot run inside another process: run it with the `ottla` program")
         }

@@ -153,7 +153,7 @@ enum Command {
     /// Back the cluster up to its object store; `ottla cluster restore` restores a backup
     #[command(subcommand)]
     Backup(backup::Command),
-    /// Show the cluster's status, check its health, upgrade its feature level, or restore it from a backup
+    /// Show the cluster's status, check its health, upgrade its feature level, make it read-only, or restore it from a backup
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Look for mistakes in the setup of a cluster (exit code 10 if there are any)

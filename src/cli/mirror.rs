@@ -9,6 +9,7 @@ mod progress;
 mod promote;
 mod receipt;
 mod resume;
+pub(crate) mod site;
 mod source_config;
 mod status;
 mod switch;
@@ -37,7 +38,7 @@ pub(super) enum Command {
     /// Show the lag of mirrors and anything that has stopped (exit code 1 if there is a problem)
     #[command(alias = "describe")]
     Status(status::Options),
-    /// Change the options or the credentials of a mirror
+    /// Change the options or the credentials of a mirror, or turn it into a standby
     Alter(Box<alter::Options>),
     /// Stop copying until the mirror is resumed
     Pause(Named),
@@ -107,6 +108,11 @@ impl Report for Changed<'_> {
     }
 }
 
+/// The broker has finished with an order, and has not reported success. After any other error, the order may still be under way.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Declined(String);
+
 async fn send(client: &mut Client, name: &str, order: &Order) -> Result<Receipt> {
     client
         .manage_mirror(name, order)
@@ -139,7 +145,9 @@ async fn repeat(
         };
         ensure!(
             waiting.pause(reason).await,
-            "the {step} timed out: {reason}; run the command again once that is resolved"
+            Declined(format!(
+                "the {step} timed out: {reason}; run the command again once that is resolved"
+            ))
         );
     }
 }
@@ -161,7 +169,7 @@ fn explain(error: ClientError) -> anyhow::Error {
         ClientError::Told {
             code: ErrorCode::InvalidRequest,
             message,
-        } => anyhow!(printable(&message)),
+        } => Declined(printable(&message)).into(),
         other => other.into(),
     }
 }
@@ -170,6 +178,11 @@ fn write_remarks(out: &mut dyn Write, kind: &str, remarks: &[String]) -> io::Res
     remarks
         .iter()
         .try_for_each(|remark| writeln!(out, "{kind}: {}", printable(remark)))
+}
+
+/// The kind of a mirror, for tables.
+const fn kind(is_standby: bool) -> &'static str {
+    if is_standby { "standby" } else { "mirror" }
 }
 
 /// What a mirror copies besides topics.

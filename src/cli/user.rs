@@ -3,6 +3,7 @@
 //! A request may change a user once, so each mechanism takes a request of its own.
 
 mod delete;
+mod export;
 mod list;
 mod password;
 
@@ -33,6 +34,10 @@ pub(super) enum Command {
     Delete(delete::Options),
     /// Change a user's password
     Passwd(password::NewPassword),
+    /// Let one principal, the login of a standby, copy all users with their credentials
+    AllowExport(export::AllowOptions),
+    /// Let nobody copy the users
+    DenyExport(export::DenyOptions),
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {
@@ -41,6 +46,8 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::List(options) => list::run(options).await,
         Command::Delete(options) => delete::run(options).await,
         Command::Passwd(options) => password::change(options).await,
+        Command::AllowExport(options) => export::allow(options).await,
+        Command::DenyExport(options) => export::deny(options).await,
     }
 }
 

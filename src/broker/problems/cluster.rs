@@ -2,6 +2,7 @@
 
 use ottla_config::agreement::{self, Difference};
 use ottla_metadata::image::Ailment;
+use ottla_metadata::mirror::ReadOnly;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 use ottla_raft::majority;
 use ottla_telemetry::problems::{Code, Problem};
@@ -55,7 +56,18 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         .chain(leaderless)
         .chain(under_replicated)
         .chain(differences)
+        .chain(of_read_only(image))
         .collect()
+}
+
+/// A standby is meant to be read-only. In any other cluster, the state is usually left over from an interrupted switch.
+fn of_read_only(image: &MetadataImage) -> Option<Problem> {
+    if image.read_only() != Some(ReadOnly::Ordered) {
+        return None;
+    }
+    let message = "the cluster was made read-only and is no standby, so clients cannot change it";
+    let brokers = image.brokers().iter().map(|it| it.id);
+    Some(Problem::new(Code::ClusterReadOnly, message).affecting("broker", brokers))
 }
 
 /// Whether a broker leads a partition that another replica would take over at its restart.

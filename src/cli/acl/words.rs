@@ -8,7 +8,7 @@ use ottla_security::principal;
 use crate::output::joined;
 
 /// `alice` is `User:alice`. Another type, such as `Group:staff`, is kept.
-pub(super) fn principal(text: &str) -> Result<String, &'static str> {
+pub(crate) fn principal(text: &str) -> Result<String, &'static str> {
     let is_type = |kind: &str| {
         kind.starts_with(|c: char| c.is_ascii_uppercase())
             && kind.chars().all(|c| c.is_ascii_alphabetic())

@@ -5,9 +5,13 @@ use ottla_client::mirror::Order;
 use ottla_metadata::mirror::{MirrorOptions, SourceSecret};
 
 use super::choices::{Addresses, Choices, addresses};
-use super::{Named, find};
+use super::receipt::{Action, Outcome};
+use super::{Named, find, send};
+use crate::output::print;
 
 const UNDO: &str = "Undoing options";
+/// The flags, and groups of flags, that change options.
+const CHANGES: [&str; 3] = ["source", "Choices", "Undo"];
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -19,6 +23,15 @@ pub(crate) struct Options {
     source: Option<Addresses>,
     #[command(flatten)]
     choices: Choices,
+    /// Turn a mirror of a whole ottla cluster into a standby; whatever only this cluster has is removed
+    #[arg(long, conflicts_with_all = CHANGES)]
+    standby: bool,
+    /// Show what --standby would remove, without changing anything
+    #[arg(long, requires = "standby", conflicts_with_all = CHANGES)]
+    dry_run: bool,
+    /// Do not ask for confirmation of --standby
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     undo: Undo,
     #[command(flatten)]
@@ -83,11 +96,15 @@ impl Undo {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
+    if options.standby {
+        return convert(&options).await;
+    }
     let Options {
         source,
         choices,
         undo,
         mirror,
+        ..
     } = options;
     let secret = if undo.no_source_config {
         Some(SourceSecret::default())
@@ -108,4 +125,22 @@ pub(super) async fn run(options: Options) -> Result<()> {
     mirror
         .change(&Order::Alter { options, secret }, "altered")
         .await
+}
+
+async fn convert(options: &Options) -> Result<()> {
+    let Named { name, reporting } = &options.mirror;
+    let mut client = reporting.connect.client()?;
+    let mut convert = async |dry_run| {
+        anyhow::Ok(Outcome {
+            mirror: name,
+            standby: true,
+            dry_run,
+            receipt: send(&mut client, name, &Order::MakeStandby { dry_run }).await?,
+            action: Action::Convert,
+        })
+    };
+    if !options.dry_run && !options.yes {
+        convert(true).await?.confirm_removals()?;
+    }
+    print(&convert(options.dry_run).await?, reporting.format())
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use ottla_client::mirror::Order;
-use ottla_metadata::mirror::MirrorOptions;
+use ottla_metadata::mirror::{MirrorOptions, SourceSecret};
 
 use super::choices::{Addresses, Choices, addresses};
 use super::receipt::{Action, Outcome, STILL_WRITTEN};
@@ -19,6 +19,9 @@ pub(crate) struct Options {
     source: Addresses,
     #[command(flatten)]
     choices: Choices,
+    /// Make this cluster an exact, read-only copy of a whole ottla cluster; whatever only this cluster has is removed
+    #[arg(long, conflicts_with_all = ["topics", "patterns", "exclude", "groups", "no_groups", "no_acls", "no_quotas"])]
+    standby: bool,
     /// Create the mirror and its topics, but copy no records until it is resumed
     #[arg(long)]
     paused: bool,
@@ -28,17 +31,55 @@ pub(crate) struct Options {
     /// Follow a former mirror of this cluster: the topics that it has promoted become read-only here, and records that it never received are set aside
     #[arg(long)]
     reverse: bool,
-    /// Do not ask for confirmation of --reverse
+    /// Do not ask for confirmation of --reverse or --standby
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
     mirror: Named,
 }
 
+/// A mirror that is to be created.
+pub(super) struct Creation {
+    pub(super) options: MirrorOptions,
+    pub(super) secret: SourceSecret,
+    pub(super) standby: bool,
+    pub(super) paused: bool,
+    pub(super) reverse: bool,
+}
+
+impl Creation {
+    pub(super) fn order(&self, dry_run: bool, before_promotion: bool) -> Order {
+        let options = self.options.clone();
+        let secret = self.secret.clone();
+        let Self {
+            paused, reverse, ..
+        } = *self;
+        if self.standby {
+            return Order::CreateStandby {
+                options,
+                secret,
+                paused,
+                reverse,
+                dry_run,
+                before_promotion,
+            };
+        }
+        Order::Create {
+            options,
+            secret,
+            paused,
+            reverse,
+            dry_run,
+            before_promotion,
+        }
+    }
+}
+
 pub(super) async fn run(options: Options) -> Result<()> {
     let Options {
         source,
         choices,
+        standby,
         paused,
         dry_run,
         reverse,
@@ -61,14 +102,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
         allow_missed_deletes: false,
     };
     choices.apply(&mut chosen);
-    let order = |dry_run| Order::Create {
-        options: chosen.clone(),
-        secret: secret.clone(),
+    let creation = Creation {
+        options: chosen,
+        secret,
+        standby,
         paused,
         reverse,
-        dry_run,
-        before_promotion: false,
     };
+    let order = |dry_run| creation.order(dry_run, false);
     let action = if reverse {
         Action::Reverse
     } else {
@@ -76,6 +117,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let outcome = |dry_run, receipt| Outcome {
         mirror: &mirror.name,
+        standby,
         dry_run,
         receipt,
         action,
@@ -90,6 +132,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
                 == preview.cuts(),
             STILL_WRITTEN
         );
+    } else if standby && !dry_run && !yes {
+        let preview = send(&mut client, &mirror.name, &order(true)).await?;
+        outcome(true, preview).confirm_removals()?;
     }
     let receipt = send(&mut client, &mirror.name, &order(dry_run)).await?;
     print(&outcome(dry_run, receipt), mirror.reporting.format())

@@ -6,8 +6,8 @@ use anyhow::Result;
 use ottla_client::mirror::MirrorStatus;
 use serde::Serialize;
 
-use super::explain;
 use super::progress::{Lag, drop_unconfirmed_lags, partitions, seconds, state_name, trouble};
+use super::{explain, kind};
 use crate::Reporting;
 use crate::output::{Report, Table, joined, optional, print};
 
@@ -32,6 +32,8 @@ struct Summary {
     #[serde(flatten)]
     lag: Lag,
     healthy: bool,
+    standby: bool,
+    differences: Vec<String>,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -44,6 +46,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         partitions: partitions(mirror).count(),
         lag: Lag::of(partitions(mirror)),
         healthy: trouble(mirror).is_none(),
+        standby: mirror.standby,
+        differences: mirror.sync.differences.clone(),
     };
     let mut mirrors = client.mirrors(None).await.map_err(explain)?;
     drop_unconfirmed_lags(&mut mirrors);
@@ -62,6 +66,8 @@ impl Report for Listing {
             "LAG",
             "LAG-SECONDS",
             "SOURCE",
+            "KIND",
+            "DIFFERENCES",
         ]);
         for mirror in &self.mirrors {
             let healthy = if mirror.healthy { "yes" } else { "no" };
@@ -74,6 +80,8 @@ impl Report for Listing {
                 &optional(mirror.lag.records),
                 &seconds(mirror.lag.ms),
                 &joined(&mirror.source),
+                &kind(mirror.standby),
+                &mirror.differences.len(),
             ]);
         }
         table.write(out)

@@ -69,8 +69,25 @@ pub(super) fn stopped(mirror: &MirrorStatus) -> usize {
         .count()
 }
 
+/// Whether the mirror promises an exact copy, so that a difference counts against it.
+pub(super) fn must_be_exact(mirror: &MirrorStatus) -> bool {
+    mirror.standby && mirror.state != MirrorState::Promoted
+}
+
 /// Why the mirror needs an operator, if it does.
 pub(super) fn trouble(mirror: &MirrorStatus) -> Option<String> {
+    if must_be_exact(mirror) {
+        return describe_trouble(mirror, mirror.sync.differences.len());
+    }
+    faults(mirror)
+}
+
+/// Like [`trouble`], without the differences. Those never hold up a switch.
+pub(super) fn faults(mirror: &MirrorStatus) -> Option<String> {
+    describe_trouble(mirror, 0)
+}
+
+fn describe_trouble(mirror: &MirrorStatus, differences: usize) -> Option<String> {
     let late = mirror.topics.iter().filter(|it| !it.late_writes.is_empty());
     let stalled = partitions(mirror).filter(|it| it.stalled);
     let counts = [
@@ -90,6 +107,7 @@ pub(super) fn trouble(mirror: &MirrorStatus) -> Option<String> {
         (stopped(mirror), "stopped partition", ""),
         (stalled.count(), "stalled partition", ""),
         (late.count(), "topic", " with late writes at the source"),
+        (differences, "difference", " from its source"),
     ];
     let found = counts.into_iter().filter(|(count, ..)| *count > 0);
     let found: Vec<_> = found

@@ -42,14 +42,11 @@ pub(crate) struct Options {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.mirror.reporting.connect.client()?;
-    let (name, mut topics) = (&options.mirror.name, options.topics);
+    let name = &options.mirror.name;
+    let status = find(&mut client, name).await?;
+    let mut topics = options.topics;
     if !options.except.is_empty() {
-        topics = find(&mut client, name)
-            .await?
-            .topics
-            .into_iter()
-            .map(|it| it.name)
-            .collect();
+        topics = status.topics.into_iter().map(|it| it.name).collect();
         for topic in &options.except {
             ensure!(
                 topics.contains(topic),
@@ -59,62 +56,60 @@ pub(super) async fn run(options: Options) -> Result<()> {
         topics.retain(|it| !options.except.contains(it));
         ensure!(!topics.is_empty(), "--except leaves no topic to promote");
     }
-    let mut promote = async |dry_run| {
-        attempts(
-            &mut client,
-            name,
-            (&topics, options.force),
-            dry_run,
-            options.within,
-        )
-        .await
+    let promotion = Promotion {
+        mirror: name,
+        standby: status.standby,
+        topics,
+        force: options.force,
+        within: options.within,
     };
     if options.force && !options.dry_run && !options.yes {
-        promote(true)
+        promotion
+            .attempts(&mut client, true)
             .await?
             .confirm("Promote these topics without any later records that the source may have?")?;
     }
     if options.force && !options.except.is_empty() && !options.dry_run {
         // A source that returns must not undo the changes that are made here in the meantime.
-        send(
-            &mut options.mirror.reporting.connect.client()?,
-            name,
-            &Order::Pause,
-        )
-        .await?;
+        send(&mut client, name, &Order::Pause).await?;
         crate::say(&format!(
             "note: the mirror is paused; finish the failover with \
              `ottla mirror promote {name} --force` once the other topics have recovered"
         ));
     }
     print(
-        &promote(options.dry_run).await?,
+        &promotion.attempts(&mut client, options.dry_run).await?,
         options.mirror.reporting.format(),
     )
 }
 
-pub(super) async fn attempts<'a>(
-    client: &mut Client,
-    mirror: &'a str,
-    (topics, force): (&[String], bool),
-    dry_run: bool,
-    within: Duration,
-) -> Result<Outcome<'a>> {
-    let order = Order::Promote {
-        topics: topics.to_vec(),
-        force,
-        dry_run,
-    };
-    let action = if force {
-        Action::Force
-    } else {
-        Action::Promote
-    };
-    let receipt = repeat(client, mirror, &order, within).await?;
-    Ok(Outcome {
-        mirror,
-        dry_run,
-        receipt,
-        action,
-    })
+pub(super) struct Promotion<'a> {
+    pub(super) mirror: &'a str,
+    pub(super) standby: bool,
+    /// Without topics, the whole mirror is promoted.
+    pub(super) topics: Vec<String>,
+    pub(super) force: bool,
+    pub(super) within: Duration,
+}
+
+impl<'a> Promotion<'a> {
+    pub(super) async fn attempts(&self, client: &mut Client, dry_run: bool) -> Result<Outcome<'a>> {
+        let order = Order::Promote {
+            topics: self.topics.clone(),
+            force: self.force,
+            dry_run,
+        };
+        let action = if self.force {
+            Action::Force
+        } else {
+            Action::Promote
+        };
+        Ok(Outcome {
+            mirror: self.mirror,
+            standby: self.standby,
+            dry_run,
+            receipt: repeat(client, self.mirror, &order, self.within).await?,
+            action,
+        })
+    }
 }

@@ -1,4 +1,4 @@
-//! The report of `mirror create` and `mirror promote`.
+//! The report of a command that creates, converts or promotes a mirror.
 
 use std::io::{self, Write};
 
@@ -7,7 +7,7 @@ use ottla_client::mirror::{OffsetRange, Receipt};
 use ottla_metadata::mirror::Promotion;
 use serde::Serialize;
 
-use super::{besides_topics, counted, write_remarks};
+use super::{besides_topics, counted, kind, write_remarks};
 use crate::confirm;
 use crate::output::{Report, Table, joined, optional, printable};
 
@@ -21,11 +21,13 @@ pub(super) enum Action {
     Promote,
     Force,
     Accept,
+    Convert,
 }
 
 #[derive(Debug, Serialize)]
 pub(super) struct Outcome<'a> {
     pub(super) mirror: &'a str,
+    pub(super) standby: bool,
     pub(super) dry_run: bool,
     #[serde(flatten)]
     pub(super) receipt: Receipt,
@@ -38,6 +40,14 @@ impl Outcome<'_> {
     pub(super) fn confirm(&self, question: &str) -> Result<()> {
         self.write_table(&mut io::stderr().lock())?;
         confirm::ask(question, "nothing was changed")
+    }
+
+    /// Asks only if becoming a standby removes something.
+    pub(super) fn confirm_removals(&self) -> Result<()> {
+        if self.receipt.removals.is_empty() {
+            return Ok(());
+        }
+        self.confirm("Remove these, and make this cluster an exact copy of the source?")
     }
 
     /// The records that a reversal takes out of the topics.
@@ -57,7 +67,9 @@ impl Outcome<'_> {
             quotas,
             ..
         } = &self.receipt;
-        let (name, topics) = (printable(self.mirror), counted(topics.len(), "topic"));
+        let name = printable(self.mirror);
+        let kind = kind(self.standby);
+        let topics = counted(topics.len(), "topic");
         let rest = besides_topics(*groups, *acls, *quotas);
         let (create, promote) = if self.dry_run {
             ("would create", "would promote")
@@ -66,7 +78,7 @@ impl Outcome<'_> {
         };
         match self.action {
             Action::Create | Action::Reverse => {
-                format!("{create} mirror {name} for {topics}, {rest}")
+                format!("{create} {kind} {name} for {topics}, {rest}")
             }
             Action::Accept => format!(
                 "mirror {name} {} its source as it is now",
@@ -76,8 +88,10 @@ impl Outcome<'_> {
                     "follows"
                 }
             ),
-            Action::Promote => format!("{promote} {topics} of mirror {name}, with {rest}"),
-            Action::Force => format!("{promote} {topics} of mirror {name} by force"),
+            Action::Convert if self.dry_run => format!("mirror {name} would become a standby"),
+            Action::Convert => format!("mirror {name} is a standby"),
+            Action::Promote => format!("{promote} {topics} of {kind} {name}, with {rest}"),
+            Action::Force => format!("{promote} {topics} of {kind} {name} by force"),
         }
     }
 
@@ -185,10 +199,15 @@ impl Outcome<'_> {
 
 impl Report for Outcome<'_> {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        if let Some(reason) = &self.receipt.waiting_for {
+            return writeln!(out, "the changes are not known yet: {}", printable(reason));
+        }
         let topics = &self.receipt.topics;
         writeln!(out, "{}", self.headline())?;
         write_remarks(out, "note", &self.receipt.notes)?;
         write_remarks(out, "missing", &self.receipt.missing)?;
+        write_remarks(out, "difference", &self.receipt.differences)?;
+        write_remarks(out, "remove", &self.receipt.removals)?;
         write_remarks(out, "change", &self.receipt.changes)?;
         if topics.is_empty() {
             return Ok(());

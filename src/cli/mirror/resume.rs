@@ -4,7 +4,7 @@ use anyhow::Result;
 use ottla_client::mirror::Order;
 
 use super::receipt::{Action, Outcome};
-use super::{Named, send};
+use super::{Named, find, send};
 use crate::output::print;
 
 #[derive(Debug, clap::Args)]
@@ -48,9 +48,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !accept_source {
         return mirror.change(&Order::Resume, "resumed").await;
     }
+    let standby = find(&mut client, name).await?.standby;
     let mut accept = async |dry_run| {
         anyhow::Ok(Outcome {
             mirror: name,
+            standby,
             dry_run,
             receipt: send(&mut client, name, &Order::AcceptSource { dry_run }).await?,
             action: Action::Accept,

@@ -16,7 +16,7 @@ use super::progress::{
     Lag, drop_unconfirmed_lags, outstanding, partitions, seconds, state_name, stopped, trouble,
 };
 use super::receipt::write_ranges;
-use super::{besides_topics, explain, find, write_remarks};
+use super::{besides_topics, counted, explain, find, kind, write_remarks};
 use crate::output::{Report, Table, joined, optional, print, printable};
 use crate::waiting::Waiting;
 use crate::{Reporting, embedded, value};
@@ -190,19 +190,22 @@ impl Report for Status<'_> {
 
 fn write_head(out: &mut dyn Write, mirror: &MirrorStatus) -> io::Result<()> {
     let sync = &mirror.sync;
+    let users = sync.users.map(|it| format!("{}, ", counted(it, "user")));
     let synced = sync
         .synced_at_ms
         .map(value::rfc3339)
         .map(|at| match mirror.state {
             // Only a complete sync counts everything.
             MirrorState::Running if sync.problems.is_empty() => format!(
-                "{at}, with {}",
+                "{at}, with {}{}",
+                users.unwrap_or_default(),
                 besides_topics(sync.groups, sync.acls, sync.quotas)
             ),
             _ => at,
         });
     for (label, text) in [
         ("MIRROR", mirror.name.clone()),
+        ("KIND", kind(mirror.standby).to_owned()),
         ("STATE", state_name(mirror.state).to_owned()),
         (
             "SOURCE",
@@ -320,10 +323,13 @@ fn write_reasons(out: &mut dyn Write, mirror: &MirrorStatus) -> io::Result<()> {
             }
         }
     }
-    if !(reasons.is_empty() && mirror.sync.problems.is_empty() && mirror.sync.notes.is_empty()) {
+    let sync = &mirror.sync;
+    let remarks = [&sync.problems, &sync.notes, &sync.differences];
+    if !reasons.is_empty() || remarks.iter().any(|it| !it.is_empty()) {
         writeln!(out)?;
     }
-    write_remarks(out, "note", &mirror.sync.notes)?;
+    write_remarks(out, "note", &sync.notes)?;
+    write_remarks(out, "difference", &sync.differences)?;
     for ((state, reason), names) in reasons {
         write_remarks(
             out,
@@ -331,5 +337,5 @@ fn write_reasons(out: &mut dyn Write, mirror: &MirrorStatus) -> io::Result<()> {
             &[format!("{}: {reason}", listed(&names))],
         )?;
     }
-    write_remarks(out, "problem", &mirror.sync.problems)
+    write_remarks(out, "problem", &sync.problems)
 }

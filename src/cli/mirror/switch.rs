@@ -2,38 +2,39 @@
 //!
 //! The command keeps no state. It derives the remaining steps from the two clusters, so it can be repeated after any interruption.
 
-use std::collections::BTreeSet;
+mod ordinary;
+mod pair;
+mod standby;
+mod steps;
+
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
-use ottla_client::mirror::{MirrorStatus, Order, PartitionState, login};
-use ottla_client::{Client, Topics};
+use ottla_client::mirror::{MirrorStatus, login};
+use ottla_client::{Client, Metadata, Topics};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
-use ottla_platform::collect::CollectTree as _;
-use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
+use self::pair::Pair;
 use super::choices::{Addresses, addresses};
-use super::progress::{partitions, trouble};
-use super::receipt::{Action, Outcome, STILL_WRITTEN};
-use super::{Named, explain, find, promote, repeat, send, source_config};
+use super::create::Creation;
+use super::receipt::Outcome;
+use super::{Named, explain, find, source_config};
 use crate::cluster::upgrade::levels;
-use crate::output::{Report, print, printable};
-use crate::waiting::Waiting;
+use crate::output::{Report, printable};
 use crate::{confirm, credentials, value};
 
-/// A returned source must accept no record for this long before it is reversed.
-const STANDSTILL: Duration = Duration::from_secs(2);
 const AT_SOURCE: &str = "at the mirror's source (--source-admin-config sets the address and the login for this command)";
+const UNCHANGED: &str = "nothing was changed";
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Stop the clients first. You can repeat the command after an interruption. After \
-        `ottla mirror promote --force`, it only makes the returned source follow."
+    after_help = "The switch of a standby makes the source read-only. For any other mirror, stop the clients first. You can \
+        repeat the command after an interruption. After `ottla mirror promote --force`, it only makes the returned source follow."
 )]
 pub(crate) struct Options {
     /// A Kafka client properties file with which this command logs in at the source; it may also set bootstrap.servers
@@ -66,29 +67,32 @@ pub(crate) struct Options {
 struct Switch<'a> {
     mirror: &'a str,
     reverse_mirror: &'a str,
+    standby: bool,
     dry_run: bool,
     promotion: Option<Outcome<'a>>,
     reversal: Option<Outcome<'a>>,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (name, format, mut here) = (
-        options.mirror.name.as_str(),
-        options.mirror.reporting.format(),
-        options.mirror.reporting.connect.client()?,
-    );
+    let name = options.mirror.name.as_str();
+    let mut here = options.mirror.reporting.connect.client()?;
     let forward = find(&mut here, name).await?;
     let (cluster_id, metadata) = here.identified_metadata(Topics::NONE).await?;
     let mut there = options.connect_to_source(&forward, here.timeout()).await?;
     let earlier = options.earlier_mirror(&mut there, &cluster_id).await?;
+    let feature = if forward.standby {
+        Feature::Standby
+    } else {
+        Feature::Failover
+    };
     for (client, which) in [
         (&mut here, "this cluster"),
         (&mut there, "the mirror's source"),
     ] {
         ensure!(
-            levels(client).await?.0 >= Feature::Failover.level().cast_signed(),
+            levels(client).await?.0 >= feature.level().cast_signed(),
             "{which} is not ready: {}",
-            Feature::Failover.refusal()
+            feature.refusal()
         );
     }
     let back = options
@@ -104,146 +108,51 @@ pub(super) async fn run(options: Options) -> Result<()> {
         is_promoted || !is_reversed,
         "the source's mirror {back} already copies other topics from this cluster: choose a new name with --reverse-name"
     );
-
-    if !is_promoted {
-        let missing = send(&mut here, name, &Order::Sync).await?.missing;
-        ensure!(
-            missing.is_empty(),
-            "the copy is not complete, so nothing was switched. {}",
-            printable(&missing.join(". "))
-        );
-    }
-
-    let advertised = || {
-        metadata
-            .brokers
-            .values()
-            .map(|it| it.address.to_string())
-            .collect()
+    let pair = Pair {
+        options: &options,
+        here,
+        there,
+        back,
+        creation: options.creation(&forward, earlier.as_ref(), &metadata)?,
+        forward: &forward,
+        was_promoted: is_promoted,
+        was_reversed: is_reversed,
     };
-    let source = options
-        .address
-        .clone()
-        .map(|it| it.0)
-        .or_else(|| Some(earlier.as_ref()?.options.source.clone()))
-        .unwrap_or_else(advertised);
-    let chosen = MirrorOptions {
-        source,
-        replication_factor: earlier
-            .as_ref()
-            .and_then(|it| it.options.replication_factor),
-        ..forward.options.clone()
-    };
-    let secret = options
-        .source_config
-        .as_deref()
-        .map(source_config::read)
-        .transpose()?
-        .unwrap_or_default();
-    let mut reverse = async |dry_run| {
-        if is_reversed {
-            return Ok(None);
-        }
-        let order = Order::Create {
-            options: chosen.clone(),
-            secret: secret.clone(),
-            paused: false,
-            reverse: true,
-            dry_run,
-            before_promotion: dry_run,
-        };
-        let receipt = repeat(&mut there, back, &order, options.within)
-            .await
-            .context(
-                "the other cluster cannot follow this one. The following error comes from that \
-                 cluster, so \"here\", \"this\" and \"local\" mean the other cluster",
-            )?;
-        anyhow::Ok(Some(Outcome {
-            mirror: back,
-            dry_run,
-            receipt,
-            action: Action::Reverse,
-        }))
-    };
-    let mut promote = async |dry_run| {
-        // Even after a promotion, the order finishes the aborts of an interrupted one.
-        let outcome =
-            promote::attempts(&mut here, name, (&[], false), dry_run, options.within).await?;
-        anyhow::Ok((!is_promoted).then_some(outcome))
-    };
-
-    let mut switch = Switch {
-        mirror: name,
-        reverse_mirror: back,
-        dry_run: true,
-        promotion: None,
-        reversal: reverse(true).await.context("nothing was changed")?,
-    };
-    if let Some(reversal) = &switch.reversal {
-        ensure!(
-            is_promoted || reversal.cuts().is_empty(),
-            "the source has late writes in topics that were promoted earlier, which \
-             `ottla mirror status` lists: delete those topics here and copy them again, or accept \
-             the loss with `ottla mirror promote` before you switch"
-        );
-        let mut left: BTreeSet<_> = forward
-            .topics
-            .iter()
-            .map(|it| it.name.clone())
-            .collect_tree();
-        for topic in &reversal.receipt.topics {
-            left.remove(&topic.name);
-        }
-        let left = Vec::from_iter(left);
-        ensure!(
-            left.is_empty(),
-            "the mirror has topics that it no longer selects, which would stay writable in both \
-             clusters ({}): select them with `ottla mirror alter`, or delete them here",
-            listed(&left)
-        );
+    if forward.standby {
+        Box::pin(standby::run(pair)).await
+    } else {
+        Box::pin(ordinary::run(pair)).await
     }
-    if options.dry_run || !options.yes {
-        switch.promotion = promote(true).await?;
-    }
-    if options.dry_run {
-        return print(&switch, format);
-    }
-    if !options.yes && !is_reversed {
-        switch.write_table(&mut io::stderr().lock())?;
-        confirm::ask(
-            "Make this cluster the active one, and the other one its standby?",
-            "nothing was changed",
-        )?;
-    }
-    let mut waiting = Waiting::new(options.within);
-    while is_promoted && switch.reversal.is_some() {
-        tokio::time::sleep(STANDSTILL).await;
-        let shown = std::mem::replace(&mut switch.reversal, reverse(true).await?);
-        if shown.as_ref().map(Outcome::cuts) == switch.reversal.as_ref().map(Outcome::cuts) {
-            break;
-        }
-        ensure!(
-            options.yes
-                && waiting
-                    .pause("the other cluster is still being written to")
-                    .await,
-            STILL_WRITTEN
-        );
-    }
-    (switch.dry_run, switch.promotion) = (false, promote(false).await?);
-    // If the answer is lost, the report still has the dry run of the reversal.
-    let followed = match reverse(false).await {
-        Ok(reversal) => {
-            switch.reversal = reversal;
-            await_start(&mut there, back, options.within).await
-        }
-        Err(error) => Err(error),
-    };
-    print(&switch, format)?;
-    followed.context("this cluster is active and its clients can start, but it has no working standby yet, so run the command again")
 }
 
 impl Options {
+    /// The mirror that the source gets. `metadata` are those of this cluster.
+    fn creation(
+        &self,
+        forward: &MirrorStatus,
+        earlier: Option<&MirrorStatus>,
+        metadata: &Metadata,
+    ) -> Result<Creation> {
+        let advertised = metadata.brokers.values().map(|it| it.address.to_string());
+        let source = match (&self.address, earlier) {
+            (Some(given), _) => given.0.clone(),
+            (None, Some(earlier)) => earlier.options.source.clone(),
+            (None, None) => advertised.collect(),
+        };
+        let secret = self.source_config.as_deref().map(source_config::read);
+        Ok(Creation {
+            options: MirrorOptions {
+                source,
+                replication_factor: earlier.and_then(|it| it.options.replication_factor),
+                ..forward.options.clone()
+            },
+            secret: secret.transpose()?.unwrap_or_default(),
+            standby: forward.standby,
+            paused: false,
+            reverse: true,
+        })
+    }
+
     /// The login for this cluster is never sent to the source.
     async fn connect_to_source(&self, mirror: &MirrorStatus, timeout: Duration) -> Result<Client> {
         let file = self.source_admin_config.as_deref();
@@ -272,7 +181,8 @@ impl Options {
         ensure!(
             id == mirror.source_cluster_id,
             "the source's address leads this command to the cluster {id}, but the mirror copies \
-             {}: set bootstrap.servers in --source-admin-config",
+             {}: set bootstrap.servers in --source-admin-config. If the source was rebuilt, see \
+             \"Fail back to a rebuilt site\" in docs/failover.md",
             mirror.source_cluster_id
         );
         Ok(client)
@@ -305,38 +215,11 @@ impl Options {
     }
 }
 
-/// Finishes an interrupted reversal, and waits until every partition is being copied. A large topic may take much longer to catch up.
-async fn await_start(client: &mut Client, name: &str, within: Duration) -> Result<()> {
-    let status = find(client, name).await?;
-    ensure!(
-        status.state != MirrorState::Paused,
-        "the other cluster's mirror {name} is paused: run `ottla mirror resume` there if it should follow"
-    );
-    if partitions(&status).any(|it| it.state == PartitionState::Promoting) {
-        send(client, name, &Order::Resume).await?;
-    }
-    let mut waiting = Waiting::new(within);
-    loop {
-        let status = find(client, name).await?;
-        let is_copying = partitions(&status).all(|it| it.state == PartitionState::Mirroring);
-        if is_copying && status.sync.synced_at_ms.is_some() && trouble(&status).is_none() {
-            if !status.complete {
-                crate::say(&format!(
-                    "note: the standby is catching up; `ottla mirror status {name} --wait` there waits for it"
-                ));
-            }
-            return Ok(());
-        }
-        let reason = trouble(&status)
-            .into_iter()
-            .chain(status.missing.iter().cloned())
-            .collect::<Vec<_>>()
-            .join(". ");
-        ensure!(
-            partitions(&status).all(|it| it.state != PartitionState::Stopped)
-                && waiting.pause(&reason).await,
-            printable(&reason)
-        );
+impl Switch<'_> {
+    /// Shows the dry runs with their differences on the standard error, and then asks.
+    fn confirm(&self, question: &str, otherwise: &'static str) -> Result<()> {
+        self.write_table(&mut io::stderr().lock())?;
+        confirm::ask(question, otherwise)
     }
 }
 

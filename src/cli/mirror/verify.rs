@@ -9,7 +9,8 @@ use ottla_client::Client;
 use ottla_client::mirror::{Holder, KeyedRecord, Order, PartitionState, PartitionStatus};
 use serde::Serialize;
 
-use super::{Named, counted, find, send, write_remarks};
+use super::progress::must_be_exact;
+use super::{Named, counted, find, kind, send, write_remarks};
 use crate::output::{Report, print, printable};
 use crate::value;
 use crate::waiting::Waiting;
@@ -29,11 +30,13 @@ pub(crate) struct Options {
 #[derive(Serialize)]
 struct Verification<'a> {
     mirror: &'a str,
+    standby: bool,
     complete: bool,
     partitions: usize,
     equal_records: u64,
     missing: Vec<String>,
     notes: Vec<String>,
+    differences: Vec<String>,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -42,7 +45,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
         options.mirror.reporting.connect.client()?,
     );
     let synced = send(&mut client, mirror, &Order::Sync).await?;
-    let mut topics = find(&mut client, mirror).await?.topics;
+    let status = find(&mut client, mirror).await?;
+    let has_hidden_topics = status.sync.hidden_topics > 0;
+    let is_inexact =
+        (must_be_exact(&status) || has_hidden_topics) && !synced.differences.is_empty();
+    let mut topics = status.topics;
     for name in &options.topics {
         ensure!(
             topics.iter().any(|it| it.name == *name),
@@ -52,11 +59,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     topics.retain(|it| options.topics.is_empty() || options.topics.contains(&it.name));
     let mut report = Verification {
         mirror,
+        standby: status.standby,
         complete: false,
         partitions: 0,
         equal_records: 0,
         missing: synced.missing,
         notes: synced.notes,
+        differences: synced.differences,
     };
     for topic in &topics {
         report.missing.extend(topic.late_writes.iter().map(|it| {
@@ -86,7 +95,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             }
         }
     }
-    report.complete = report.missing.is_empty();
+    report.complete = report.missing.is_empty() && !is_inexact;
     print(&report, options.mirror.reporting.format())?;
     ensure!(
         report.complete,
@@ -195,12 +204,14 @@ impl Report for Verification<'_> {
         };
         writeln!(
             out,
-            "mirror {} is {verdict}: {} records in {} are equal to the source's",
+            "{} {} is {verdict}: {} records in {} are equal to the source's",
+            kind(self.standby),
             printable(self.mirror),
             self.equal_records,
             counted(self.partitions, "partition")
         )?;
         write_remarks(out, "note", &self.notes)?;
+        write_remarks(out, "difference", &self.differences)?;
         write_remarks(out, "missing", &self.missing)
     }
 }

@@ -6,8 +6,9 @@ use anyhow::Result;
 use ottla_metadata::credential::ScramHash;
 use serde::Serialize;
 
-use crate::Reporting;
+use super::export::write_export;
 use crate::output::{Report, Table, joined, print};
+use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -18,6 +19,8 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Users {
     users: Vec<User>,
+    /// The principal that may export the users.
+    export: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -27,13 +30,23 @@ struct User {
 }
 
 pub(super) async fn run(Options { reporting }: Options) -> Result<()> {
-    let users = super::users(&mut reporting.connect.client()?).await?;
+    let mut client = reporting.connect.client()?;
+    let users = super::users(&mut client).await?;
+    let export = match client.inventory().await {
+        Ok(inventory) => inventory.and_then(|it| it.user_export),
+        Err(error) => {
+            say(&format!(
+                "warning: cannot tell who may export the users: {error}"
+            ));
+            None
+        }
+    };
     let users = users.into_iter().map(|(name, hashes)| User {
         name,
         mechanisms: hashes.into_iter().map(ScramHash::mechanism).collect(),
     });
     let users = users.collect();
-    print(&Users { users }, reporting.format())
+    print(&Users { users, export }, reporting.format())
 }
 
 impl Report for Users {
@@ -42,6 +55,11 @@ impl Report for Users {
         for user in &self.users {
             table.row([&user.name, &joined(&user.mechanisms)]);
         }
-        table.write(out)
+        table.write(out)?;
+        if let Some(principal) = &self.export {
+            writeln!(out)?;
+            write_export(out, principal)?;
+        }
+        Ok(())
     }
 }

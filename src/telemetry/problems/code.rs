@@ -181,6 +181,12 @@ codes! {
         StoreHasBackups "store-has-backups"
             "if this cluster should have the old data, stop it, empty its data directories and run `ottla cluster restore`";
     }
+    // Later codes go to the end, so that the released ones keep their numbers.
+    Warning {
+        ClusterReadOnly "cluster-read-only"
+            "finish the switch with `ottla mirror switch` at the standby, \
+             or run `ottla cluster writable` if this cluster should stay active";
+    }
 }
 
 impl Code {

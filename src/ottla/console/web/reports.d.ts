@@ -40,11 +40,11 @@ export interface Producer { topic: string; partition: number; producer_id: numbe
 export interface User { name: string; mechanisms: string[] }
 export interface Acl { permission: string; principal: string; host: string; operation: string; resource_type: string; pattern_type: string; name: string }
 export interface MirrorLag { lag: number | null; lag_ms: number | null }
-export interface MirrorSummary extends MirrorLag { name: string; state: string; healthy: boolean; source: string[]; topics: number }
+export interface MirrorSummary extends MirrorLag { name: string; state: string; healthy: boolean; standby: boolean; source: string[]; topics: number }
 export interface MirroredPartition extends MirrorLag { partition: number; state: string; reason: string | null; end_offset: number | null; source_end_offset: number | null; missing: OffsetRange[] }
 export interface OffsetRange { partition: number; start: number; end: number }
 export interface Mirror extends MirrorLag {
-  state: string; healthy: boolean; options: { source: string[]; throttle: number | null };
+  state: string; healthy: boolean; standby: boolean; users: number | null; differences: string[]; options: { source: string[]; throttle: number | null };
   synced_at_ms: number | null; groups: number; acls: number; quotas: number; complete: boolean; missed: string[]; problems: string[]; notes: string[];
   topics: { name: string; late_writes: OffsetRange[]; set_aside: OffsetRange[]; partitions: MirroredPartition[] }[];
 }

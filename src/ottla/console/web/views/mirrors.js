@@ -22,6 +22,9 @@ const stateBadge = (/** @type {string} */ state) => badge(state, KINDS[state] ??
 /** @param {{ state: string, healthy: boolean }} mirror */
 const condition = ({ state, healthy }) => h("span", {}, stateBadge(state), !healthy && [" ", badge("unhealthy", "bad")]);
 
+/** @param {{ standby: boolean }} mirror */
+const kind = ({ standby }) => (standby ? "standby" : "mirror");
+
 /** @type {Column<MirrorLag>[]} */
 const LAG = [
   { title: "Lag", value: (one) => one.lag, number: count },
@@ -33,6 +36,7 @@ export function mirrors(place) {
   const list = table((/** @type {MirrorSummary} */ one) => one.name, [
     { title: "Mirror", value: (one) => one.name, show: (one) => link(one.name, "mirrors", one.name) },
     { title: "State", value: (one) => one.state, show: condition },
+    { title: "Kind", value: kind, wide: true },
     { title: "Source", value: (one) => one.source.join(", "), wide: true },
     { title: "Topics", value: (one) => one.topics, number: count, wide: true },
     ...LAG,
@@ -104,8 +108,9 @@ export function mirror(place, name) {
       options.throttle !== null && ` Each broker fetches at most ${bytes(options.throttle)}/s.`,
       status.synced_at_ms !== null && ` The last complete sync was at ${time(status.synced_at_ms)}.`);
     figures.set({
-      State: condition(status), Complete: status.complete ? "yes" : "no", Lag: count(status.lag), Behind: duration(status.lag_ms),
+      State: condition(status), Kind: kind(status), Complete: status.complete ? "yes" : "no", Lag: count(status.lag), Behind: duration(status.lag_ms),
       Topics: count(topics.length), ...(status.state === "running" && status.problems.length === 0 && { Groups: count(status.groups), ACLs: count(status.acls), Quotas: count(status.quotas) }),
+      ...(status.users !== null && { Users: count(status.users) }),
     });
     fill(problems,
       remarks("Problems", status.problems),
@@ -113,7 +118,7 @@ export function mirror(place, name) {
       remarks("Records that the source deleted before they were copied", status.missed),
       remarks("Stopped partitions", reasons(rows, "stopped")),
       remarks("Late writes: the source has records that the promoted topics lack", topics.flatMap((topic) => ranges(topic.name, topic.late_writes))));
-    fill(waiting, remarks("Waiting partitions", reasons(rows, "waiting")));
+    fill(waiting, remarks("Waiting partitions", reasons(rows, "waiting")), remarks("Differences that the mirror does not copy", status.differences));
     fill(notes, remarks("Notes", status.notes), remarks("Records that the reversal set aside", topics.flatMap((topic) => ranges(topic.name, topic.set_aside))));
     list.set(rows);
   }

@@ -1,0 +1,30 @@
+//! The requests about a whole cluster that travel as a mirror's: its read-only state and the export of its users.
+
+use anyhow::{Context as _, Result, anyhow};
+use ottla_client::mirror::{Inventory, Order};
+use ottla_client::{Client, ClientError};
+
+use super::explain;
+use crate::output::printable;
+
+pub(crate) async fn inventory(client: &mut Client) -> Result<Inventory> {
+    let inventory = client.inventory().await.map_err(explain)?;
+    inventory.context(
+        "the cluster does not support standbys, so it is Apache Kafka or an older ottla: check the address, or upgrade it",
+    )
+}
+
+/// Sends an order that is about no mirror, and prints the broker's notes. Such an order can safely be repeated.
+pub(crate) async fn order(client: &mut Client, order: &Order) -> Result<()> {
+    let answer = client.manage_mirror("", order).await;
+    let receipt = answer.map_err(|error| match error {
+        ClientError::Timeout { .. } | ClientError::Closed { .. } => {
+            anyhow!("{error}; the change may have taken effect, so run the command again")
+        }
+        _ => explain(error),
+    })?;
+    for note in &receipt.notes {
+        crate::say(&format!("note: {}", printable(note)));
+    }
+    Ok(())
+}

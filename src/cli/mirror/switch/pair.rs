@@ -1,0 +1,154 @@
+//! The two clusters of a switch, and the steps that every kind of mirror takes.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use ottla_client::Client;
+use ottla_client::mirror::{MirrorStatus, Order, PartitionState, Receipt};
+use ottla_metadata::mirror::MirrorState;
+
+use super::{Options, Switch};
+use crate::mirror::create::Creation;
+use crate::mirror::progress::{faults, partitions};
+use crate::mirror::promote::Promotion;
+use crate::mirror::receipt::{Action, Outcome};
+use crate::mirror::{find, repeat, send};
+use crate::output::{print, printable};
+use crate::waiting::Waiting;
+
+const CANNOT_FOLLOW: &str = "the other cluster cannot follow this one. The following error comes from that cluster, so \"here\", \
+    \"this\" and \"local\" mean the other cluster";
+pub(super) const NO_STANDBY: &str = "this cluster is active and its clients can start, but it has no working \
+    standby yet, so run the command again";
+
+pub(super) struct Pair<'a> {
+    pub(super) options: &'a Options,
+    pub(super) here: Client,
+    pub(super) there: Client,
+    /// This cluster's mirror when the command started.
+    pub(super) forward: &'a MirrorStatus,
+    /// The name of the mirror that the source gets.
+    pub(super) back: &'a str,
+    pub(super) creation: Creation,
+    /// Whether these steps were done before the command started.
+    pub(super) was_promoted: bool,
+    pub(super) was_reversed: bool,
+}
+
+impl<'a> Pair<'a> {
+    pub(super) fn empty_report(&self) -> Switch<'a> {
+        Switch {
+            mirror: &self.forward.name,
+            reverse_mirror: self.back,
+            standby: self.forward.standby,
+            dry_run: true,
+            promotion: None,
+            reversal: None,
+        }
+    }
+
+    pub(super) fn print(&self, switch: &Switch<'_>) -> Result<()> {
+        print(switch, self.options.mirror.reporting.format())
+    }
+
+    /// Runs a sync, and fails if the copy lacks something that waiting will not bring.
+    pub(super) async fn check_complete(&mut self) -> Result<()> {
+        let synced = send(&mut self.here, &self.forward.name, &Order::Sync).await?;
+        ensure!(
+            synced.missing.is_empty(),
+            "the copy is not complete, so nothing was switched. {}",
+            printable(&synced.missing.join(". "))
+        );
+        Ok(())
+    }
+
+    /// A planned switch loses no record.
+    pub(super) fn check_cuts(&self, reversal: &Outcome<'_>) -> Result<()> {
+        ensure!(
+            self.was_promoted || reversal.cuts().is_empty(),
+            "the source has late writes in topics that were promoted earlier, which \
+             `ottla mirror status` lists: delete those topics here and copy them again, or accept \
+             the loss with `ottla mirror promote` before you switch"
+        );
+        Ok(())
+    }
+
+    /// Even after a promotion, the order finishes the aborts of an interrupted one.
+    pub(super) async fn promote(&mut self, dry_run: bool) -> Result<Option<Outcome<'a>>> {
+        let promotion = Promotion {
+            mirror: &self.forward.name,
+            standby: self.forward.standby,
+            topics: Vec::new(),
+            force: false,
+            within: self.options.within,
+        };
+        let outcome = promotion.attempts(&mut self.here, dry_run).await?;
+        Ok((!self.was_promoted).then_some(outcome))
+    }
+
+    pub(super) async fn reverse(&mut self, dry_run: bool) -> Result<Option<Outcome<'a>>> {
+        if self.was_reversed {
+            return Ok(None);
+        }
+        let order = self.creation.order(dry_run, dry_run);
+        let receipt = repeat(&mut self.there, self.back, &order, self.options.within).await;
+        Ok(Some(
+            self.reversal(receipt.context(CANNOT_FOLLOW)?, dry_run),
+        ))
+    }
+
+    /// One dry run of the reversal. It may only say what it waits for.
+    pub(super) async fn probe_reversal(&mut self) -> Result<Outcome<'a>> {
+        let receipt = send(&mut self.there, self.back, &self.creation.order(true, true)).await;
+        Ok(self.reversal(receipt.context(CANNOT_FOLLOW)?, true))
+    }
+
+    const fn reversal(&self, receipt: Receipt, dry_run: bool) -> Outcome<'a> {
+        Outcome {
+            mirror: self.back,
+            standby: self.forward.standby,
+            dry_run,
+            receipt,
+            action: Action::Reverse,
+        }
+    }
+
+    pub(super) async fn await_start(&mut self) -> Result<()> {
+        await_start(&mut self.there, self.back, self.options.within).await
+    }
+}
+
+/// Finishes an interrupted reversal, and waits until every partition is being copied. A large topic may take much longer to catch up.
+async fn await_start(client: &mut Client, name: &str, within: Duration) -> Result<()> {
+    let status = find(client, name).await?;
+    ensure!(
+        status.state != MirrorState::Paused,
+        "the other cluster's mirror {name} is paused: run `ottla mirror resume` there if it should follow"
+    );
+    if partitions(&status).any(|it| it.state == PartitionState::Promoting) {
+        send(client, name, &Order::Resume).await?;
+    }
+    let mut waiting = Waiting::new(within);
+    loop {
+        let status = find(client, name).await?;
+        let is_copying = partitions(&status).all(|it| it.state == PartitionState::Mirroring);
+        if is_copying && status.sync.synced_at_ms.is_some() && faults(&status).is_none() {
+            if !status.complete {
+                crate::say(&format!(
+                    "note: the standby is catching up; `ottla mirror status {name} --wait` there waits for it"
+                ));
+            }
+            return Ok(());
+        }
+        let reason = faults(&status)
+            .into_iter()
+            .chain(status.missing.iter().cloned())
+            .collect::<Vec<_>>()
+            .join(". ");
+        ensure!(
+            partitions(&status).all(|it| it.state != PartitionState::Stopped)
+                && waiting.pause(&reason).await,
+            printable(&reason)
+        );
+    }
+}

@@ -1,0 +1,69 @@
+//! `ottla user allow-export` and `ottla user deny-export`.
+
+use std::io::{self, Write};
+
+use anyhow::Result;
+use ottla_client::mirror::Order;
+use serde::Serialize;
+
+use crate::mirror::site;
+use crate::output::{Report, print, printable};
+use crate::{Reporting, acl};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct AllowOptions {
+    /// The user that the standby's mirror logs in as; it replaces the one that was allowed before
+    #[arg(value_parser = one_principal)]
+    principal: String,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DenyOptions {
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Export {
+    export: Option<String>,
+}
+
+fn one_principal(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text == "*" || text.ends_with(":*") {
+        return Err("expected the name of one user");
+    }
+    acl::principal(text)
+}
+
+pub(super) async fn allow(options: AllowOptions) -> Result<()> {
+    set(Some(options.principal), &options.reporting).await
+}
+
+pub(super) async fn deny(options: DenyOptions) -> Result<()> {
+    set(None, &options.reporting).await
+}
+
+async fn set(export: Option<String>, reporting: &Reporting) -> Result<()> {
+    let mut client = reporting.connect.client()?;
+    // This explains a cluster that has no export better than the order's error does.
+    site::inventory(&mut client).await?;
+    let principal = export.clone();
+    site::order(&mut client, &Order::ExportUsers { principal }).await?;
+    print(&Export { export }, reporting.format())
+}
+
+pub(super) fn write_export(out: &mut dyn Write, principal: &str) -> io::Result<()> {
+    let principal = printable(principal);
+    writeln!(
+        out,
+        "{principal} may export the users with their credentials"
+    )
+}
+
+impl Report for Export {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        write_export(out, self.export.as_deref().unwrap_or("nobody"))
+    }
+}
