@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::{Range, RangeInclusive};
 
-use super::topics::{SCHEMAS, Topic, has_old_records};
+use super::topics::{ADDED_PARTITIONS, PARTITIONS, SCHEMAS, Topic, has_old_records};
 pub(super) use schemas::Listed;
 
 /// The ledger's time, which advances with each change.
@@ -28,6 +28,8 @@ pub(super) enum Fact {
     /// The registry has the schema with this number.
     Schema(usize),
     Exists(Topic),
+    /// The topic has this added partition.
+    Partition(Topic, i32),
     Compacted(Topic),
     ShortRetention(Topic),
     /// The consumer group is at least at this offset of this partition.
@@ -49,6 +51,7 @@ impl Fact {
         match self {
             Self::Record(topic, _)
             | Self::Exists(topic)
+            | Self::Partition(topic, _)
             | Self::Compacted(topic)
             | Self::ShortRetention(topic)
             | Self::Committed(topic, ..) => Some(topic),
@@ -190,6 +193,14 @@ impl Ledger {
             Some((tick, truth)) if tick <= period.start() => *truth,
             Some(_) => Truth::Maybe,
         }
+    }
+
+    /// The partitions that the topic certainly has, if it exists.
+    pub(super) fn partitions(&self, topic: Topic) -> Vec<i32> {
+        let added = ADDED_PARTITIONS
+            .into_iter()
+            .filter(|partition| self.truth(Fact::Partition(topic, *partition)) == Truth::Yes);
+        PARTITIONS.into_iter().chain(added).collect()
     }
 
     /// Whether each offset of the topic has meant the same record since that time.

@@ -14,7 +14,7 @@ use super::client::{Client, Coordinator, Producer, accepted};
 use super::ledger::{Fact, Ledger, Truth};
 use super::pause;
 use super::plan::pick;
-use super::topics::{PARTITIONS, SCRATCH, Topic};
+use super::topics::{SCRATCH, Topic};
 use crate::frames::text;
 use crate::rng::Rng;
 
@@ -101,8 +101,12 @@ impl Writer {
             .collect();
         let (node, producer) = self.begin()?;
         let mut facts = Vec::new();
-        for partition in PARTITIONS {
+        // Each batch has the sequence number 0, so the two must go to different partitions.
+        for parity in [0, 1] {
             let topic = pick(&topics, &mut self.rng).context("there is no topic")?;
+            let mut partitions = self.ledger.lock().partitions(topic);
+            partitions.retain(|partition| partition % 2 == parity);
+            let partition = pick(&partitions, &mut self.rng).context("there is no partition")?;
             facts.extend(self.write(topic, partition, Some(producer))?.1);
             pause(PAUSE_MS);
         }
@@ -132,8 +136,9 @@ impl Writer {
             return self.transact();
         }
         let topics: Vec<_> = self.topics.keys().copied().collect();
-        let place = pick(&topics, &mut self.rng).zip(pick(&PARTITIONS, &mut self.rng));
-        let (topic, partition) = place.context("there is no topic")?;
+        let topic = pick(&topics, &mut self.rng).context("there is no topic")?;
+        let partitions = self.ledger.lock().partitions(topic);
+        let partition = pick(&partitions, &mut self.rng).context("there is no partition")?;
         self.write(topic, partition, None).map(drop)
     }
 }

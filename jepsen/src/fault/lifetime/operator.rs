@@ -223,6 +223,7 @@ impl<'a> Operator<'a> {
             Kind::ChangeCompaction => self.change_compaction(),
             Kind::EraseKeys => self.erase_keys(),
             Kind::TierTopic => self.tier_topic(),
+            Kind::AddPartition => self.add_any_partition(),
             Kind::Trim => self.trim(),
             Kind::DeleteTopic => self.delete_any_topic(),
             Kind::RecreateTopic => self.recreate_topic(),

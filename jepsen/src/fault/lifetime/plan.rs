@@ -96,6 +96,7 @@ pub(super) enum Kind {
     ChangeCompaction,
     EraseKeys,
     TierTopic,
+    AddPartition,
     Trim,
     DeleteTopic,
     RecreateTopic,

@@ -2,7 +2,10 @@
 
 use super::plan::Feature;
 
+/// The partitions with which each topic is created.
 pub(super) const PARTITIONS: [i32; 2] = [0, 1];
+/// The partitions that the operator may add.
+pub(super) const ADDED_PARTITIONS: [i32; 2] = [2, 3];
 pub(super) const PROFILES: &str = "profiles";
 /// The topic of the share group.
 pub(super) const JOBS: &str = "jobs";

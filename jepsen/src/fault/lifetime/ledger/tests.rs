@@ -180,3 +180,19 @@ fn a_group_need_not_have_read_a_value_that_compaction_may_remove() {
     ledger.set(Fact::Compacted(TOPIC), Truth::Maybe);
     assert_eq!(offsets(&ledger), [1, 2]);
 }
+
+#[test]
+fn an_added_partition_stays_until_its_topic_goes() {
+    let added = Fact::Partition(TOPIC, 2);
+    let mut ledger = Ledger::default();
+    ledger.set(added, Truth::Maybe);
+    assert_eq!(ledger.partitions(TOPIC), [0, 1]);
+    ledger.set(added, Truth::Yes);
+    assert_eq!(ledger.partitions(TOPIC), [0, 1, 2]);
+    assert_eq!(
+        ledger.judge_fact(added, false).unwrap_err().rule,
+        Rule::MetadataLost
+    );
+    ledger.delete(TOPIC);
+    assert_eq!(ledger.partitions(TOPIC), [0, 1]);
+}

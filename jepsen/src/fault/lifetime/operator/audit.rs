@@ -5,11 +5,11 @@ use anyhow::{Context as _, Result, ensure};
 use super::faults::Faults;
 use super::{Operator, PATIENCE};
 use crate::fault::lifetime::client::OpenTransaction;
-use crate::fault::lifetime::command::{items, string};
+use crate::fault::lifetime::command::{items, number, string};
 use crate::fault::lifetime::ledger::{Fact, Finding, Log, Rule, Truth};
 use crate::fault::lifetime::plan::{Feature, Kind};
 use crate::fault::lifetime::readers::position;
-use crate::fault::lifetime::topics::{JOBS, PARTITIONS, SHORT_RETENTION_MS, Topic, names};
+use crate::fault::lifetime::topics::{ADDED_PARTITIONS, JOBS, SHORT_RETENTION_MS, Topic, names};
 use crate::fault::lifetime::{Deadline, pause, retry};
 
 /// A cluster may call itself healthy for at most so many seconds while a partition does not work.
@@ -86,9 +86,15 @@ impl Operator<'_> {
     }
 
     fn partitions(&self) -> Vec<(Topic, i32)> {
+        let ledger = self.ledger();
         self.topics
             .keys()
-            .flat_map(|topic| PARTITIONS.map(|partition| (*topic, partition)))
+            .flat_map(|topic| {
+                ledger
+                    .partitions(topic)
+                    .into_iter()
+                    .map(|partition| (*topic, partition))
+            })
             .collect()
     }
 
@@ -144,6 +150,11 @@ impl Operator<'_> {
             let found = items(&described["topics"]).find(|one| one["name"] == topic);
             facts.push((Fact::Exists(topic), found.is_some()));
             if let Some(found) = found {
+                let count: i32 = number(&found["partition_count"])?;
+                facts.extend(
+                    ADDED_PARTITIONS
+                        .map(|partition| (Fact::Partition(topic, partition), partition < count)),
+                );
                 let setting = |key: &str| {
                     items(&found["configs"])
                         .find(|one| one["key"] == key)

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::access::{PROPERTIES, READERS, revocation};
 use super::schemas::named_ids;
 use super::{Operator, PATIENCE};
-use crate::fault::lifetime::command::items;
+use crate::fault::lifetime::command::{items, number};
 use crate::fault::lifetime::ledger::{Entry, Fact, Listed, Rule, Tick, Truth};
 use crate::fault::lifetime::plan::Feature;
 use crate::fault::lifetime::retry;
@@ -271,6 +271,7 @@ impl Operator<'_> {
             if self.has_registry() && failover.lost_schemas.is_none() {
                 self.delete_standby_schemas()?;
             }
+            self.add_lost_partitions()?;
             let receipt = if self.knows("mirror switch")? && self.rng.chance(60) {
                 self.insist(self.active, &self.mirror_switch())?["reversal"].take()
             } else {
@@ -283,6 +284,21 @@ impl Operator<'_> {
             self.build_standby()?;
         }
         self.audit().map(|()| true)
+    }
+
+    /// A reversal refuses a topic that has more partitions on the returned site, and the manual says to add them on the active one.
+    fn add_lost_partitions(&self) -> Result<()> {
+        let returned = self.insist(self.standby(), "topic describe --summary")?;
+        for &topic in self.topics.keys() {
+            let Some(old) = topic_in(&returned, topic) else {
+                continue;
+            };
+            let present = self.ledger().partitions(topic).len();
+            for _ in present..number(&old["partition_count"])? {
+                self.add_partition(topic)?;
+            }
+        }
+        Ok(())
     }
 
     fn create_reversed(&self) -> Result<Value> {

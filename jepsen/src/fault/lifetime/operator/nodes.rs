@@ -9,7 +9,7 @@ use super::Operator;
 use crate::fault::lifetime::command::{each, items, string};
 use crate::fault::lifetime::ledger::{Fact, Rule, Truth};
 use crate::fault::lifetime::plan::Feature;
-use crate::fault::lifetime::topics::{self, PARTITIONS, SCHEMAS, SCRATCH};
+use crate::fault::lifetime::topics::{self, SCHEMAS, SCRATCH};
 
 impl Operator<'_> {
     /// Moves a topic's replicas to other nodes and directories, and does not wait for them.
@@ -18,15 +18,19 @@ impl Operator<'_> {
             return Ok(false);
         };
         let dirs = self.cluster.data_dirs();
-        let partitions = PARTITIONS.map(|partition| {
+        let indexes = self.ledger().partitions(topic);
+        let mut partitions = Vec::new();
+        for partition in indexes {
             let mut replicas = self.nodes(self.active);
             replicas.sort_by_cached_key(|_| self.rng.next_u64());
             replicas.truncate(if topic == SCRATCH { 1 } else { 3 });
             let mut log_dirs = Vec::new();
-for node in &replicas { let dir = dirs[node].get(self.rng.index(4));
-log_dirs.push(dir.map_or_else(|| "any".into(), |dir| dir.to_string_lossy())); }
-            json!({"topic": topic, "partition": partition, "replicas": replicas, "log_dirs": log_dirs})
-        });
+            for node in &replicas {
+                let dir = dirs[node].get(self.rng.index(4));
+                log_dirs.push(dir.map_or_else(|| "any".into(), |dir| dir.to_string_lossy()));
+            }
+            partitions.push(json!({"topic": topic, "partition": partition, "replicas": replicas, "log_dirs": log_dirs}));
+        }
         let plan = json!({"version": 1, "partitions": partitions}).to_string();
         self.shell.note(&plan);
         fs::write(self.shell.dir.join("move.json"), plan)?;

@@ -1,4 +1,4 @@
-//! The actions on topics: their settings, trims, deletions and restorations.
+//! The actions on topics: their settings, partitions, trims, deletions and restorations.
 
 use anyhow::{Context as _, Result};
 
@@ -8,7 +8,8 @@ use crate::fault::lifetime::ledger::{Fact, Rule, Truth};
 use crate::fault::lifetime::plan::{Feature, pick};
 use crate::fault::lifetime::readers::QUEUE;
 use crate::fault::lifetime::topics::{
-    ALL, JOBS, PARTITIONS, PROFILES, SCRATCH, SHORT_RETENTION_MS, TIERED, Topic, has_old_records,
+    ADDED_PARTITIONS, ALL, JOBS, PARTITIONS, PROFILES, SCRATCH, SHORT_RETENTION_MS, TIERED, Topic,
+    has_old_records,
 };
 use crate::fault::lifetime::{pause, retry};
 
@@ -133,11 +134,33 @@ impl Operator<'_> {
         self.attempt(&format!("topic alter {topic} {}", each("--set", TIERED)))
     }
 
+    pub(super) fn add_any_partition(&mut self) -> Result<bool> {
+        let Some(topic) = self.any_topic(|_| true) else {
+            return Ok(false);
+        };
+        self.add_partition(topic)
+    }
+
+    pub(super) fn add_partition(&self, topic: Topic) -> Result<bool> {
+        let present = self.ledger().partitions(topic);
+        let Some(next) = ADDED_PARTITIONS
+            .into_iter()
+            .find(|one| !present.contains(one))
+        else {
+            return Ok(false);
+        };
+        self.change(
+            &[(Fact::Partition(topic, next), true)],
+            &[format!("topic alter {topic} --partitions {}", next + 1)],
+        )
+    }
+
     pub(super) fn trim(&mut self) -> Result<bool> {
         let Some(topic) = self.any_topic(|topic| topic != PROFILES) else {
             return Ok(false);
         };
-        let partition = self.pick(&PARTITIONS)?;
+        let partitions = self.ledger().partitions(topic);
+        let partition = self.pick(&partitions)?;
         let ledger = self.ledger();
         let readable = ledger
             .entries_of(topic, partition)
@@ -177,8 +200,9 @@ impl Operator<'_> {
     pub(super) fn delete_topic(&mut self, topic: Topic) -> Result<bool> {
         // A change that has timed out could still reach a later topic of this name.
         if [Fact::Compacted(topic), Fact::ShortRetention(topic)]
-            .iter()
-            .any(|fact| self.ledger().truth(*fact) == Truth::Maybe)
+            .into_iter()
+            .chain(ADDED_PARTITIONS.map(|partition| Fact::Partition(topic, partition)))
+            .any(|fact| self.ledger().truth(fact) == Truth::Maybe)
         {
             return Ok(false);
         }
