@@ -8,6 +8,7 @@
 mod schemas;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -15,6 +16,7 @@ use std::ops::{Range, RangeInclusive};
 
 use super::topics::{ADDED_PARTITIONS, PARTITIONS, SCHEMAS, Topic, has_old_records};
 pub(super) use schemas::Listed;
+use transactions::Transaction;
 
 /// The ledger's time, which advances with each change.
 pub(super) type Tick = u64;
@@ -80,6 +82,7 @@ pub(super) enum Rule {
     RecordLost,
     RecordChanged,
     RecordSkipped,
+    TransactionSplit,
     SchemaLost,
     SchemaChanged,
     SchemaIdReused,
@@ -152,6 +155,8 @@ pub(super) struct Ledger {
     entries: Vec<Entry>,
     /// The id of each schema that was sent, once it has been acknowledged or listed.
     schema_ids: Vec<Option<i32>>,
+    /// The transactions whose commit was requested, and that nothing has been allowed to split.
+    transactions: Vec<Transaction>,
     /// The topics of which a fault may have destroyed every copy.
     pub(super) endangered: BTreeSet<Topic>,
     /// The end of the last audit, when all replicas had everything.
@@ -263,6 +268,8 @@ impl Ledger {
 
     pub(super) fn delete(&mut self, topic: Topic) {
         self.rewind(&(0..=0), |fact| fact.topic() == Some(topic));
+        // A restore of this topic alone may bring the records back without the rest of their transactions.
+        self.detach(|entry| entry.topic == topic);
     }
 
     /// Books a trim. `left` is `No` if the command has succeeded, and `Maybe` if its outcome is unknown.
@@ -283,6 +290,11 @@ impl Ledger {
         for fact in facts {
             self.set(fact, left);
         }
+        self.detach(|entry| {
+            entry.topic == topic
+                && entry.partition == partition
+                && entry.offset.is_some_and(|offset| offsets.contains(&offset))
+        });
     }
 
     /// The product has named these offsets as lost. That excuses them only after a fault that permits the loss.

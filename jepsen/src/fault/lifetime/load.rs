@@ -11,7 +11,7 @@ use ottla_platform::sync::Mutex;
 use uuid::Uuid;
 
 use super::client::{Client, Coordinator, Producer, accepted};
-use super::ledger::{Fact, Ledger, Truth};
+use super::ledger::{Ledger, RecordId};
 use super::pause;
 use super::plan::pick;
 use super::topics::{SCRATCH, Topic};
@@ -31,13 +31,13 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Writes one batch, and returns the offset after it and the facts of its records.
+    /// Writes one batch, and returns the offset after it and the ids of its records.
     pub(super) fn write(
         &mut self,
         topic: Topic,
         partition: i32,
         producer: Option<Producer>,
-    ) -> Result<(i64, Vec<Fact>)> {
+    ) -> Result<(i64, Vec<RecordId>)> {
         let id = *self.topics.get(topic).context("the topic does not exist")?;
         self.client.with_leader(topic, partition, |client, node| {
             let mut ledger = self.ledger.lock();
@@ -60,13 +60,7 @@ impl Writer {
                 self.ledger.lock().acknowledge(record.id, offset);
                 offset += 1;
             }
-            Ok((
-                offset,
-                records
-                    .iter()
-                    .map(|record| Fact::Record(topic, record.id))
-                    .collect(),
-            ))
+            Ok((offset, records.iter().map(|record| record.id).collect()))
         })
     }
 
@@ -100,34 +94,32 @@ impl Writer {
             .filter(|topic| *topic != SCRATCH)
             .collect();
         let (node, producer) = self.begin()?;
-        let mut facts = Vec::new();
+        let mut records = Vec::new();
         // Each batch has the sequence number 0, so the two must go to different partitions.
         for parity in [0, 1] {
             let topic = pick(&topics, &mut self.rng).context("there is no topic")?;
             let mut partitions = self.ledger.lock().partitions(topic);
             partitions.retain(|partition| partition % 2 == parity);
             let partition = pick(&partitions, &mut self.rng).context("there is no partition")?;
-            facts.extend(self.write(topic, partition, Some(producer))?.1);
+            records.extend(self.write(topic, partition, Some(producer))?.1);
             pause(PAUSE_MS);
         }
         if self.rng.chance(15) {
             return Ok(());
         }
         let commits = self.rng.chance(70);
-        let book = |truth| {
-            facts
-                .iter()
-                .filter(|_| commits)
-                .for_each(|fact| self.ledger.lock().set(*fact, truth));
-        };
         let request = EndTxnRequest::default()
             .with_transactional_id(text(producer.0).into())
             .with_producer_id(producer.1.into())
             .with_producer_epoch(producer.2)
             .with_committed(commits);
-        book(Truth::Maybe);
+        if commits {
+            self.ledger.lock().send_commit(producer.1, &records);
+        }
         accepted(self.client.call(node, 5, &request)?.error_code)?;
-        book(Truth::Yes);
+        if commits {
+            self.ledger.lock().acknowledge_commit(&records);
+        }
         Ok(())
     }
 

@@ -61,6 +61,7 @@ impl Operator<'_> {
             }
             logs.push(log);
         }
+        self.ledger().judge_transactions(&logs)?;
         if self.has_registry() {
             self.audit_schemas().map_err(as_finding)?;
         }

@@ -231,6 +231,10 @@ impl Operator<'_> {
             !copied.contains(&fact) && !matches!(fact, Fact::OpensLogin { .. })
         });
 
+        ledger.allow_splits(synced_at, |producer| {
+            items(&receipt["split_transactions"]).any(|one| one["producer_id"] == producer)
+        });
+
         let is_unsure = |fact| ledger.truth(fact) == Truth::Maybe;
         let topics = names()
             .filter(|topic| is_unsure(Fact::Exists(topic)) && topic_in(&receipt, topic).is_none());

@@ -128,6 +128,8 @@ impl Operator<'_> {
         let audited_at = self.ledger().audited_at;
         let period = audited_at..=self.ledger().now();
         self.ledger().rewind(&period, |_| true);
+        // The survivor's replicas may be behind by different amounts, as the manual warns.
+        self.ledger().allow_splits(audited_at, |_| true);
         self.ledger().endangered.insert(SCRATCH);
         self.recover_on(survivor)?;
         self.audit().map(|()| true)
