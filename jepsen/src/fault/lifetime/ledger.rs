@@ -40,9 +40,10 @@ pub(super) enum Fact {
         user: &'static str,
         topic: Topic,
     },
-    /// Mirrors do not copy passwords, so this fact belongs to one cluster.
+    /// A mirror copies no passwords without TLS, so this fact belongs to one cluster.
     OpensLogin {
         site: usize,
+        user: &'static str,
         password: &'static str,
     },
 }
@@ -263,6 +264,25 @@ impl Ledger {
             self.set(fact, self.during(fact, period));
             self.rewound_at
                 .extend(fact.topic().map(|topic| (topic, self.now)));
+        }
+    }
+
+    /// Expects at a promoted site the logins that its source had during the whole period.
+    pub(super) fn expect_logins(&mut self, promoted: usize, period: &RangeInclusive<Tick>) {
+        let facts: Vec<_> = self.facts.keys().copied().collect();
+        for fact in facts {
+            let Fact::OpensLogin { user, password, .. } = fact else {
+                continue;
+            };
+            let at = |site| Fact::OpensLogin {
+                site,
+                user,
+                password,
+            };
+            let truth = self.during(at(1 - promoted), period);
+            if truth != Truth::Maybe {
+                self.set(at(promoted), truth);
+            }
         }
     }
 

@@ -6,6 +6,7 @@ mod access;
 mod audit;
 mod backups;
 mod cures;
+mod differences;
 mod faults;
 mod mirrors;
 mod nodes;
@@ -239,6 +240,7 @@ impl<'a> Operator<'a> {
             Kind::Upgrade => self.upgrade(),
             Kind::ChangeAcls => self.change_acls(),
             Kind::ChangeUser => self.change_user(),
+            Kind::DeleteUser => self.delete_user(),
             Kind::BackUp => self.back_up(),
             Kind::Sweep => self.attempt("remote sweep --yes"),
             Kind::RestoreTopic => self.restore_topic(),

@@ -109,6 +109,7 @@ pub(super) enum Kind {
     Upgrade,
     ChangeAcls,
     ChangeUser,
+    DeleteUser,
     BackUp,
     Sweep,
     RestoreTopic,
@@ -177,7 +178,7 @@ impl Kind {
             Self::ChangeCompaction | Self::EraseKeys => &[Feature::Compaction],
             Self::TierTopic => &[Feature::Tiering],
             Self::Upgrade => &[Feature::OlderRelease],
-            Self::ChangeAcls | Self::ChangeUser => &[Feature::Acls],
+            Self::ChangeAcls | Self::ChangeUser | Self::DeleteUser => &[Feature::Acls],
             Self::BackUp | Self::RestoreTopic | Self::RestoreCluster => &[Feature::Backups],
             Self::StandbyCrash
             | Self::PauseMirror

@@ -196,3 +196,34 @@ fn an_added_partition_stays_until_its_topic_goes() {
     ledger.delete(TOPIC);
     assert_eq!(ledger.partitions(TOPIC), [0, 1]);
 }
+
+#[test]
+fn a_promoted_site_has_the_logins_that_its_source_has_had_since_the_last_audit() {
+    let login = |site, password| Fact::OpensLogin {
+        site,
+        user: "guest",
+        password,
+    };
+    let mut ledger = Ledger::default();
+    ledger.set(login(0, "old"), Truth::Yes);
+    ledger.set(login(1, "old"), Truth::Yes);
+    let before_the_change = ledger.now();
+    ledger.set(login(0, "old"), Truth::No);
+    ledger.set(login(0, "new"), Truth::Yes);
+    let after_the_change = ledger.now();
+    let verdicts = |ledger: &Ledger| {
+        [("old", true), ("new", false)].map(|(password, opens)| {
+            ledger
+                .judge_fact(login(1, password), opens)
+                .err()
+                .map(|finding| finding.rule)
+        })
+    };
+    ledger.expect_logins(1, &(before_the_change..=ledger.now()));
+    assert_eq!(verdicts(&ledger), [None, None]);
+    ledger.expect_logins(1, &(after_the_change..=ledger.now()));
+    assert_eq!(
+        verdicts(&ledger),
+        [Some(Rule::AccessWidened), Some(Rule::MetadataLost)]
+    );
+}

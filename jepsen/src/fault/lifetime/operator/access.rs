@@ -21,11 +21,19 @@ pub(super) const ADMIN: Login = ("admin", "admin.password");
 /// The users whose ACLs change.
 pub(super) const READERS: [&str; 2] = ["analyst", "auditor"];
 /// The user whose password changes, and who is sometimes deleted.
-const GUEST: &str = "guest";
+pub(super) const GUEST: &str = "guest";
 const PASSWORDS: [&str; 2] = ["first.password", "second.password"];
 const SECRET: &str = "the-shared-secret-of-the-cluster.secret";
 /// The file with the administrator's login for mirrors.
 pub(super) const PROPERTIES: &str = "admin.properties";
+
+const fn login(site: usize, password: &'static str) -> Fact {
+    Fact::OpensLogin {
+        site,
+        user: GUEST,
+        password,
+    }
+}
 
 impl Operator<'_> {
     pub(super) fn write_secrets(&self) -> Result<()> {
@@ -80,10 +88,8 @@ impl Operator<'_> {
                 )?;
             }
             for password in PASSWORDS {
-                self.ledger().set(
-                    Fact::OpensLogin { site, password },
-                    (password == PASSWORDS[0]).into(),
-                );
+                self.ledger()
+                    .set(login(site, password), (password == PASSWORDS[0]).into());
             }
         }
         Ok(())
@@ -146,25 +152,59 @@ impl Operator<'_> {
         self.change(&facts, &commands)
     }
 
-    pub(super) fn change_user(&mut self) -> Result<bool> {
-        let fact = |password| Fact::OpensLogin {
-            site: self.active,
-            password,
-        };
-        let old = PASSWORDS
+    /// The password that certainly opens the guest's login on the active site.
+    fn guest_password(&self) -> Option<&'static str> {
+        PASSWORDS
             .into_iter()
-            .find(|password| self.ledger().truth(fact(password)) == Truth::Yes);
+            .find(|password| self.ledger().truth(login(self.active, password)) == Truth::Yes)
+    }
+
+    /// Creates the guest, changes the password, or deletes the guest.
+    pub(super) fn change_user(&mut self) -> Result<bool> {
+        let old = self.guest_password();
+        if old.is_some() && self.rng.chance(50) {
+            return self.delete_user();
+        }
         let new = PASSWORDS[usize::from(old == Some(PASSWORDS[0]))];
-        let deletes = old.is_some() && self.rng.chance(50);
         let command = match old {
             None => format!("user create {GUEST} --new-password-file {new}"),
-            Some(_) if deletes => format!("user delete {GUEST} --yes"),
             Some(_) => format!("user passwd {GUEST} --new-password-file {new}"),
         };
         self.change(
-            &PASSWORDS.map(|password| (fact(password), password == new && !deletes)),
+            &PASSWORDS.map(|password| (login(self.active, password), password == new)),
             &[command],
         )
+    }
+
+    pub(super) fn delete_user(&self) -> Result<bool> {
+        if self.guest_password().is_none() {
+            return Ok(false);
+        }
+        self.change(
+            &PASSWORDS.map(|password| (login(self.active, password), false)),
+            &[format!("user delete {GUEST} --yes")],
+        )
+    }
+
+    /// Gives the guest on the standby the password that it has on the active site, or deletes it.
+    pub(super) fn repeat_guest_on_standby(&self) -> Result<()> {
+        if !self.plan.has(Feature::Acls) {
+            return Ok(());
+        }
+        let site = self.standby();
+        let wanted = self.guest_password();
+        self.insist(site, &format!("user delete {GUEST} --if-exists --yes"))?;
+        if let Some(password) = wanted {
+            self.insist(
+                site,
+                &format!("user create {GUEST} --if-not-exists --new-password-file {password}"),
+            )?;
+        }
+        for password in PASSWORDS {
+            self.ledger()
+                .set(login(site, password), (wanted == Some(password)).into());
+        }
+        Ok(())
     }
 
     /// Tries each password, and tries to read each topic as each user, on every node.
@@ -185,7 +225,7 @@ impl Operator<'_> {
                     }
                     other => other.map(|_| true)?,
                 };
-                facts.push((Fact::OpensLogin { site, password }, opens));
+                facts.push((login(site, password), opens));
             }
             for user in READERS {
                 let mut client = self.client_as(site, (user, PASSWORDS[0]));

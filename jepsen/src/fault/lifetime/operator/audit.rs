@@ -1,8 +1,11 @@
 //! An audit ends the faults, applies the cures, and shows the ledger everything that clients can see on both sites.
 
 use anyhow::{Context as _, Result, ensure};
+use ottla::clock;
 
+use super::differences::Named;
 use super::faults::Faults;
+use super::mirrors::MIRROR;
 use super::{Operator, PATIENCE};
 use crate::fault::lifetime::client::OpenTransaction;
 use crate::fault::lifetime::command::{items, number, string};
@@ -187,6 +190,7 @@ impl Operator<'_> {
     fn audit_standby(&mut self, logs: &[Log]) -> Result<()> {
         let site = self.standby();
         let mut client = self.client(site);
+        let began_ms = clock::wall().as_millis();
         let agreed = retry(PATIENCE, || {
             self.follow_mirror_advice(site)?;
             self.cure(site)?;
@@ -202,17 +206,20 @@ impl Operator<'_> {
             if self.has_registry() {
                 self.check_standby_schemas()?;
             }
-            self.ottla(
-                site,
-                &format!(
-                    "mirror status {} --wait --within 5s",
-                    super::mirrors::MIRROR
-                ),
-            )?
-            .ok()
-            .map(drop)
+            let status = self
+                .ottla(site, &format!("mirror status {MIRROR} --wait --within 5s"))?
+                .ok()?;
+            let synced_at_ms: i64 = number(&status["mirrors"][0]["synced_at_ms"])?;
+            ensure!(
+                synced_at_ms > began_ms,
+                "no sync has begun since the audit of the active site"
+            );
+            Ok(status)
         });
-        agreed.map_err(as_finding)
+        let status = agreed.map_err(as_finding)?;
+        self.mirror.named = Named::default();
+        self.mirror.named.read(&status);
+        Ok(())
     }
 
     /// While the faults last, each partition must soon work again, or `cluster health` must say that something is wrong.

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::access::{PROPERTIES, READERS, revocation};
+use super::differences::Named;
 use super::schemas::named_ids;
 use super::{Operator, PATIENCE};
 use crate::fault::lifetime::command::{items, number};
@@ -22,6 +23,8 @@ pub(super) struct Mirror {
     state: State,
     /// The last time at which an audit has found everything on the standby.
     pub(super) synced_at: Tick,
+    /// What the status named at that time. A standby that has lost its source may no longer be able to name it.
+    pub(super) named: Named,
 }
 
 #[derive(Debug, Default)]
@@ -99,6 +102,7 @@ impl Operator<'_> {
 
     pub(super) fn build_standby(&mut self) -> Result<()> {
         self.found(self.standby())?;
+        self.repeat_guest_on_standby()?;
         self.insist(self.standby(), &self.mirror_creation())?;
         self.mirror.state = State::Following;
         Ok(())
@@ -171,8 +175,11 @@ impl Operator<'_> {
         };
         self.end_transaction()?;
         self.cure(self.standby())?;
+        let mut named = Named::default();
         let promoted = retry(PATIENCE, || {
-            self.ottla(self.standby(), &command)?.ok().or_else(|error| {
+            let reply = self.ottla(self.standby(), &command)?;
+            named.read(&reply.json);
+            reply.ok().or_else(|error| {
                 self.follow_mirror_advice(self.standby())?;
                 Err(error)
             })
@@ -180,6 +187,8 @@ impl Operator<'_> {
         promoted.map_err(|error| Rule::NotCured.broken(error))?;
         self.active = self.standby();
         self.kept.clear();
+        let now = self.ledger().now();
+        self.accept_differences(&named, &(now..=now));
         if !is_one_command {
             self.create_reversed()?;
         }
@@ -246,6 +255,9 @@ impl Operator<'_> {
             .chain(users.map(revocation))
             .collect();
         drop(ledger);
+        let mut named = self.mirror.named.clone();
+        named.read(&receipt);
+        self.accept_differences(&named, &period);
 
         self.audit()?;
         due.retain(|entry| self.ledger().truth(entry.fact()) != Truth::Yes);
@@ -276,6 +288,7 @@ impl Operator<'_> {
                 self.delete_standby_schemas()?;
             }
             self.add_lost_partitions()?;
+            self.repeat_guest_on_standby()?;
             let receipt = if self.knows("mirror switch")? && self.rng.chance(60) {
                 self.insist(self.active, &self.mirror_switch())?["reversal"].take()
             } else {
