@@ -5,6 +5,7 @@
 //! forced promotion all take a cluster back to some moment within a known period, so one rule covers them: a fact that was the same
 //! during the whole period has that value again, and every other fact is uncertain until the next audit has seen it.
 
+mod jobs;
 mod schemas;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,8 @@ pub(super) enum Fact {
     ShortRetention(Topic),
     /// The consumer group is at least at this offset of this partition.
     Committed(Topic, i32, i64),
+    /// A worker of the queue has accepted this record.
+    Finished(Topic, RecordId),
     MayRead {
         user: &'static str,
         topic: Topic,
@@ -57,7 +60,8 @@ impl Fact {
             | Self::Partition(topic, _)
             | Self::Compacted(topic)
             | Self::ShortRetention(topic)
-            | Self::Committed(topic, ..) => Some(topic),
+            | Self::Committed(topic, ..)
+            | Self::Finished(topic, _) => Some(topic),
             Self::Schema(_) => Some(SCHEMAS),
             Self::MayRead { .. } | Self::OpensLogin { .. } => None,
         }
@@ -83,6 +87,7 @@ pub(super) enum Rule {
     RecordLost,
     RecordChanged,
     RecordSkipped,
+    JobRepeated,
     TransactionSplit,
     SchemaLost,
     SchemaChanged,

@@ -1,6 +1,10 @@
 //! A consumer group and a share group that catch up at each audit. Neither may skip a record, whatever has happened in between.
+//!
+//! The worker leaves one job of each partition open until the next audit. The finished jobs then lie beyond the group's start offset,
+//! where only the exact state of the queue keeps them from being delivered again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use anyhow::{Context as _, Result, ensure};
 use kafka_protocol::messages::offset_commit_request::{
@@ -29,6 +33,7 @@ const GROUP: &str = "billing";
 pub(super) const QUEUE: &str = "workers";
 const MEMBER: &str = "worker";
 const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
 /// The epochs with which a member joins its group or opens a session, and with which it ends them.
 const OPEN: i32 = 0;
 const CLOSE: i32 = -1;
@@ -36,7 +41,10 @@ const CLOSE: i32 = -1;
 #[derive(Debug, Default)]
 pub(super) struct Readers {
     consumed: BTreeSet<RecordId>,
-    finished_jobs: BTreeSet<RecordId>,
+    /// The jobs that the worker has ever tried to accept. The queue need not deliver them again.
+    accepted_jobs: BTreeSet<RecordId>,
+    /// Each job is released at most once, so that it never reaches the limit of deliveries.
+    released_jobs: BTreeSet<RecordId>,
 }
 
 impl Readers {
@@ -81,31 +89,58 @@ impl Readers {
     pub(super) fn work(
         &mut self,
         client: &mut Client,
-        ledger: &Ledger,
+        ledger: &mut Ledger,
         log: &Log,
         topic_id: Uuid,
     ) -> Result<()> {
-        let mut jobs = BTreeSet::new();
-        let worked =
-            retry(PATIENCE, || {
-                heartbeat(client, log.topic, OPEN)?;
-                while let Some(open) = log.records.iter().find(|(_, job)| {
-                    !jobs.contains(&job.id) && !self.finished_jobs.contains(&job.id)
-                }) {
-                    let taken = client.with_leader(log.topic, log.partition, |client, node| {
-                        take_jobs(client, node, topic_id, log.partition, &mut jobs)
-                    });
-                    taken.with_context(|| format!("the queue does not deliver {open:?}"))?;
-                }
-                heartbeat(client, log.topic, CLOSE)
-            });
-        for id in &jobs {
-            ledger
-                .judge_fact(Fact::Record(log.topic, *id), true)
-                .context("the queue has delivered a deleted or aborted job")?;
-        }
-        self.finished_jobs.extend(jobs);
+        let mut due: BTreeSet<_> = log.records.iter().map(|(_, job)| job.id).collect();
+        due.retain(|id| !self.accepted_jobs.contains(id));
+        let mut verdict = Ok(());
+        let worked = retry(PATIENCE, || {
+            heartbeat(client, log.topic, OPEN)?;
+            while let Some(open) = due.first().copied() {
+                let taken = client.with_leader(log.topic, log.partition, |client, node| {
+                    let delivery = Delivery::fetch(client, node, topic_id, log.partition)?;
+                    verdict = delivery
+                        .jobs
+                        .values()
+                        .try_for_each(|id| ledger.judge_delivery(*id));
+                    // A second attempt would not see the wrong delivery again.
+                    if verdict.is_err() {
+                        due.clear();
+                        return Ok(());
+                    }
+                    due.retain(|id| !delivery.jobs.values().any(|job| job == id));
+                    self.finish(client, ledger, &delivery)
+                });
+                taken.with_context(|| {
+                    format!("the queue does not deliver {:?}", ledger.entries()[open])
+                })?;
+            }
+            heartbeat(client, log.topic, CLOSE)
+        });
+        verdict?;
         Ok(worked.map_err(|error| Rule::RecordSkipped.broken(error))?)
+    }
+
+    /// Releases the first job that the worker has not had before, and accepts the others.
+    fn finish(
+        &mut self,
+        client: &mut Client,
+        ledger: &mut Ledger,
+        delivery: &Delivery,
+    ) -> Result<()> {
+        let is_new =
+            |id: &RecordId| !self.accepted_jobs.contains(id) && !self.released_jobs.contains(id);
+        let released = delivery.jobs.values().copied().find(is_new);
+        let mut finished: Vec<_> = delivery.jobs.values().copied().collect();
+        finished.retain(|id| Some(*id) != released);
+        self.released_jobs.extend(released);
+        self.accepted_jobs.extend(&finished);
+        ledger.finish_jobs(&finished, Truth::Maybe);
+        delivery.acknowledge(client, released)?;
+        ledger.finish_jobs(&finished, Truth::Yes);
+        Ok(())
     }
 }
 
@@ -148,63 +183,87 @@ fn heartbeat(client: &mut Client, topic: Topic, epoch: i32) -> Result<()> {
     accepted(client.call(node, 1, &request)?.error_code)
 }
 
-/// Opens a session, accepts the jobs of one fetch, and closes the session.
-fn take_jobs(
-    client: &mut Client,
+/// The answer to one fetch of the worker.
+struct Delivery {
     node: i32,
     topic_id: Uuid,
     partition: i32,
-    jobs: &mut BTreeSet<RecordId>,
-) -> Result<()> {
-    let wanted = FetchPartition::default().with_partition_index(partition);
-    let request = ShareFetchRequest::default()
-        .with_group_id(Some(text(QUEUE).into()))
-        .with_member_id(Some(text(MEMBER)))
-        .with_share_session_epoch(OPEN)
-        .with_max_wait_ms(500)
-        .with_min_bytes(1)
-        .with_max_records(500)
-        .with_batch_size(500)
-        .with_topics(vec![
-            FetchTopic::default()
-                .with_topic_id(topic_id)
-                .with_partitions(vec![wanted]),
-        ]);
-    let response = client.call(node, 1, &request)?;
-    accepted(response.error_code)?;
-    let data = only(only(response.responses)?.partitions)?;
-    accepted(data.error_code)?;
-    let acquired = data.acquired_records;
-    ensure!(!acquired.is_empty(), "the worker gets no jobs");
-    for batch in RecordBatchDecoder::decode_all(&mut data.records.unwrap_or_default())? {
-        for record in batch.records.iter().filter(|record| !record.control) {
-            if acquired
-                .iter()
-                .any(|run| (run.first_offset..=run.last_offset).contains(&record.offset))
-            {
-                jobs.insert(parse(record)?.id);
+    /// The offsets that the worker has acquired. Some of them may have no job.
+    acquired: Vec<RangeInclusive<i64>>,
+    /// The job at each offset.
+    jobs: BTreeMap<i64, RecordId>,
+}
+
+impl Delivery {
+    /// Opens a session, and fetches once.
+    fn fetch(client: &mut Client, node: i32, topic_id: Uuid, partition: i32) -> Result<Self> {
+        let wanted = FetchPartition::default().with_partition_index(partition);
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(text(QUEUE).into()))
+            .with_member_id(Some(text(MEMBER)))
+            .with_share_session_epoch(OPEN)
+            .with_max_wait_ms(500)
+            .with_min_bytes(1)
+            .with_max_records(500)
+            .with_batch_size(500)
+            .with_topics(vec![
+                FetchTopic::default()
+                    .with_topic_id(topic_id)
+                    .with_partitions(vec![wanted]),
+            ]);
+        let response = client.call(node, 1, &request)?;
+        accepted(response.error_code)?;
+        let data = only(only(response.responses)?.partitions)?;
+        accepted(data.error_code)?;
+        let runs = data.acquired_records.iter();
+        let acquired: Vec<_> = runs.map(|run| run.first_offset..=run.last_offset).collect();
+        ensure!(!acquired.is_empty(), "the worker gets no jobs");
+        let mut jobs = BTreeMap::new();
+        for batch in RecordBatchDecoder::decode_all(&mut data.records.unwrap_or_default())? {
+            for record in batch.records.iter().filter(|record| !record.control) {
+                if acquired.iter().any(|run| run.contains(&record.offset)) {
+                    jobs.insert(record.offset, parse(record)?.id);
+                }
             }
         }
+        Ok(Self {
+            node,
+            topic_id,
+            partition,
+            acquired,
+            jobs,
+        })
     }
-    let batches = acquired.iter().map(|run| {
-        AcknowledgementBatch::default()
-            .with_first_offset(run.first_offset)
-            .with_last_offset(run.last_offset)
-            .with_acknowledge_types(vec![ACCEPT])
-    });
-    let finished = AcknowledgePartition::default()
-        .with_partition_index(partition)
-        .with_acknowledgement_batches(batches.collect());
-    let request = ShareAcknowledgeRequest::default()
-        .with_group_id(request.group_id)
-        .with_member_id(request.member_id)
-        .with_share_session_epoch(CLOSE)
-        .with_topics(vec![
-            AcknowledgeTopic::default()
-                .with_topic_id(topic_id)
-                .with_partitions(vec![finished]),
-        ]);
-    let response = client.call(node, 1, &request)?;
-    accepted(response.error_code)?;
-    accepted(only(only(response.responses)?.partitions)?.error_code)
+
+    /// Accepts all jobs but one, and closes the session.
+    fn acknowledge(&self, client: &mut Client, released: Option<RecordId>) -> Result<()> {
+        let answer = |offset| {
+            let is_released = self
+                .jobs
+                .get(&offset)
+                .is_some_and(|id| Some(*id) == released);
+            if is_released { RELEASE } else { ACCEPT }
+        };
+        let batches = self.acquired.iter().map(|run| {
+            AcknowledgementBatch::default()
+                .with_first_offset(*run.start())
+                .with_last_offset(*run.end())
+                .with_acknowledge_types(run.clone().map(answer).collect())
+        });
+        let finished = AcknowledgePartition::default()
+            .with_partition_index(self.partition)
+            .with_acknowledgement_batches(batches.collect());
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(text(QUEUE).into()))
+            .with_member_id(Some(text(MEMBER)))
+            .with_share_session_epoch(CLOSE)
+            .with_topics(vec![
+                AcknowledgeTopic::default()
+                    .with_topic_id(self.topic_id)
+                    .with_partitions(vec![finished]),
+            ]);
+        let response = client.call(self.node, 1, &request)?;
+        accepted(response.error_code)?;
+        accepted(only(only(response.responses)?.partitions)?.error_code)
+    }
 }

@@ -60,7 +60,7 @@ impl Operator<'_> {
             }
             if topic == JOBS {
                 self.readers
-                    .work(&mut client, &ledger, &log, self.topics[topic])?;
+                    .work(&mut client, &mut ledger, &log, self.topics[topic])?;
             }
             logs.push(log);
         }

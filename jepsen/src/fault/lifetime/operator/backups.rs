@@ -99,7 +99,7 @@ impl Operator<'_> {
             &format!("backup restore {topic} --backup {id}"),
         )?;
         self.ledger().rewind(&period, |fact| {
-            fact.topic() == Some(topic) && !matches!(fact, Fact::Committed(..))
+            fact.topic() == Some(topic) && !matches!(fact, Fact::Committed(..) | Fact::Finished(..))
         });
         self.use_new_topic(topic);
         Ok(true)

@@ -9,6 +9,7 @@ use super::Operator;
 use super::access::GUEST;
 use crate::fault::lifetime::command::{items, string};
 use crate::fault::lifetime::ledger::Tick;
+use crate::fault::lifetime::readers::QUEUE;
 
 /// The words in the lists of differences that some commands have printed.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,9 @@ impl Operator<'_> {
     pub(super) fn accept_differences(&self, named: &Named, period: &RangeInclusive<Tick>) {
         if !named.has(GUEST) {
             self.ledger().expect_logins(self.active, period);
+        }
+        if named.has(QUEUE) {
+            self.ledger().allow_repeated_jobs();
         }
     }
 }
