@@ -20,6 +20,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -83,6 +84,15 @@ struct Machine {
     lossy: Option<PathBuf>,
     faketime: Option<PathBuf>,
     network: NetworkKind,
+    /// Whether `ottla` has standbys and the read-only state, which came with the same feature level.
+    has_standbys: bool,
+}
+
+/// Whether a release has a command.
+fn knows(ottla: &Path, words: &str) -> Result<bool> {
+    let mut command = Command::new(ottla);
+    command.args(words.split(' ')).arg("-h");
+    Ok(command.output()?.status.success())
 }
 
 impl Machine {
@@ -93,6 +103,11 @@ impl Machine {
                 if self.older.is_none() =>
             {
                 Some("upgrades need --older")
+            }
+            Line::Feature(Feature::ExactStandby) | Line::Step(Kind::ReadOnly, _)
+                if !self.has_standbys =>
+            {
+                Some("the program under test has neither exact standbys nor a read-only state")
             }
             Line::Step(kind, _) if kind.needs_a_lossy_disk() && self.lossy.is_none() => {
                 Some("power cuts and full disks need an ottla-fault beside the program under test")
@@ -271,6 +286,7 @@ impl Lifetime {
                 (kind, None) => kind,
                 _ => NetworkKind::Plain,
             },
+            has_standbys: knows(&ottla, "cluster read-only")?,
             ottla,
             harness,
         })

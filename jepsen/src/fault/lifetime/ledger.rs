@@ -97,6 +97,7 @@ pub(super) enum Rule {
     MetadataLost,
     CameBack,
     AccessWidened,
+    WriteAccepted,
     NotCured,
     FalselyHealthy,
     NodeFailed,

@@ -42,7 +42,10 @@ pub(super) enum Feature {
     Tiering,
     Backups,
     ScheduledBackups,
+    /// A second cluster follows through a mirror.
     Standby,
+    /// That mirror has `--standby`. On an older release it begins as an ordinary one, and is converted after the upgrade.
+    ExactStandby,
     /// The mirror selects its topics by a pattern.
     MirrorPattern,
     OlderRelease,
@@ -54,19 +57,19 @@ impl Feature {
         match self {
             Self::Replication => 80,
             Self::OlderRelease => 20,
-            Self::Unreplicated
-            | Self::FlushOnAck
-            | Self::ScheduledBackups
-            | Self::MirrorPattern => 35,
+            Self::Standby => 65,
+            Self::Unreplicated | Self::FlushOnAck | Self::ScheduledBackups => 35,
             _ => 55,
         }
     }
 
-    const fn needs(self) -> Option<Self> {
+    /// Whether the feature can join those that a plan has so far.
+    fn fits(self, plan: &Plan) -> bool {
         match self {
-            Self::ScheduledBackups => Some(Self::Backups),
-            Self::MirrorPattern => Some(Self::Standby),
-            _ => None,
+            Self::ScheduledBackups => plan.has(Self::Backups),
+            Self::ExactStandby => plan.has(Self::Standby),
+            Self::MirrorPattern => plan.has(Self::Standby) && !plan.has(Self::ExactStandby),
+            _ => true,
         }
     }
 }
@@ -107,6 +110,7 @@ pub(super) enum Kind {
     JoinNode,
     RemoveNode,
     Upgrade,
+    ReadOnly,
     ChangeAcls,
     ChangeUser,
     DeleteUser,
@@ -221,8 +225,7 @@ impl Plan {
     pub(super) fn draw(seed: u64) -> Self {
         let (mut rng, mut plan) = (Rng::new(seed), Self::default());
         for &feature in Feature::value_variants() {
-            if rng.chance(feature.percent()) && feature.needs().is_none_or(|other| plan.has(other))
-            {
+            if rng.chance(feature.percent()) && feature.fits(&plan) {
                 plan.lines.push(Line::Feature(feature));
             }
         }

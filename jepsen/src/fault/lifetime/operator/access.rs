@@ -10,8 +10,10 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
 use super::Operator;
+use super::differences::Named;
 use crate::fault::lifetime::client::Login;
 use crate::fault::lifetime::ledger::{Fact, Rule, Truth};
+use crate::fault::lifetime::pause;
 use crate::fault::lifetime::plan::Feature;
 use crate::fault::lifetime::topics::names;
 use crate::frames::text;
@@ -24,6 +26,8 @@ pub(super) const READERS: [&str; 2] = ["analyst", "auditor"];
 pub(super) const GUEST: &str = "guest";
 const PASSWORDS: [&str; 2] = ["first.password", "second.password"];
 const SECRET: &str = "the-shared-secret-of-the-cluster.secret";
+/// A mirror has compared the users after this time.
+const SYNC_MS: u64 = 2500;
 /// The file with the administrator's login for mirrors.
 pub(super) const PROPERTIES: &str = "admin.properties";
 
@@ -186,6 +190,14 @@ impl Operator<'_> {
         )
     }
 
+    pub(super) fn guest_may_differ(&self) -> bool {
+        let ledger = self.ledger();
+        PASSWORDS.into_iter().any(|password| {
+            let here = ledger.truth(login(self.active, password));
+            here == Truth::Maybe || here != ledger.truth(login(self.standby(), password))
+        })
+    }
+
     /// Gives the guest on the standby the password that it has on the active site, or deletes it.
     pub(super) fn repeat_guest_on_standby(&self) -> Result<()> {
         if !self.plan.has(Feature::Acls) {
@@ -195,6 +207,10 @@ impl Operator<'_> {
         let wanted = self.guest_password();
         self.insist(site, &format!("user delete {GUEST} --if-exists --yes"))?;
         if let Some(password) = wanted {
+            if self.mirror.is_following() {
+                // Otherwise the mirror could see a password that has changed only on the standby.
+                pause(SYNC_MS);
+            }
             self.insist(
                 site,
                 &format!("user create {GUEST} --if-not-exists --new-password-file {password}"),
@@ -203,6 +219,26 @@ impl Operator<'_> {
         for password in PASSWORDS {
             self.ledger()
                 .set(login(site, password), (wanted == Some(password)).into());
+        }
+        Ok(())
+    }
+
+    /// Makes the users that a status names equal on both sites. A recovery that has lost the metadata creates all of them anew.
+    pub(super) fn repeat_users_on_standby(&self, named: &Named) -> Result<()> {
+        let mut others = vec![ADMIN];
+        others.extend(READERS.map(|user| (user, PASSWORDS[0])));
+        others.retain(|(user, _)| named.has(user));
+        for (user, password) in &others {
+            self.ottla(
+                self.standby(),
+                &format!("user passwd {user} --new-password-file {password}"),
+            )?;
+        }
+        if named.has(GUEST) {
+            self.repeat_guest_on_standby()?;
+        }
+        if named.has(GUEST) || !others.is_empty() {
+            pause(SYNC_MS);
         }
         Ok(())
     }

@@ -77,6 +77,7 @@ impl Operator<'_> {
         if self.mirror.is_following() {
             self.audit_standby(&logs).context("on the standby")?;
             self.mirror.synced_at = now;
+            self.mirror.has_lost_source = false;
         }
         self.ledger().audited_at = now;
         self.faults = Faults::default();
@@ -85,11 +86,12 @@ impl Operator<'_> {
 
     /// A mirror that does not copy all topics narrows wildcards to those that it has, so it may grant less than its source.
     fn may_narrow_rights(&self) -> bool {
-        self.plan.has(Feature::MirrorPattern)
-            || self.plan.steps().any(|(kind, _)| kind == Kind::Rehearse)
+        let rehearses = self.plan.steps().any(|(kind, _)| kind == Kind::Rehearse);
+        !self.plan.has(Feature::ExactStandby)
+            && (self.plan.has(Feature::MirrorPattern) || rehearses)
     }
 
-    fn partitions(&self) -> Vec<(Topic, i32)> {
+    pub(super) fn partitions(&self) -> Vec<(Topic, i32)> {
         let ledger = self.ledger();
         self.topics
             .keys()

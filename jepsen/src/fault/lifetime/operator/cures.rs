@@ -6,11 +6,13 @@ use std::fs;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
+use super::differences::Named;
 use super::mirrors::MIRROR;
 use super::{Operator, PATIENCE};
 use crate::fault::lifetime::command::{items, number, string};
 use crate::fault::lifetime::ledger::Rule;
-use crate::fault::lifetime::{Deadline, pause, topics};
+use crate::fault::lifetime::topics::{self, Topic};
+use crate::fault::lifetime::{Deadline, pause};
 
 /// Most problems end by themselves, so the operator waits for so many seconds before each round of cures.
 const HESITATION: u32 = 3;
@@ -229,7 +231,7 @@ impl Operator<'_> {
         }
         let text = status.to_string();
         let advice = commands(&text);
-        if advice.contains("mirror resume --accept-source") {
+        if advice.contains("mirror resume --accept-source") && self.mirror.has_lost_source {
             return self
                 .ottla(
                     site,
@@ -254,17 +256,14 @@ impl Operator<'_> {
                 }
                 continue;
             }
-            let has_reason = topics::find(name).is_none_or(|topic| {
-                let ledger = self.ledger();
-                ledger.may_shrink(topic) || !ledger.is_continuous(topic, self.mirror.synced_at)
-            });
-            if has_reason {
+            if topics::find(name).is_none_or(|topic| self.may_have_diverged(topic)) {
                 self.ottla(site, &format!("topic delete {name} --yes"))?;
             }
         }
         for rest in advice
             .iter()
             .filter_map(|command| command.strip_prefix("mirror resume"))
+            .filter(|rest| !rest.contains("--accept-source"))
         {
             self.ottla(
                 site,
@@ -274,6 +273,21 @@ impl Operator<'_> {
                 ),
             )?;
         }
-        Ok(())
+        let mut named = Named::default();
+        named.read(&reply.json);
+        self.repeat_users_on_standby(&named)
+    }
+
+    /// Whether the source's past explains why the copy of a topic cannot follow it.
+    fn may_have_diverged(&self, topic: Topic) -> bool {
+        let ledger = self.ledger();
+        if ledger.may_shrink(topic) {
+            return true;
+        }
+        // An exact standby has to follow a deletion by itself.
+        if self.is_exact() {
+            return self.mirror.has_lost_source;
+        }
+        !ledger.is_continuous(topic, self.mirror.synced_at)
     }
 }

@@ -267,6 +267,7 @@ impl Operator<'_> {
         self.kill_all(self.active)?;
         self.stop_load();
         self.kept.clear();
+        self.mirror.has_lost_source = true;
         self.end_faults()
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::access::{PROPERTIES, READERS, revocation};
+use super::access::{GUEST, PROPERTIES, READERS, revocation};
 use super::differences::Named;
 use super::schemas::named_ids;
 use super::{Operator, PATIENCE};
@@ -25,6 +25,8 @@ pub(super) struct Mirror {
     pub(super) synced_at: Tick,
     /// What the status named at that time. A standby that has lost its source may no longer be able to name it.
     pub(super) named: Named,
+    /// Whether the active site was restored, recovered or replaced since then, so that it may contradict the copy.
+    pub(super) has_lost_source: bool,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +47,8 @@ struct Failover {
     lost: Vec<Entry>,
     /// The same for schemas. It is `None` if the registry's topic had not reached the new site.
     lost_schemas: Option<Vec<Listed>>,
-    /// The commands that remove from the old site the topics and ACLs that may never have reached the new one. A reversal keeps those.
+    /// The commands that remove from the old site the topics and ACLs that may never have reached the new one.
+    /// The reversal of an ordinary mirror keeps those.
     cleanup: Vec<String>,
 }
 
@@ -79,14 +82,39 @@ impl Operator<'_> {
         }
     }
 
-    fn mirror_creation(&self) -> String {
-        let selection = if self.plan.has(Feature::MirrorPattern) {
+    /// Whether the mirror has `--standby`.
+    pub(super) fn is_exact(&self) -> bool {
+        self.plan.has(Feature::ExactStandby) && self.is_upgraded
+    }
+
+    /// Makes the mirror that an older release has created a standby, once both sites are upgraded.
+    pub(super) fn convert_mirror(&self) -> Result<()> {
+        if self.is_exact() && self.mirror.has_standby() {
+            self.insist(
+                self.standby(),
+                &format!("mirror alter {MIRROR} --standby --yes"),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// `is_reversed` says that the standby was the active site before.
+    fn mirror_creation(&self, is_reversed: bool) -> String {
+        let reversal = if is_reversed { "--reverse" } else { "" };
+        let consent = if is_reversed || self.is_exact() {
+            "--yes"
+        } else {
+            ""
+        };
+        let selection = if self.is_exact() {
+            "--standby"
+        } else if self.plan.has(Feature::MirrorPattern) {
             "--pattern [a-z].*|_schemas"
         } else {
             ""
         };
         format!(
-            "mirror create {MIRROR} --source {} --sync-interval 1s {selection} {}",
+            "mirror create {MIRROR} --source {} --sync-interval 1s {selection} {reversal} {consent} {}",
             self.bootstrap(self.active),
             self.login_flag("--source-config")
         )
@@ -103,7 +131,7 @@ impl Operator<'_> {
     pub(super) fn build_standby(&mut self) -> Result<()> {
         self.found(self.standby())?;
         self.repeat_guest_on_standby()?;
-        self.insist(self.standby(), &self.mirror_creation())?;
+        self.insist(self.standby(), &self.mirror_creation(false))?;
         self.mirror.state = State::Following;
         Ok(())
     }
@@ -126,7 +154,7 @@ impl Operator<'_> {
             let resume = format!("mirror resume {MIRROR}");
             let resumed = retry(PATIENCE, || {
                 let reply = self.ottla(self.standby(), &resume)?;
-                if reply.errors.contains("--accept-source") {
+                if reply.errors.contains("--accept-source") && self.mirror.has_lost_source {
                     return self
                         .ottla(self.standby(), &format!("{resume} --accept-source --yes"))?
                         .ok();
@@ -139,7 +167,8 @@ impl Operator<'_> {
         Ok(is_paused)
     }
 
-    /// Promotes one topic as a drill, and deletes it so that it is mirrored again.
+    /// Promotes one topic as a drill, and deletes it so that it is mirrored again. An exact standby is promoted only as a whole, so
+    /// there the topic is only deleted.
     pub(super) fn rehearse(&mut self) -> Result<bool> {
         if !self.mirror.is_following() {
             return Ok(false);
@@ -150,10 +179,12 @@ impl Operator<'_> {
         let Some(topic) = self.any_topic(|_| true).filter(|_| self.topics.len() > 1) else {
             return Ok(false);
         };
-        self.insist(
-            self.standby(),
-            &format!("mirror promote {MIRROR} --topic {topic} --force --yes"),
-        )?;
+        if !self.is_exact() {
+            self.insist(
+                self.standby(),
+                &format!("mirror promote {MIRROR} --topic {topic} --force --yes"),
+            )?;
+        }
         self.insist(
             self.standby(),
             &format!("topic delete {topic} --if-exists --yes"),
@@ -166,15 +197,23 @@ impl Operator<'_> {
         self.reverse()?;
         self.heal()?;
         self.resume_mirror()?;
-        self.stop_load();
         let is_one_command = self.knows("mirror switch")? && self.rng.chance(60);
         let command = if is_one_command {
             self.mirror_switch()
         } else {
             format!("mirror promote {MIRROR} --yes --within 20s")
         };
-        self.end_transaction()?;
+        if self.is_exact() {
+            // The source becomes read-only, so its clients may go on trying.
+            self.start_load();
+        } else {
+            self.stop_load();
+            self.end_transaction()?;
+        }
         self.cure(self.standby())?;
+        if self.is_exact() && !is_one_command {
+            self.insist(self.active, "cluster read-only")?;
+        }
         let mut named = Named::default();
         let promoted = retry(PATIENCE, || {
             let reply = self.ottla(self.standby(), &command)?;
@@ -192,7 +231,13 @@ impl Operator<'_> {
         if !is_one_command {
             self.create_reversed()?;
         }
-        self.audit().map(|()| true)
+        self.stop_load();
+        self.audit()?;
+        if named.has(GUEST) {
+            // If the password now changed on the other side too, no mirror could tell that the two differ.
+            self.repeat_guest_on_standby()?;
+        }
+        Ok(true)
     }
 
     /// The active site dies under load, and the standby is promoted by force.
@@ -281,14 +326,19 @@ impl Operator<'_> {
         if let State::Promoted(failover) = std::mem::take(&mut self.mirror.state) {
             self.start(&self.nodes(self.standby()))?;
             self.cure(self.standby())?;
-            for command in &failover.cleanup {
-                self.insist(self.standby(), command)?;
-            }
-            if self.has_registry() && failover.lost_schemas.is_none() {
-                self.delete_standby_schemas()?;
+            // The reversal of an exact standby removes by itself what only the returned site has.
+            if !self.is_exact() {
+                for command in &failover.cleanup {
+                    self.insist(self.standby(), command)?;
+                }
+                if self.has_registry() && failover.lost_schemas.is_none() {
+                    self.delete_standby_schemas()?;
+                }
             }
             self.add_lost_partitions()?;
-            self.repeat_guest_on_standby()?;
+            if self.guest_may_differ() {
+                self.repeat_guest_on_standby()?;
+            }
             let receipt = if self.knows("mirror switch")? && self.rng.chance(60) {
                 self.insist(self.active, &self.mirror_switch())?["reversal"].take()
             } else {
@@ -323,10 +373,7 @@ impl Operator<'_> {
             // Such a release does not replace the mirror of an earlier promotion.
             self.ottla(self.standby(), &format!("mirror delete {MIRROR} --yes"))?;
         }
-        self.insist(
-            self.standby(),
-            &format!("{} --reverse --yes", self.mirror_creation()),
-        )
+        self.insist(self.standby(), &self.mirror_creation(true))
     }
 
     fn check_losses_are_named(&self, failover: &Failover, receipt: &Value) -> Result<()> {

@@ -1,14 +1,16 @@
-//! The actions on nodes: moves, restarts, upgrades, joining and leaving, and the recovery of the quorum.
+//! The actions on nodes: moves, restarts, upgrades, joining and leaving, the read-only state, and the recovery of the quorum.
 
 use std::fs;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
 
-use super::Operator;
+use super::{Operator, PATIENCE};
 use crate::fault::lifetime::command::{each, items, string};
 use crate::fault::lifetime::ledger::{Fact, Rule, Truth};
 use crate::fault::lifetime::plan::Feature;
+use crate::fault::lifetime::retry;
 use crate::fault::lifetime::topics::{self, SCHEMAS, SCRATCH};
 
 impl Operator<'_> {
@@ -68,7 +70,35 @@ impl Operator<'_> {
             // The next load registers schemas too.
             self.stop_load();
         }
+        self.convert_mirror()?;
         Ok(true)
+    }
+
+    /// Every partition of a read-only cluster has to refuse writes, also after a crash of all nodes.
+    pub(super) fn make_read_only_for_a_while(&mut self) -> Result<bool> {
+        self.heal()?;
+        self.insist(self.active, "cluster read-only")?;
+        if self.rng.chance(50) {
+            self.kill_all(self.active)?;
+            self.start(&self.nodes(self.active))?;
+        }
+        let mut writer = self.writer();
+        for (topic, partition) in self.partitions() {
+            let is_refused = retry(PATIENCE, || match writer.write(topic, partition, None) {
+                Err(error) if error.downcast_ref() == Some(&ResponseError::PolicyViolation) => {
+                    Ok(true)
+                }
+                written => written.map(|_| false),
+            });
+            ensure!(
+                is_refused.map_err(|error| Rule::NotCured.broken(error))?,
+                Rule::WriteAccepted.broken(format!(
+                    "{topic}-{partition} has accepted a write in a read-only cluster"
+                ))
+            );
+        }
+        self.insist(self.active, "cluster writable --yes")?;
+        self.cure(self.active).map(|()| true)
     }
 
     pub(super) fn join_node(&mut self) -> Result<bool> {

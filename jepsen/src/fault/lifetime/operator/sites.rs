@@ -17,7 +17,7 @@ use crate::fault::lifetime::command::Reply;
 use crate::fault::lifetime::ledger::Rule;
 use crate::fault::lifetime::plan::{Feature, Kind, Line, Plan};
 use crate::fault::lifetime::topics::LONG_RETENTION_MS;
-use crate::fault::lifetime::{Machine, retry};
+use crate::fault::lifetime::{Machine, knows, retry};
 use crate::fault::plan::Build;
 use crate::lossy::remove_dir;
 
@@ -323,11 +323,6 @@ impl Operator<'_> {
 
     /// Whether the release under test has a command.
     pub(super) fn knows(&self, words: &str) -> Result<bool> {
-        Ok(Command::new(&self.machine.ottla)
-            .args(words.split(' '))
-            .arg("-h")
-            .output()?
-            .status
-            .success())
+        knows(&self.machine.ottla, words)
     }
 }
