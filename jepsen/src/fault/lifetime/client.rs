@@ -30,6 +30,7 @@ use crate::frames::{self, text};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
 /// The header that holds a record's id, because a tombstone has no value.
 const ID: &str = "id";
 
@@ -218,10 +219,22 @@ impl Client {
         only(only(self.call(node, 12, &request)?.responses)?.partitions)
     }
 
-    fn log_start(&mut self, node: i32, topic: Topic, partition: i32) -> Result<i64> {
+    pub(super) fn high_watermark(&mut self, topic: Topic, partition: i32) -> Result<i64> {
+        self.with_leader(topic, partition, |client, node| {
+            client.offset_at(node, topic, partition, LATEST)
+        })
+    }
+
+    fn offset_at(
+        &mut self,
+        node: i32,
+        topic: Topic,
+        partition: i32,
+        timestamp: i64,
+    ) -> Result<i64> {
         let wanted = ListOffsetsPartition::default()
             .with_partition_index(partition)
-            .with_timestamp(EARLIEST);
+            .with_timestamp(timestamp);
         let request = ListOffsetsRequest::default()
             .with_replica_id((-1).into())
             .with_topics(vec![
@@ -237,7 +250,7 @@ impl Client {
     /// Reads a partition with `read_committed`, from its start up to at least `end`.
     pub(super) fn read(&mut self, topic: Topic, partition: i32, end: i64) -> Result<Log> {
         self.with_leader(topic, partition, |client, node| {
-            let start = client.log_start(node, topic, partition)?;
+            let start = client.offset_at(node, topic, partition, EARLIEST)?;
             let mut log = Log {
                 topic,
                 partition,

@@ -98,6 +98,7 @@ pub(super) enum Rule {
     CameBack,
     AccessWidened,
     WriteAccepted,
+    HistoriesMixed,
     NotCured,
     FalselyHealthy,
     NodeFailed,

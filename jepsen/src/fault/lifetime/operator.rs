@@ -12,6 +12,7 @@ mod mirrors;
 mod nodes;
 mod schemas;
 mod sites;
+mod snapshots;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,7 @@ use crate::rng::Rng;
 use faults::Faults;
 use mirrors::Mirror;
 use sites::Site;
+use snapshots::Snapshot;
 
 /// The seconds within which a cluster without faults has to do what it is asked for.
 pub(super) const PATIENCE: u32 = 90;
@@ -133,6 +135,8 @@ struct Operator<'a> {
     /// The site that the clients use.
     active: usize,
     mirror: Mirror,
+    /// The last copy of the active site's disks, until the other site takes over.
+    snapshot: Option<Snapshot>,
     faults: Faults,
     is_upgraded: bool,
     /// Whether the release under test has a schema registry.
@@ -163,6 +167,7 @@ impl<'a> Operator<'a> {
             sites: Site::both(plan),
             active: 0,
             mirror: Mirror::default(),
+            snapshot: None,
             faults: Faults::default(),
             is_upgraded: !plan.has(Feature::OlderRelease),
             knows_schemas: false,
@@ -247,6 +252,8 @@ impl<'a> Operator<'a> {
             Kind::RestoreTopic => self.restore_topic(),
             Kind::RestoreCluster => self.restore_cluster(),
             Kind::RecoverQuorum => self.recover_quorum(),
+            Kind::SnapshotDisks => self.snapshot_disks(),
+            Kind::ReturnToSnapshot => self.return_to_snapshot(),
             Kind::PauseMirror => self.pause_mirror(),
             Kind::Rehearse => self.rehearse(),
             Kind::Switch => self.switch(),

@@ -119,6 +119,8 @@ pub(super) enum Kind {
     RestoreTopic,
     RestoreCluster,
     RecoverQuorum,
+    SnapshotDisks,
+    ReturnToSnapshot,
     PauseMirror,
     Rehearse,
     Switch,
@@ -200,6 +202,7 @@ impl Kind {
             Self::UndeleteTopic => Some(Self::DeleteTopic),
             Self::RemoveNode => Some(Self::JoinNode),
             Self::RestoreTopic | Self::RestoreCluster => Some(Self::BackUp),
+            Self::ReturnToSnapshot => Some(Self::SnapshotDisks),
             Self::Reverse => Some(Self::FailOver),
             _ => None,
         }

@@ -61,7 +61,7 @@ impl Readers {
         let stuck = |error: anyhow::Error| {
             Rule::NotCured.broken(error.context("the consumer group cannot work"))
         };
-        let position = retry(PATIENCE, || position(client, log)).map_err(stuck)?;
+        let position = retry(PATIENCE, || position(client, topic, partition)).map_err(stuck)?;
         let skipped = ledger
             .lasting(log)
             .find(|(offset, record)| *offset < position && !self.consumed.contains(&record.id));
@@ -144,10 +144,10 @@ impl Readers {
     }
 }
 
-pub(super) fn position(client: &mut Client, log: &Log) -> Result<i64> {
+pub(super) fn position(client: &mut Client, topic: Topic, partition: i32) -> Result<i64> {
     let topic = OffsetFetchRequestTopic::default()
-        .with_name(text(log.topic).into())
-        .with_partition_indexes(vec![log.partition]);
+        .with_name(text(topic).into())
+        .with_partition_indexes(vec![partition]);
     let request = OffsetFetchRequest::default()
         .with_group_id(text(GROUP).into())
         .with_topics(Some(vec![topic]));

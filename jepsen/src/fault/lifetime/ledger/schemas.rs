@@ -33,6 +33,16 @@ impl Ledger {
         self.set(Fact::Schema(schema.number), Truth::Yes);
     }
 
+    /// A site that has returned to a copy of its disks cannot know which ids it has given out since.
+    pub(in crate::fault::lifetime) fn forget_undone_ids(&mut self) {
+        for undone in [Truth::No, Truth::Maybe]
+            .map(|truth| self.schemas(truth))
+            .concat()
+        {
+            self.schema_ids[undone.number] = None;
+        }
+    }
+
     /// All schemas whose id a client has ever received, from either cluster.
     pub(in crate::fault::lifetime) fn known_schemas(&self) -> impl Iterator<Item = Listed> {
         let ids = self.schema_ids.iter().enumerate();

@@ -21,7 +21,7 @@ const UNNOTICED_SECONDS: u32 = 25;
 const SPREAD_SECONDS: u32 = 10;
 
 /// A request that still fails after the cures is a finding too.
-fn as_finding(error: anyhow::Error) -> anyhow::Error {
+pub(super) fn as_finding(error: anyhow::Error) -> anyhow::Error {
     if error.is::<Finding>() {
         error
     } else {
@@ -31,6 +31,20 @@ fn as_finding(error: anyhow::Error) -> anyhow::Error {
 
 impl Operator<'_> {
     pub(super) fn audit(&mut self) -> Result<()> {
+        let logs = self.audit_active()?;
+        let now = self.ledger().now();
+        if self.mirror.is_following() {
+            self.audit_standby(&logs).context("on the standby")?;
+            self.mirror.synced_at = now;
+            self.mirror.has_lost_source = false;
+        }
+        self.ledger().audited_at = now;
+        self.faults = Faults::default();
+        Ok(())
+    }
+
+    /// Returns the logs of all partitions.
+    pub(super) fn audit_active(&mut self) -> Result<Vec<Log>> {
         self.heal()?;
         self.stop_load();
         self.shell.note("the audit begins");
@@ -73,15 +87,7 @@ impl Operator<'_> {
         for (index, site) in self.sites.iter().enumerate() {
             self.locate(index, &site.backups)?;
         }
-        let now = self.ledger().now();
-        if self.mirror.is_following() {
-            self.audit_standby(&logs).context("on the standby")?;
-            self.mirror.synced_at = now;
-            self.mirror.has_lost_source = false;
-        }
-        self.ledger().audited_at = now;
-        self.faults = Faults::default();
-        Ok(())
+        Ok(logs)
     }
 
     /// A mirror that does not copy all topics narrows wildcards to those that it has, so it may grant less than its source.
@@ -148,8 +154,8 @@ impl Operator<'_> {
         })
     }
 
-    /// Compares a site's topics, settings and rights with the ledger, and returns them.
-    fn check_facts(&self, site: usize) -> Result<Vec<(Fact, bool)>> {
+    /// A site's topics, settings, logins and rights.
+    pub(super) fn observe_facts(&self, site: usize) -> Result<Vec<(Fact, bool)>> {
         let mut facts = retry(PATIENCE, || self.observe_access(site)).map_err(as_finding)?;
         let described = self.insist(site, "topic describe --summary")?;
         for topic in names() {
@@ -176,6 +182,12 @@ impl Operator<'_> {
                 ));
             }
         }
+        Ok(facts)
+    }
+
+    /// Compares a site's facts with the ledger, and returns them.
+    fn check_facts(&self, site: usize) -> Result<Vec<(Fact, bool)>> {
+        let facts = self.observe_facts(site)?;
         for &(fact, is_true) in &facts {
             ensure!(
                 !facts.contains(&(fact, !is_true)),
@@ -201,7 +213,7 @@ impl Operator<'_> {
                 let copy = client.read(log.topic, log.partition, log.offsets.end)?;
                 self.ledger().judge_log(&copy)?;
                 if self.plan.has(Feature::Groups) {
-                    let position = position(&mut client, &copy)?;
+                    let position = position(&mut client, log.topic, log.partition)?;
                     self.ledger().judge_position(&copy, position)?;
                 }
             }

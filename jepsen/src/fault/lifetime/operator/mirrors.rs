@@ -146,6 +146,19 @@ impl Operator<'_> {
         Ok(true)
     }
 
+    /// Resumes a paused mirror without accepting a new source, and returns whether the mirror follows now.
+    pub(super) fn try_to_resume(&mut self) -> Result<bool> {
+        let is_paused = matches!(self.mirror.state, State::Paused);
+        if is_paused
+            && self
+                .ottla(self.standby(), &format!("mirror resume {MIRROR}"))?
+                .is_ok
+        {
+            self.mirror.state = State::Following;
+        }
+        Ok(self.mirror.is_following())
+    }
+
     pub(super) fn resume_mirror(&mut self) -> Result<bool> {
         let is_paused = matches!(self.mirror.state, State::Paused);
         if is_paused {
@@ -192,6 +205,12 @@ impl Operator<'_> {
         self.audit().map(|()| true)
     }
 
+    fn change_sides(&mut self) {
+        self.active = self.standby();
+        self.kept.clear();
+        self.snapshot = None;
+    }
+
     /// A planned switch may lose nothing, although the last changes have had no time to reach the standby.
     pub(super) fn switch(&mut self) -> Result<bool> {
         self.reverse()?;
@@ -224,8 +243,7 @@ impl Operator<'_> {
             })
         });
         promoted.map_err(|error| Rule::NotCured.broken(error))?;
-        self.active = self.standby();
-        self.kept.clear();
+        self.change_sides();
         let now = self.ledger().now();
         self.accept_differences(&named, &(now..=now));
         if !is_one_command {
@@ -247,7 +265,7 @@ impl Operator<'_> {
         }
         self.lose_site()?;
         self.mirror.state = State::Absent;
-        self.active = self.standby();
+        self.change_sides();
         self.cure_errors(self.active)?;
         // The promotion must keep the schemas that the standby serves. A standby that has no registry yet promises nothing.
         let served = self

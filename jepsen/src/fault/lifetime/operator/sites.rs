@@ -211,6 +211,10 @@ impl Operator<'_> {
     pub(super) fn stop(&mut self, node: i32) -> Result<()> {
         self.cluster.resume(node)?;
         self.cluster.stop(node)?;
+        self.await_stop(node)
+    }
+
+    pub(super) fn await_stop(&mut self, node: i32) -> Result<()> {
         retry(PATIENCE, || {
             ensure!(
                 self.cluster.has_ended(node)?,

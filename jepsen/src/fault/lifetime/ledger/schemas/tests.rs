@@ -92,3 +92,13 @@ fn a_reversal_names_the_lost_schemas_up_to_its_limit() {
     assert!(accepts(&(3..103).collect::<Vec<_>>()));
     assert!(!accepts(&(3..102).collect::<Vec<_>>()));
 }
+
+#[test]
+fn a_return_to_a_snapshot_frees_only_the_ids_of_the_schemas_that_it_undoes() {
+    for (id, expected) in [(1, Some(Rule::SchemaIdReused)), (3, None)] {
+        let (mut ledger, [before, ..]) = restored();
+        ledger.forget_undone_ids();
+        let new = register(&mut ledger, id);
+        assert_eq!(verdict(&ledger, &[before, new]), expected);
+    }
+}
