@@ -5,6 +5,8 @@
 
 mod client;
 mod command;
+#[cfg(test)]
+mod coverage;
 mod ledger;
 mod load;
 mod operator;
