@@ -56,8 +56,16 @@ pub struct Lifetime {
     /// Skip the seeds whose plans have one of these features or steps
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = Thing::named)]
     without: Vec<Thing>,
+    /// Skip the seeds whose plans do not have these steps in this order
+    #[arg(
+        long,
+        value_name = "STEP,...",
+        value_delimiter = ',',
+        hide_possible_values = true
+    )]
+    in_order: Vec<Kind>,
     /// Run the plans in these files instead of drawing new ones
-    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "seeds", "seconds", "with", "without"])]
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "seeds", "seconds", "with", "without", "in_order"])]
     replay: Vec<PathBuf>,
     /// How many lifetimes run at once
     #[arg(long, default_value = "4")]
@@ -210,10 +218,11 @@ impl Lifetime {
         let fits = |(_, plan): &(String, Plan)| {
             self.with.iter().all(|one| one.is_in(plan))
                 && !self.without.iter().any(|one| one.is_in(plan))
+                && plan.has_in_order(&self.in_order)
         };
         ensure!(
             plans.clone().take(100_000).any(|one| fits(&one)),
-            "no seed fits --with and --without: name fewer features and steps"
+            "no seed fits --with, --without and --in-order: name fewer features and steps"
         );
         let plans = plans.filter(fits);
         Ok(match self.seconds {

@@ -196,6 +196,27 @@ impl Kind {
         }
     }
 
+    /// The share of the seeds that use this step, among those that have its features.
+    const fn percent(self) -> u64 {
+        match self {
+            // Many faults of mirrors show only after a switch, or only in what has changed since one.
+            Self::Switch => 80,
+            Self::AddPartition | Self::DeleteUser => 60,
+            // A step that needs a feature is possible in fewer seeds, so more of those keep it.
+            _ if self.needs_a_lossy_disk() => 50,
+            _ if matches!(self.needs(), [] | [Feature::Replication]) => 30,
+            _ => 50,
+        }
+    }
+
+    /// Whether the action is drawn twice as often as others, because it finds faults only in a sequence of several steps.
+    const fn is_favoured(self) -> bool {
+        matches!(
+            self,
+            Self::Switch | Self::AddPartition | Self::DeleteUser | Self::ReturnToSnapshot
+        )
+    }
+
     /// The action without which this one has nothing to work on.
     const fn follows(self) -> Option<Self> {
         match self {
@@ -251,21 +272,17 @@ impl Plan {
             steps.extend((0..3).filter_map(|_| pick(&early, &mut rng)));
             steps.push(Kind::Upgrade);
         }
-        // A step that needs a feature is possible in fewer seeds, so more of those keep it.
-        kinds.retain(|kind| {
-            rng.chance(
-                if matches!(kind.needs(), [] | [Feature::Replication]) && !kind.needs_a_lossy_disk()
-                {
-                    30
-                } else {
-                    50
-                },
-            )
-        });
+        kinds.retain(|kind| rng.chance(kind.percent()));
         let (faults, mut actions): (Vec<_>, Vec<_>) =
             kinds.into_iter().partition(|kind| kind.is_fault());
         let first: Vec<_> = actions.iter().filter_map(|kind| kind.follows()).collect();
         actions.extend(first);
+        let favoured: Vec<_> = actions
+            .iter()
+            .copied()
+            .filter(|kind| kind.is_favoured())
+            .collect();
+        actions.extend(favoured);
         for _ in steps.len()..STEPS {
             let choice = pick(if rng.chance(38) { &faults } else { &actions }, &mut rng);
             let kind = choice.unwrap_or(Kind::Kill);
@@ -288,6 +305,14 @@ impl Plan {
 
     pub(super) fn has(&self, feature: Feature) -> bool {
         self.lines.contains(&Line::Feature(feature))
+    }
+
+    /// Whether the plan has these steps in this order, with any others between them.
+    pub(super) fn has_in_order(&self, kinds: &[Kind]) -> bool {
+        let mut steps = self.steps();
+        kinds
+            .iter()
+            .all(|wanted| steps.any(|(kind, _)| kind == *wanted))
     }
 
     pub(super) fn allows(&self, kind: Kind) -> bool {
@@ -391,6 +416,24 @@ mod tests {
             kinds.extend(plan.steps().map(|(kind, _)| kind));
         }
         assert_eq!(Vec::from_iter(kinds), Kind::value_variants());
+    }
+
+    /// Each of these sequences has shown a fault of mirrors that the lifetime once missed.
+    #[test]
+    fn one_seed_in_twenty_has_each_of_the_telling_sequences() {
+        let plans: Vec<_> = (0..1000).map(Plan::draw).collect();
+        for sequence in [
+            [Kind::Switch, Kind::AddPartition],
+            [Kind::DeleteUser, Kind::Switch],
+            [Kind::SnapshotDisks, Kind::ReturnToSnapshot],
+        ] {
+            let fits = |plan: &&Plan| plan.has(Feature::Standby) && plan.has_in_order(&sequence);
+            let count = plans.iter().filter(fits).count();
+            assert!(
+                (50..500).contains(&count),
+                "{count} of 1000 seeds have {sequence:?}"
+            );
+        }
     }
 
     #[test]
