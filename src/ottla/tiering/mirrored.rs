@@ -13,14 +13,14 @@ pub(super) fn is_reversed(
     end: i64,
     last_epoch: Option<LeaderEpoch>,
 ) -> bool {
-    state
-        .reversal
-        .as_ref()
-        .zip(last_epoch)
-        .is_some_and(|(reversal, epoch)| {
-            let shared_end = reversal.shared_ends.get(index.position());
-            epoch.get() < reversal.first_epoch && end > shared_end.copied().unwrap_or(0)
-        })
+    let Some((reversal, epoch)) = state.reversal.as_ref().zip(last_epoch) else {
+        return false;
+    };
+    // A partition that was added after the promotion begins in leader epoch 0, and the mirror never cuts it.
+    let Some(shared_end) = reversal.shared_ends.get(index.position()) else {
+        return false;
+    };
+    epoch.get() < reversal.first_epoch && end > *shared_end
 }
 
 /// The settings that apply to a partition of the topic, or `None` while nothing may change in either tier.
@@ -84,5 +84,29 @@ mod tests {
         assert_eq!(uploads(Phase::Following, 15, 3), Some(false));
         assert_eq!(uploads(Phase::Following, 10, 3), Some(true));
         assert_eq!(uploads(Phase::Following, 15, 100), Some(true));
+    }
+
+    /// A partition that was added after a reversal waited for a cut for ever, so it was never uploaded.
+    #[test]
+    fn t4_a_reversal_takes_back_only_records_of_the_partitions_that_existed() {
+        let state = MirroredTopic {
+            mirror: "m".to_owned(),
+            source_id: [1; 16],
+            phase: Phase::Following,
+            complete_at: 0,
+            stops: Vec::new(),
+            reversal: Some(Reversal {
+                shared_ends: vec![10],
+                first_epoch: 100,
+                own_ends: vec![15, 0],
+            }),
+        };
+        for (position, end, expected) in
+            [(0, 11, true), (0, 10, false), (1, 5, false), (2, 5, false)]
+        {
+            let index = PartitionIndex::from_position(position).unwrap();
+            let found = is_reversed(&state, index, end, Some(LeaderEpoch::ZERO));
+            assert_eq!(found, expected, "{index} {end}");
+        }
     }
 }
