@@ -2,6 +2,8 @@
 //!
 //! B3: a backup counts whether or not the metadata remember it, and it expires only when all brokers agree that it has.
 
+mod judge;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt;
@@ -159,30 +161,16 @@ pub struct Expiry {
 
 impl Expiry {
     pub async fn of(bucket: &Bucket, image: &MetadataImage, retention: &Retention) -> Result<Self> {
-        let (all, mut expiry) = (entries(bucket, image).await?, Self::default());
-        // A backup that was never recorded may lack objects, so it does not displace the newest recorded one.
-        let newest = [
-            all.last(),
-            all.iter().rfind(|it| !it.is_partial),
-            all.iter().rfind(|it| it.recorded.is_some()),
-        ];
-        for id in all
-            .iter()
-            .map(|it| it.id)
-            .filter(|id| *id < retention.from_ms)
-        {
-            if retention.keeps_newest && newest.iter().flatten().any(|it| it.id == id) {
-                expiry
-                    .spared
-                    .insert(id, "no complete backup has followed it");
-            } else if image.restoring_topics().any(|(_, it)| it.complete_at == id) {
-                expiry
-                    .spared
-                    .insert(id, "a topic is being restored from it");
-            } else if exists(&*bucket.store, &format!("{PINS}/{id}")).await? {
+        let restoring: Vec<_> = image
+            .restoring_topics()
+            .map(|(_, it)| it.complete_at)
+            .collect();
+        let mut expiry = judge::expiry(&entries(bucket, image).await?, retention, &restoring);
+        // Each pin is looked up by its name, because a listing may be out of date.
+        for id in expiry.expired.clone() {
+            if exists(&*bucket.store, &format!("{PINS}/{id}")).await? {
+                expiry.expired.remove(&id);
                 expiry.spared.insert(id, "it is pinned");
-            } else {
-                expiry.expired.insert(id);
             }
         }
         Ok(expiry)
