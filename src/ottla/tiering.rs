@@ -4,6 +4,7 @@
 //!   except for the requests that need the store.
 //! - Each broker uploads the partitions that it leads (`rounds`), and downloads what its readers want (`downloads`). One broker
 //!   also directs backups and sweeps (`scheduler`).
+//! - `judge` holds the decisions, and does no I/O.
 
 mod agreement;
 mod backup;
@@ -11,6 +12,7 @@ mod connection;
 mod cut;
 mod downloads;
 mod identity;
+mod judge;
 mod lending;
 mod losses;
 mod mirrored;

@@ -10,30 +10,31 @@
 //! The cut counts only if an image from after it confirms that every leader and coordinator was the current one. If the last
 //! attempt still lacks some partitions, it stores the others as a partial backup.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::remote::BackupInfo;
-use ottla_platform::collect::CollectTree as _;
-use ottla_remote::backup::{Backup, LogBackup};
-use ottla_remote::name::{Directory, Kind, Name};
-use ottla_remote::sweep::Swept;
+use ottla_remote::backup::Backup;
+use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Error, Result};
+use ottla_storage::LeaderEpoch;
 use ottla_storage::time::WallMillis;
 use tokio::time::sleep;
 
-use super::cut::{Anew, Outcome, Step};
+use super::cut::{Outcome, Step};
+use super::judge::backup::{Dating, Reports, Verdict, known_lacks};
+use super::judge::basis::{Anew, LastPartial};
+use super::partition::offset;
 use super::steps::{self, parsed};
 use super::{Agent, aside, local, status};
 use crate::clock;
 use crate::config::agreement;
 use crate::metadata::feature::Feature;
-use crate::metadata::remote::{RemoteChange, RemoteLog};
-use crate::metadata::{
-    BrokerId, MetadataImage, PartitionImage, PartitionIndex, TRANSACTION_TOPIC, TopicImage, schemas,
-};
+use crate::metadata::remote::RemoteChange;
+use crate::metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, schemas};
+use crate::replica::ReplicaKey;
 use crate::telemetry::listing::sentences;
 
 /// The pauses between attempts, in milliseconds. A failover or a new topic spoils an attempt, and the next one reuses its uploads.
@@ -48,31 +49,6 @@ pub(super) fn awaits_copies(image: &MetadataImage) -> bool {
         && image.remote().logs().any(|((topic, _), log)| {
             log.inherited_bytes > 0 && image.topics().by_id(topic).is_some()
         })
-}
-
-/// The partial backup that this process has made last, and the generation in which its objects are known to exist.
-#[derive(Default)]
-pub(super) struct Basis(Cell<Option<(Name, u64)>>);
-
-impl Basis {
-    /// Carries it over this broker's own sweep, which has begun `generation`.
-    pub(super) fn survive(&self, swept: &Swept, generation: u64) {
-        let stays = |(name, before): &(Name, u64)| {
-            before + 1 == generation && swept.backups.last().is_some_and(|it| it.id == name.number)
-        };
-        self.0.set(
-            self.0
-                .get()
-                .filter(stays)
-                .map(|(name, _)| (name, generation)),
-        );
-    }
-
-    /// T3: the object on which the next backup may build, instead of the newest recorded backup.
-    fn usable(&self, generation: u64, newest: Option<i64>) -> Option<String> {
-        let (name, known_in) = self.0.get()?;
-        (known_in == generation && Some(name.number) > newest).then(|| name.to_string())
-    }
 }
 
 pub(super) async fn make(agent: &Agent, anew: &Anew, may_be_partial: bool) -> Result<BackupInfo> {
@@ -108,29 +84,28 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     async fn run(&self, anew: &Anew) -> Result<BackupInfo> {
-        let (agent, connection, first) = (self.agent, self.agent.connection()?, self.agent.image());
+        let agent = self.agent;
+        let connection = agent.connection()?;
+        let first = agent.image();
         let generation_of =
             |image: &MetadataImage| image.remote().store().map_or(0, |it| it.generation);
-        let (generation, basis) = (
-            generation_of(&first),
-            first.remote().backups().last().map(|it| it.object.number),
-        );
-        self.tolerate(&lacks_of(&first, |topic, index, state| {
-            check_ready(&first, topic, index, state)
-        }))?;
+        let generation = generation_of(&first);
+        let basis = first.remote().backups().last().map(|it| it.object.number);
+        self.tolerate(&known_lacks(&first))?;
         agent.confirm(&connection).await?;
         agent.check_identity(&connection).await?;
-        let partial = agent.scheduler.basis.usable(generation, basis);
+        let partial = agent.scheduler.last_partial.get();
+        let partial = partial.filter(|it| it.is_usable(generation, basis));
         self.work(Step::Prepare {
             version: first.version().0,
             generation,
             anew: anew.clone(),
-            partial,
+            partial: partial.map(|it| it.name.to_string()),
             may_be_partial: self.may_be_partial,
         })
         .await?;
-        let moment_ms = self.moment_ms(&first, anew)?;
-        let coordinators = self.ask(Step::Hold).await?.coordinators;
+        let moment_ms = self.moment_ms(basis, anew)?;
+        let held = self.ask(Step::Hold).await?.coordinators;
         self.ask(Step::Cut { is_internal: true }).await?;
         self.ask(Step::Cut { is_internal: false }).await?;
         if first.supports(Feature::Schemas)
@@ -138,15 +113,13 @@ impl Attempt<'_> {
         {
             self.ask(Step::CutSchemas).await?;
         }
-        let released = self.ask(Step::Release).await?;
+        let lapsed = self.ask(Step::Release).await?.coordinators;
         let image = agent.current_image(&connection).await?;
         self.work(Step::Finish).await?;
-        let mut outcome = self.ask(Step::Collect).await?;
-        outcome.coordinators = coordinators
-            .into_iter()
-            .filter(|it| !released.coordinators.contains(it))
-            .collect();
-        let (logs, lacks) = self.confirmed(&first, &image, outcome);
+        let collected = self.ask(Step::Collect).await?;
+        let Verdict { logs, lacks } = self
+            .reports(collected, &held, &lapsed)?
+            .judge(&first, &image);
         self.tolerate(&lacks)?;
         let broker = Arc::clone(&agent.broker);
         let mut backup = aside(move || {
@@ -190,10 +163,10 @@ impl Attempt<'_> {
             );
         } else {
             is_unswept(&*agent.current_image(&connection).await?)?;
-            agent.scheduler.basis.0.set(Some((
-                Directory::Backups.name(Kind::Partial, &stored.object),
-                generation,
-            )));
+            agent.scheduler.last_partial.set(Some(LastPartial {
+                name: Directory::Backups.name(Kind::Partial, &stored.object),
+                known_in: generation,
+            }));
             tracing::warn!(
                 id = moment_ms,
                 lacks = sentences(&backup.lacks),
@@ -209,99 +182,51 @@ impl Attempt<'_> {
             .ok_or_else(|| local(format!("a complete backup needs {}", sentences(lacks))))
     }
 
-    /// The logs that the current leaders have cut, and what is lacking. The attempt began with the image `first`.
-    fn confirmed(
+    /// Gives the brokers' answers their types.
+    fn reports(
         &self,
-        first: &MetadataImage,
-        image: &MetadataImage,
-        outcome: Outcome,
-    ) -> (Vec<LogBackup>, Vec<String>) {
-        let mut cut: BTreeMap<_, _> = outcome
-            .logs
-            .into_iter()
-            .map(|it| ((it.topic, it.partition, it.leader_epoch), it))
-            .collect_tree();
-        let (failures, ends, mut logs) = (
-            BTreeMap::from_iter(outcome.failures),
-            BTreeMap::from_iter(outcome.excluded),
-            Vec::new(),
-        );
-        let lacks = lacks_of(image, |topic, index, state| {
-            let (key, leader_epoch) = (
-                (topic.id().to_bytes(), index.get()),
-                state.leader_epoch.get(),
-            );
-            let empty = |end| LogBackup {
-                topic: key.0,
-                partition: key.1,
-                leader_epoch,
-                tier: None,
-                copy: RemoteLog::empty_at(end),
-            };
-            if image.is_excluded_from_backups(topic.id()) {
-                logs.push(empty(ends.get(&key).copied().unwrap_or(0)));
-                return Ok(());
-            }
-            check_ready(image, topic, index, state)?;
-            if let Some(reason) = failures
-                .get(&key)
-                .cloned()
-                .or_else(|| self.failed.borrow().get(&state.leader?).cloned())
-            {
-                return Err(reason);
-            }
-            if &**topic.name() == TRANSACTION_TOPIC {
-                return outcome
-                    .coordinators
-                    .contains(&(key.1, leader_epoch))
-                    .then_some(())
-                    .ok_or_else(|| "its transactions may be incomplete".to_owned());
-            }
-            let is_own = |it: &LogBackup| {
-                it.tier
-                    .is_none_or(|tier| image.is_tiered(topic.id()) && tier.inherited_bytes == 0)
-            };
-            // The first leader of a new partition had not heard of it at the cut, so it had no records.
-            let was_empty = leader_epoch == 0
-                && !ends.contains_key(&key)
-                && state.leader.is_some_and(|it| self.brokers.contains(&it))
-                && first
-                    .existing_or_kept(topic.id())
-                    .and_then(|it| it.partition(index))
-                    .is_none();
-            let log = cut
-                .remove(&(key.0, key.1, leader_epoch))
-                .or_else(|| was_empty.then(|| empty(0)));
-            logs.push(
-                log.filter(is_own)
-                    .ok_or("it changed while the backup was being made")?,
-            );
-            Ok(())
-        });
-        (logs, lacks)
+        collected: Outcome,
+        held: &[(i32, i32)],
+        lapsed: &[(i32, i32)],
+    ) -> Result<Reports> {
+        let mut reports = Reports {
+            brokers: self.brokers.clone(),
+            failed_brokers: self.failed.borrow().clone(),
+            held: coordinators(held)?,
+            lapsed: coordinators(lapsed)?,
+            ..Reports::default()
+        };
+        for log in collected.logs {
+            let key = key(log.topic, log.partition)?;
+            let epoch = valid(LeaderEpoch::from_wire(log.leader_epoch))?;
+            reports.logs.insert((key, epoch), log);
+        }
+        for ((topic, partition), reason) in collected.failures {
+            reports
+                .failed_partitions
+                .insert(key(topic, partition)?, reason);
+        }
+        for ((topic, partition), end) in collected.excluded {
+            reports.ends.insert(key(topic, partition)?, offset(end)?);
+        }
+        Ok(reports)
     }
 
-    /// N2: the controller drops the backups that are dated after a new one. That takes other nodes' clocks, or an operator's order.
-    fn moment_ms(&self, image: &MetadataImage, anew: &Anew) -> Result<i64> {
-        let (now, newest) = (
-            clock::wall(),
-            image
-                .remote()
-                .backups()
-                .last()
-                .map_or(0, |it| it.object.number),
-        );
-        if now.as_millis() > newest || clock::agree(now, WallMillis::from_millis(newest)) {
-            Ok(now.as_millis().max(newest + 1))
-        } else if clock::is_trusted() && (self.brokers.len() > 1 || anew.all.is_some()) {
-            Ok(now.as_millis())
-        } else {
-            Err(local(format!(
+    fn moment_ms(&self, newest: Option<i64>, anew: &Anew) -> Result<i64> {
+        let dating = Dating {
+            now: clock::wall(),
+            is_trusted: clock::is_trusted(),
+            broker_count: self.brokers.len(),
+            is_full: anew.all.is_some(),
+        };
+        let moment = dating.moment(newest.map(WallMillis::from_millis));
+        moment.map(WallMillis::as_millis).ok_or_else(|| {
+            local(format!(
                 "the clock of broker {} is behind the newest backup: correct it. If it is right, `ottla backup now --full` \
                  makes a backup anyway",
                 self.agent.broker.id
-            )))
-        }
+            ))
+        })
     }
 
     /// Has all brokers take a step, and joins their answers.
@@ -345,52 +270,22 @@ impl Attempt<'_> {
     }
 }
 
-/// Names each partition for which `check` gives a reason.
-fn lacks_of(
-    image: &MetadataImage,
-    mut check: impl FnMut(&TopicImage, PartitionIndex, &PartitionImage) -> Result<(), String>,
-) -> Vec<String> {
-    let mut lacks = Vec::new();
-    for topic in image.topics().iter() {
-        for (index, state) in topic.partitions() {
-            lacks.extend(
-                check(topic, index, state)
-                    .err()
-                    .map(|reason| format!("{}-{index} ({reason})", topic.name())),
-            );
-        }
-    }
-    lacks
+fn valid<T>(value: Option<T>) -> Result<T> {
+    value.ok_or_else(|| local("a broker has reported an invalid partition or leader epoch"))
 }
 
-/// Fails if the metadata show that a partition cannot be backed up.
-fn check_ready(
-    image: &MetadataImage,
-    topic: &TopicImage,
-    index: PartitionIndex,
-    state: &PartitionImage,
-) -> Result<(), String> {
-    let id = topic.id();
-    let reason = if image.is_excluded_from_backups(id) {
-        return Ok(());
-    } else if state.leader.is_none() {
-        "it has no leader"
-    } else if image
-        .remote()
-        .log(id, index)
-        .is_some_and(|it| it.inherited_bytes > 0)
-    {
-        "the cluster is still copying tiered records from the prefix that it was restored from"
-    } else if image
-        .deletions()
-        .find(id)
-        .is_some_and(|it| it.unwritten().next().is_some())
-    {
-        "the restored topic still lacks transaction markers"
-    } else if image.mirrors().writer_of(id) == Some(crate::metadata::mirror::NO_MIRROR) {
-        "it is being restored from a backup"
-    } else {
-        return Ok(());
-    };
-    Err(reason.to_owned())
+fn key(topic: [u8; 16], partition: i32) -> Result<ReplicaKey> {
+    Ok(ReplicaKey {
+        topic: valid(TopicId::from_wire(topic))?,
+        partition: valid(PartitionIndex::from_wire(partition))?,
+    })
+}
+
+fn coordinators(reported: &[(i32, i32)]) -> Result<BTreeSet<(PartitionIndex, LeaderEpoch)>> {
+    let mut all = BTreeSet::new();
+    for &(index, epoch) in reported {
+        let index = valid(PartitionIndex::from_wire(index))?;
+        all.insert((index, valid(LeaderEpoch::from_wire(epoch))?));
+    }
+    Ok(all)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ottla_remote::{Bucket, Cloud, Error, Limits, Result, Store};
 use ottla_storage::fs::{self, Fs};
 
+use super::judge::store::{Step, next_step};
 use super::problems::Subject;
 use super::{Agent, has_store, local, prefix};
 use crate::clock;
@@ -154,12 +155,14 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
         return Err(unless_starting(RemoteError::Level));
     }
     let store = image.remote().store().cloned().unwrap_or_default();
-    let is_recovered = store.is_held && image.supports(Feature::Stamps);
-    match &store.id {
-        None if is_recovered => prefix::find(agent).await?,
-        None => prefix::claim(agent, candidate.get_or_insert_with(prefix::new_id).clone()).await?,
-        Some(id) if is_recovered && !*is_probed => prefix::attach(agent, id).await?,
-        Some(_) => {}
+    match next_step(&store, image.supports(Feature::Stamps), *is_probed) {
+        Step::Find => prefix::find(agent).await?,
+        Step::Claim => {
+            let id = candidate.get_or_insert_with(prefix::new_id).clone();
+            prefix::claim(agent, id).await?;
+        }
+        Step::Attach(id) => prefix::attach(agent, id).await?,
+        Step::Keep => {}
     }
     let connection = agent.connection()?;
     if let Some(unused) = candidate.take().filter(|it| *it != connection.id) {

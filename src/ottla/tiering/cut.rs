@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +17,18 @@ use ottla_storage::fs::File;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use serde::{Deserialize, Serialize};
 
+use super::judge::basis::{Anew, is_same_history};
+use super::judge::cut::Log;
 use super::partition::{CHUNK_BYTES, Partition, offset};
 use super::{Agent, local, rounds};
 use crate::broker::apply::partition_config;
 use crate::broker::transactions::HeldMarkers;
 use crate::clock;
 use crate::metadata::mirror::NO_MIRROR;
-use crate::metadata::remote::{BackupRef, GENERATION_MARGIN, RemoteLog};
+use crate::metadata::remote::{BackupRef, RemoteLog};
 use crate::metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
 use crate::replica::ReplicaKey;
+use crate::replica::view::Led;
 use crate::task;
 
 /// An attempt is dropped if its director has been silent for this long.
@@ -37,14 +41,6 @@ const OPEN_WITHIN: Duration = Duration::from_millis(500);
 
 /// The generation, the newest complete and partial backups, and the copies that start anew.
 type Basis = (u64, Option<BackupRef>, Option<String>, Anew);
-
-/// The copies that must not build on those of the last backup.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Anew {
-    /// When a full backup was ordered, if this is one. Its attempts still build on each other.
-    pub(super) all: Option<i64>,
-    pub(super) partitions: Vec<([u8; 16], i32)>,
-}
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Step {
@@ -265,53 +261,53 @@ async fn cut_all(agent: &Rc<Agent>, attempt: &Attempt, internal: bool) -> Result
                 key,
                 Cut::of(agent, &partition).map(|cut| attempt.cuts.borrow_mut().push(cut)),
             )?;
-        } else {
-            let end = partition.view().map_or(0, |it| it.high_watermark().get());
-            attempt
-                .collected
-                .borrow_mut()
-                .excluded
-                .push(((key.topic.to_bytes(), key.partition.get()), end));
+            continue;
+        }
+        // The director decides whether the backup can do without the end.
+        let name = (key.topic.to_bytes(), key.partition.get());
+        let mut collected = attempt.collected.borrow_mut();
+        match partition
+            .view()
+            .and_then(|led| facts(agent, &partition, &led, None))
+        {
+            Ok(log) => collected.excluded.push((name, log.end_if_excluded().get())),
+            Err(error) => collected.failures.push((name, error.to_string())),
         }
     }
     Ok(())
 }
 
+fn facts(agent: &Agent, partition: &Partition, led: &Led, tier: Option<RemoteLog>) -> Result<Log> {
+    let key = partition.key();
+    let may_have_more = partition.replica.is_tiered()
+        && agent
+            .image()
+            .may_have_forgotten_uploads(key.topic, key.partition);
+    let mut log = Log {
+        local_start: led.log.log_start(),
+        high_watermark: led.high_watermark(),
+        epoch_start: led.state.epoch_start,
+        tier: None,
+        last_lost: None,
+        may_have_more,
+    };
+    if let Some(tier) = tier {
+        let last_lost = agent.unreadable.of(key).into_values().max();
+        log.tier = Some(offset(tier.start)?..offset(tier.end)?);
+        log.last_lost = last_lost.map(offset).transpose()?;
+    }
+    Ok(log)
+}
+
 impl Cut {
     fn of(agent: &Agent, partition: &Partition) -> Result<Self> {
+        let seen_at = clock::wall();
         // The remote log comes first, so all of its transactions have ended in the view.
-        let (seen_at, tier, led) = (
-            clock::wall(),
-            agent.broker.remote.log(partition.key()),
-            partition.view()?,
-        );
-        let (start, end) = (
-            tier.map_or_else(|| led.log.log_start(), |it| offset(it.end)),
-            led.high_watermark(),
-        );
-        let ReplicaKey {
-            topic,
-            partition: index,
-        } = partition.key();
-        let may_have_more =
-            partition.replica.is_tiered() && agent.image().may_have_forgotten_uploads(topic, index);
-        if may_have_more
-            || end < led.state.epoch_start
-            || !(led.log.log_start()..=end).contains(&start)
-        {
-            return Err(local(
-                "its new leader does not know yet which records are committed and uploaded",
-            ));
-        }
-        if tier.is_some_and(|tier| {
-            agent
-                .unreadable
-                .of(partition.key())
-                .values()
-                .any(|last| *last >= tier.start)
-        }) {
-            return Err(local("the store has lost some of its tiered records"));
-        }
+        let tier = agent.broker.remote.log(partition.key());
+        let led = partition.view()?;
+        let Range { start, end } = facts(agent, partition, &led, tier)?
+            .judge()
+            .map_err(local)?;
         let mut partition = partition.clone();
         partition.frozen = Some(led.log.clone());
         Ok(Self {
@@ -395,8 +391,7 @@ async fn prepare(
     if *agent.cuts.basis.borrow() != basis {
         let (mut copies, mut earlier) = (BTreeMap::new(), Vec::new());
         // A history that was lost with the quorum may have swept the objects of the backups before it.
-        if let Some(newest) =
-            newest.filter(|it| it.object.generation + GENERATION_MARGIN > generation)
+        if let Some(newest) = newest.filter(|it| is_same_history(it.object.generation, generation))
         {
             earlier.push(connection.bucket.backup(&newest).await);
         }
@@ -410,11 +405,7 @@ async fn prepare(
             let Backup {
                 logs, moment_ms, ..
             } = backup?;
-            for log in logs.iter().filter(|it| {
-                it.copy.manifest.is_some()
-                    && anew.all.is_none()
-                    && !anew.partitions.contains(&(it.topic, it.partition))
-            }) {
+            for log in logs.iter().filter(|it| anew.builds_on(it)) {
                 let (topic, partition) = log.key();
                 copies.insert(
                     ReplicaKey { topic, partition },

@@ -75,9 +75,13 @@ pub(super) async fn locate(
         .log(key)
         .map_or(0, |it| it.start)
         .max(from.0);
-    Ok(chunks
-        .first()
-        .map(|it| (offset(it.object.number.max(start)), it.max_timestamp)))
+    let Some(chunk) = chunks.first() else {
+        return Ok(None);
+    };
+    Ok(Some((
+        offset(chunk.object.number.max(start))?,
+        chunk.max_timestamp,
+    )))
 }
 
 /// The lineage of the partition's remote log, and the chunks.
@@ -120,10 +124,10 @@ async fn serve(agent: &Rc<Agent>, (key, wanted_lineage, at): Place, ahead: usize
     };
     let mut is_begun = false;
     for chunk in chunks {
-        let (place, start) = (
-            (key, lineage, offset(chunk.extent.end)),
-            offset(chunk.object.number),
-        );
+        let (Ok(start), Ok(end)) = (offset(chunk.object.number), offset(chunk.extent.end)) else {
+            break;
+        };
+        let place = (key, lineage, end);
         let is_awaited = start <= at && lineage == wanted_lineage;
         let need = agent.broker.remote.cache().begin(
             clock::mono(),
@@ -175,7 +179,7 @@ async fn download(agent: Rc<Agent>, place @ (key, ..): Place, chunk: Span, evict
         );
         aside(move || {
             drop(evicted);
-            store(&broker, offset(chunk.object.number), &bytes)
+            store(&broker, offset(chunk.object.number)?, &bytes)
                 .map_err(|error| local(format!("the cache cannot take them: {error}")))
         })
         .await

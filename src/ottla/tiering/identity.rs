@@ -8,6 +8,7 @@ use ottla_remote::{Error, Result, stamp};
 use tokio::sync::Mutex;
 
 use super::connection::Connection;
+use super::judge::store::{Doubt, Proof};
 use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, local};
@@ -60,7 +61,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Asks the other brokers to look for a new object. Every answer must be yes, and at least half of the brokers must have it.
+    /// Asks the other brokers to look for a new object.
     pub(super) async fn prove_shared(&self, connection: &Connection) -> Result<()> {
         let (_turn, image) = (self.identity.proving.lock().await, self.image());
         // An older release cannot answer.
@@ -82,38 +83,45 @@ impl Agent {
         {
             return Ok(());
         }
-        let (ids, mut count) = (live.iter().map(|(id, _)| *id).collect::<Vec<_>>(), 1);
+        let ids: Vec<_> = live.iter().map(|(id, _)| *id).collect();
+        let mut proof = Proof {
+            answers: Vec::new(),
+            other_count: others().count(),
+            is_renewal: proved.is_some(),
+        };
         if !ids.is_empty() {
             let answers = connection
                 .cloud
                 .with_token(async |nonce| self.ask(&ids, &Step::Find(nonce)).await)
                 .await?;
             for (id, answer) in ids.iter().zip(answers) {
-                match answer.and_then(|it| parsed(&it)) {
-                    Ok(true) => count += 1,
-                    Ok(false) => {
-                        self.identity.shared_with.take();
-                        return Err(local(format!(
-                            "broker {id} does not see what this broker writes to {}, so one of \
-                             them has a copy of the store. Uploads have stopped: give all brokers \
-                             the same remote.storage.url and endpoint",
-                            connection.cloud.url()
-                        )));
-                    }
-                    // That broker reports its own trouble, and uploads nothing without a proof of its own.
-                    Err(_) => self.identity.is_incomplete.set(true),
+                let sees_it: Option<bool> = answer.and_then(|it| parsed(&it)).ok();
+                if sees_it.is_none() {
+                    self.identity.is_incomplete.set(true);
                 }
+                proof.answers.push((*id, sees_it));
             }
         }
-        if proved.is_none() && (2 * count <= others().count() || (count == 1 && !ids.is_empty())) {
-            return Err(super::connection::unless_starting(
+        match proof.judge() {
+            Ok(()) => {
+                self.identity.shared_with.replace(Some(live));
+                Ok(())
+            }
+            Err(Doubt::Denied(id)) => {
+                self.identity.shared_with.take();
+                Err(local(format!(
+                    "broker {id} does not see what this broker writes to {}, so one of them has a \
+                     copy of the store. Uploads have stopped: give all brokers the same \
+                     remote.storage.url and endpoint",
+                    connection.cloud.url()
+                )))
+            }
+            Err(Doubt::Unconfirmed) => Err(super::connection::unless_starting(
                 "uploads wait until enough other brokers have confirmed that they see this \
                  broker's object store: start the other brokers, and check their remote.storage \
                  settings",
-            ));
+            )),
         }
-        self.identity.shared_with.replace(Some(live));
-        Ok(())
     }
 
     /// T5: waits for a stamp that was begun after this call. Callers that wait at the same time share one.

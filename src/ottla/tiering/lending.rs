@@ -14,11 +14,12 @@ use ottla_remote::{Bucket, Result, catalog};
 use ottla_storage::batch::{BatchView, Batches};
 use ottla_storage::{Excerpt, LogView, Offset};
 
+use super::judge::losses::{Cleaning, may_lend};
 use super::losses::read_chunk;
 use super::partition::offset;
 use super::{Agent, aside, local};
 use crate::broker::apply::partition_config;
-use crate::metadata::remote::{GENERATION_MARGIN, RemoteLog};
+use crate::metadata::remote::RemoteLog;
 use crate::replica::ReplicaKey;
 use crate::replica::repair::Lent;
 use crate::replica::view::View;
@@ -67,17 +68,12 @@ pub(super) async fn lend(
         image.remote().store().map_or(0, |it| it.generation),
         BTreeSet::new(),
     );
-    // A history that was lost may have had other records in the same leader epoch.
-    let is_own = |it: &&catalog::Entry| {
-        it.recorded.is_some()
-            || (it.is_partial && it.generation.saturating_add(GENERATION_MARGIN) > generation)
-    };
     let mut until = search.hole.end;
     for entry in catalog::entries(search.bucket, &image)
         .await?
         .iter()
         .rev()
-        .filter(is_own)
+        .filter(|it| may_lend(it, generation))
     {
         let found = async {
             let (backup, _) = entry.read(search.bucket).await?;
@@ -88,7 +84,7 @@ pub(super) async fn lend(
                 .flat_map(LogBackup::logs);
             match logs.find(|(_, it)| it.end > search.hole.start.get()) {
                 Some((_, log)) if log.start > search.hole.start.get() => Ok(Some(Lent::Lacks {
-                    until: offset(log.start),
+                    until: offset(log.start)?,
                 })),
                 Some((directory, log)) if tried.insert(log.lineage) => {
                     search.look_in(directory, log).await
@@ -126,13 +122,13 @@ impl Search<'_> {
                 usize::MAX,
             )
             .await?;
-        let Some(first) = chunks.first() else {
+        let Some((first, last)) = chunks.first().zip(chunks.last()) else {
             return Ok(None);
         };
         let bytes = match read_chunk(self.agent, directory, first).await {
             Err(error) if error.is_loss() => {
                 return Ok(Some(Lent::Lacks {
-                    until: offset(first.extent.end),
+                    until: offset(first.extent.end)?,
                 }));
             }
             bytes => bytes?,
@@ -148,7 +144,12 @@ impl Search<'_> {
                 end = Some(header.next_offset());
             }
         }
-        if self.may_revive(directory, &chunks).await? {
+        let copy_end = offset(last.extent.end)?;
+        if self
+            .cleaning(directory, &chunks, copy_end)
+            .await?
+            .may_revive()
+        {
             return Ok(None);
         }
         Ok(end.map(|end| Lent::Records {
@@ -157,38 +158,45 @@ impl Search<'_> {
         }))
     }
 
-    /// B4: whether the cleaner may have dropped a later tombstone since the backup. `chunks` are the backup's from the hole on.
-    async fn may_revive(&self, directory: Directory, chunks: &[Span]) -> Result<bool> {
-        let (hole_end, copy_end) = (
-            self.hole.end,
-            offset(chunks.last().map_or(0, |it| it.extent.end)),
-        );
+    /// Compares the log with a backup's `chunks` from the hole on, which end at `copy_end`.
+    async fn cleaning(
+        &self,
+        directory: Directory,
+        chunks: &[Span],
+        copy_end: Offset,
+    ) -> Result<Cleaning> {
+        let hole_end = self.hole.end;
         let has_gaps_from = async |start| {
             let log = self.log.clone();
             aside(move || log.has_gaps(start..log.log_end()).map_err(local)).await
         };
-        // The topic may have been compacted until lately, which only its gaps show.
         if copy_end < hole_end {
-            return Ok(self.is_compacted || has_gaps_from(self.log.log_start()).await?);
+            return Ok(Cleaning::Unknown {
+                is_compacted: self.is_compacted,
+                has_gaps: has_gaps_from(self.log.log_start()).await?,
+            });
         }
         if !has_gaps_from(hole_end).await? {
-            return Ok(false);
+            return Ok(Cleaning::Untouched);
         }
-        // Gaps that the backup has too do no harm.
         let mut later = chunks.iter().filter(|it| it.extent.end > hole_end.get());
-        let Some(shared) = later.next() else {
-            return Ok(true);
-        };
-        let shared = read_chunk(self.agent, directory, shared).await?;
-        let rest = batches(&shared)
-            .filter(|it| it.header().next_offset() > hole_end)
-            .map(|it| it.bytes().len() as u64);
-        let (bytes, log) = (
-            rest.chain(later.map(|it| it.extent.bytes)).sum::<u64>(),
-            self.log.clone(),
-        );
-        let measured = aside(move || Ok(log.measure(hole_end..copy_end))).await?;
-        Ok(measured.is_none_or(|it| it.0 != bytes) || has_gaps_from(copy_end).await?)
+        let mut backup_bytes = 0;
+        let mut local_bytes = None;
+        if let Some(shared) = later.next() {
+            let shared = read_chunk(self.agent, directory, shared).await?;
+            let rest = batches(&shared)
+                .filter(|it| it.header().next_offset() > hole_end)
+                .map(|it| it.bytes().len() as u64);
+            backup_bytes = rest.chain(later.map(|it| it.extent.bytes)).sum::<u64>();
+            let log = self.log.clone();
+            let measured = aside(move || Ok(log.measure(hole_end..copy_end))).await?;
+            local_bytes = measured.map(|(bytes, _)| bytes);
+        }
+        Ok(Cleaning::Gaps {
+            backup_bytes,
+            local_bytes,
+            has_gaps_after_backup: has_gaps_from(copy_end).await?,
+        })
     }
 }
 

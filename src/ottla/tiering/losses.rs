@@ -11,6 +11,7 @@ use ottla_remote::sweep::Swept;
 use ottla_remote::{Bucket, Error, Result};
 use serde::{Deserialize, Serialize};
 
+use super::judge::losses::is_unneeded;
 use super::steps::{Step, parsed};
 use super::{Agent, REPORT_EVERY};
 use crate::findings::FindingsFile;
@@ -142,16 +143,8 @@ pub(super) async fn announce(
             );
         }
     }
-    let is_over = |it: Name| {
-        damaged.contains(&it.nonce)
-            && !swept.damaged.contains(&it.nonce)
-            && !swept.skipped.contains_key(&it.directory)
-    };
-    agent
-        .losses
-        .0
-        .borrow_mut()
-        .retain(|name, _| !Name::parse(name).is_none_or(is_over));
+    let stays = |name: &str| Name::parse(name).is_some_and(|it| !is_unneeded(&it, damaged, swept));
+    agent.losses.0.borrow_mut().retain(|name, _| stays(name));
     let report = Report {
         damaged: agent.losses.0.borrow().clone(),
         tiered,

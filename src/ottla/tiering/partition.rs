@@ -10,11 +10,11 @@ use ottla_remote::plan::Survey;
 use ottla_remote::tier::Leader;
 use ottla_remote::upload::Source;
 use ottla_remote::{Error, Result, async_trait};
-use ottla_storage::batch::{BatchView, Batches};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{Excerpt, LeaderEpoch, LogView, Offset, ReadError};
 
 use super::connection::Connection;
+use super::judge::losses;
 use super::{Agent, aside, local, mirrored, transfers};
 use crate::broker::apply::partition_config;
 use crate::clock;
@@ -50,8 +50,10 @@ pub(super) fn change(key: ReplicaKey, epoch: LeaderEpoch, change: LogChange) -> 
     }
 }
 
-pub(super) fn offset(raw: i64) -> Offset {
-    Offset::from_wire(raw).unwrap_or_default()
+/// An offset from the metadata, the store or another broker.
+pub(super) fn offset(raw: i64) -> Result<Offset> {
+    Offset::from_wire(raw)
+        .ok_or_else(|| local(format!("a remote log has the invalid offset {raw}")))
 }
 
 fn unreadable(error: ReadError) -> Error {
@@ -60,14 +62,6 @@ fn unreadable(error: ReadError) -> Error {
         ReadError::OutOfRange { .. } => Error::Outdated,
         error => local(anyhow::Error::new(error).context("the local log cannot be read")),
     }
-}
-
-/// The batch that holds an offset. An empty batch stands for records that were given up, so it belongs to no history in particular.
-fn batch_at(records: &[u8], at: i64) -> Option<BatchView<'_>> {
-    Batches::new(records)
-        .map_while(Result::ok)
-        .find(|it| it.header().last_offset().get() >= at)
-        .filter(|it| it.header().record_count() > 0)
 }
 
 impl Agent {
@@ -143,14 +137,18 @@ impl Source for Partition {
     async fn excerpt(&self, offsets: Range<i64>) -> Result<Excerpt> {
         let log = self.log()?;
         aside(move || {
-            log.excerpt(offset(offsets.start)..offset(offsets.end), CHUNK_BYTES)
+            log.excerpt(offset(offsets.start)?..offset(offsets.end)?, CHUNK_BYTES)
                 .map_err(unreadable)
         })
         .await
     }
 
     fn epoch_at(&self, at: i64) -> i32 {
-        LeaderEpoch::to_wire(self.log().ok().and_then(|log| log.epoch_at(offset(at))))
+        LeaderEpoch::to_wire(
+            self.log()
+                .ok()
+                .and_then(|log| log.epoch_at(Offset::from_wire(at)?)),
+        )
     }
 
     async fn pace(&self, bytes: u64) {
@@ -163,13 +161,13 @@ impl Source for Partition {
 
     async fn measure(&self, offsets: Range<i64>) -> Result<Option<(u64, usize)>> {
         let log = self.log()?;
-        aside(move || Ok(log.measure(offset(offsets.start)..offset(offsets.end)))).await
+        aside(move || Ok(log.measure(offset(offsets.start)?..offset(offsets.end)?))).await
     }
 
     async fn has_gaps(&self, offsets: Range<i64>) -> Result<bool> {
         let log = self.log()?;
         aside(move || {
-            log.has_gaps(offset(offsets.start)..offset(offsets.end))
+            log.has_gaps(offset(offsets.start)?..offset(offsets.end)?)
                 .map_err(unreadable)
         })
         .await
@@ -225,7 +223,7 @@ impl Leader for Partition {
                 .map_err(unreadable)?;
             survey.pending = led
                 .log
-                .outlines(offset(survey.log.end), survey.now)
+                .outlines(offset(survey.log.end)?, survey.now)
                 .map_err(unreadable)?;
             Ok(survey)
         })
@@ -255,18 +253,17 @@ impl Leader for Partition {
             .await
             .map(|it| it.bytes)
             .unwrap_or_default();
-        let batch_in = |excerpt| batch_at(Excerpt::records(excerpt)?, at);
-        let Some((own, uploaded)) = batch_in(&own).zip(batch_in(chunk)) else {
+        let Some((own, uploaded)) = Excerpt::records(&own).zip(Excerpt::records(chunk)) else {
             return Ok(false);
         };
-        // A record of an earlier epoch was never committed, unless the node went on from a snapshot.
-        let was_acknowledged = own.header().leader_epoch() >= uploaded.header().leader_epoch()
-            || self
-                .agent
-                .image()
-                .remote()
-                .is_overtaken(self.key().topic, self.key().partition);
-        Ok(was_acknowledged && own.bytes() != uploaded.bytes())
+        let ReplicaKey { topic, partition } = self.key();
+        let is_overtaken = self.agent.image().remote().is_overtaken(topic, partition);
+        Ok(losses::contradicts(
+            own,
+            uploaded,
+            offset(at)?,
+            is_overtaken,
+        ))
     }
 
     fn has_taken_back(&self, log: &RemoteLog) -> bool {
@@ -278,28 +275,10 @@ impl Leader for Partition {
 
     fn start_locally_at(&self, start: i64) {
         // Tiering may have been switched off and on again since the survey.
-        if let Some(recorded) = self.agent.broker.remote.log(self.key()) {
-            self.replica
-                .drop_uploaded(self.epoch, offset(start), &recorded);
+        if let Some(recorded) = self.agent.broker.remote.log(self.key())
+            && let Some(start) = Offset::from_wire(start)
+        {
+            self.replica.drop_uploaded(self.epoch, start, &recorded);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_storage::batch::{BatchBuilder, NewRecord};
-
-    use super::*;
-
-    /// T4: the filler of `--skip-lost` differed from the uploaded batch, so a recovery dropped the uploads after it.
-    #[test]
-    fn skipped_records_are_no_evidence_of_another_history() {
-        let mut builder = BatchBuilder::new();
-        builder.append(&NewRecord::default()).unwrap();
-        let mut batch = builder.build().unwrap();
-        assert!(batch_at(&batch, 0).is_some());
-        // These bytes hold the number of records.
-        batch[57..61].fill(0);
-        assert!(BatchView::parse(&batch).is_ok() && batch_at(&batch, 0).is_none());
     }
 }

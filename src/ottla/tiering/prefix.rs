@@ -9,6 +9,7 @@ use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::{Bucket, Cloud, Limits, Result, Store};
 use uuid::Uuid;
 
+use super::judge::store::{Resemblance, forgotten_prefix};
 use super::{Agent, local};
 use crate::clock;
 use crate::metadata::TopicId;
@@ -62,37 +63,36 @@ async fn topics_in(cloud: &Cloud, root: &str) -> Result<BTreeSet<TopicId>> {
         .collect_tree())
 }
 
-/// Whether a prefix has records of one of this cluster's topics, and whether its mark has this cluster's id.
-async fn resemblance(agent: &Agent, cloud: &Cloud) -> Result<(bool, bool)> {
-    let (image, tiered, copied) = (
-        agent.image(),
-        topics_in(cloud, "tier").await?,
-        topics_in(cloud, "copies").await?,
-    );
-    let has_topic = tiered
+async fn resemblance(agent: &Agent, cloud: &Cloud) -> Result<Resemblance> {
+    let image = agent.image();
+    let tiered = topics_in(cloud, "tier").await?;
+    let copied = topics_in(cloud, "copies").await?;
+    let owner = cloud.owner().await?;
+    if tiered
         .union(&copied)
-        .any(|id| image.existing_or_kept(*id).is_some());
-    Ok((
-        has_topic,
-        cloud.owner().await?.as_deref() == Some(agent.broker.cluster_id(&image)),
-    ))
+        .any(|id| image.existing_or_kept(*id).is_some())
+    {
+        return Ok(Resemblance::Topics);
+    }
+    if owner.as_deref() == Some(agent.broker.cluster_id(&image)) {
+        return Ok(Resemblance::Id);
+    }
+    Ok(Resemblance::Nothing)
 }
 
-/// Attaches the prefix that the recovered metadata have forgotten. Many clusters have the id of an example, and a restored cluster
-/// has the topics of its original, so the operator decides unless exactly one prefix fits.
+/// Attaches the prefix that the recovered metadata have forgotten, or asks the operator to choose it.
 pub(super) async fn find(agent: &Agent) -> Result<()> {
-    let (top, mut with_topics, mut with_id) = (agent.top()?, Vec::new(), Vec::new());
+    let top = agent.top()?;
+    let mut all = Vec::new();
     for id in prefixes(&top).await? {
-        match resemblance(agent, &top.below(&id)).await? {
-            (true, _) => with_topics.push(id),
-            (false, true) => with_id.push(id),
-            (false, false) => {}
-        }
+        let resemblance = resemblance(agent, &top.below(&id)).await?;
+        all.push((id, resemblance));
     }
-    if let ([id], []) = (&with_topics[..], &with_id[..]) {
-        return attach(agent, id).await;
-    }
-    let found = Some(sentences(&[with_topics, with_id].concat())).filter(|it| !it.is_empty());
+    let candidates = match forgotten_prefix(&all) {
+        Ok(id) => return attach(agent, &id).await,
+        Err(candidates) => candidates,
+    };
+    let found = Some(sentences(&candidates)).filter(|it| !it.is_empty());
     Err(local(format!(
         "the recovered cluster does not know its prefix below {} (candidates: {}). Run \
          `ottla remote attach PREFIX`, or `ottla remote attach --new` if it had stored nothing",
@@ -105,7 +105,7 @@ pub(super) async fn find(agent: &Agent) -> Result<()> {
 pub(super) async fn attach(agent: &Agent, id: &str) -> Result<()> {
     let (cloud, mut generation) = (agent.top()?.below(id), 0);
     if !agent.connection().is_ok_and(|it| it.id == id) {
-        if resemblance(agent, &cloud).await? == (false, false) {
+        if resemblance(agent, &cloud).await? == Resemblance::Nothing {
             return Err(local(format!(
                 "{} has neither this cluster's id nor any of its topics",
                 cloud.url()

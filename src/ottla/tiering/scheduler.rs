@@ -16,7 +16,9 @@ use ottla_storage::pace::Backoff;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use tokio::sync::{Mutex, Notify};
 
-use super::cut::Anew;
+use super::judge::basis::{Anew, LastPartial};
+use super::judge::schedule::Schedule;
+use super::judge::sweep::Kind;
 use super::problems::Subject;
 use super::steps::Step;
 use super::{Agent, backup, local, prefix, restore, sweeps, verification};
@@ -24,6 +26,7 @@ use crate::clock;
 use crate::controller::command::RemoteError;
 use crate::duty::broker_in_charge;
 use crate::metadata::feature::Feature;
+use crate::metadata::remote::RemoteStore;
 use crate::task;
 use crate::telemetry::listing::sentences;
 
@@ -36,10 +39,6 @@ const RETRY_AFTER: Duration = Duration::from_mins(1);
 /// The jobs that may wait, and those whose outcomes are remembered.
 const JOBS_MAX: usize = 16;
 
-/// A scheduled backup waits at most this long for a clock that is in doubt. One that is dated in the future would pass for the newest.
-const CLOCK_PATIENCE: Duration = Duration::from_mins(10);
-
-const PUT_OFF_INTERVALS: u32 = 24;
 const UNKNOWN: &str = "this broker does not know the action";
 
 /// A new cluster that has topics mentions the backups of other clusters for this long.
@@ -50,7 +49,7 @@ enum Work {
     PeriodicBackup,
     Backup,
     FullBackup,
-    Sweep(sweeps::Kind),
+    Sweep(Kind),
     Other(Action),
 }
 
@@ -70,7 +69,7 @@ pub(super) struct Scheduler {
     pub(super) delays: RefCell<Vec<String>>,
     /// See [`prefix::earlier_backups`].
     pub(super) earlier_backups: RefCell<Option<String>>,
-    pub(super) basis: backup::Basis,
+    pub(super) last_partial: Cell<Option<LastPartial>>,
 }
 
 impl Scheduler {
@@ -112,22 +111,17 @@ impl Scheduler {
         }
     }
 
+    fn begin_next(&self) -> Option<(String, Work)> {
+        let mut waiting = self.waiting.borrow_mut();
+        waiting
+            .iter_mut()
+            .find_map(|(id, work)| Some((id.clone(), work.take()?)))
+    }
+
     fn finish(&self, job: Job) {
         self.waiting.borrow_mut().retain(|(id, _)| *id != job.id);
         self.done.borrow_mut().push_front(job);
         self.done.borrow_mut().truncate(JOBS_MAX);
-    }
-
-    /// Whether the newest backup is a partial one from within the last interval.
-    fn has_fresh_partial(&self, interval: Duration) -> bool {
-        let moment = self
-            .findings
-            .borrow()
-            .as_ref()
-            .and_then(|it| Some(it.partial.as_ref()?.moment_ms));
-        moment.is_some_and(|it| {
-            Duration::from_millis(it.abs_diff(clock::wall().as_millis())) < interval
-        })
     }
 }
 
@@ -152,10 +146,10 @@ impl Agent {
         let work = match action {
             orders::BACKUP => Work::Backup,
             orders::FULL_BACKUP => Work::FullBackup,
-            orders::SWEEP | orders::SWEEP_AND_RESUME => Work::Sweep(sweeps::Kind::Ordered {
+            orders::SWEEP | orders::SWEEP_AND_RESUME => Work::Sweep(Kind::Ordered {
                 ends_hold: action == orders::SWEEP_AND_RESUME,
             }),
-            orders::SWEEP_DRY_RUN => Work::Sweep(sweeps::Kind::DryRun),
+            orders::SWEEP_DRY_RUN => Work::Sweep(Kind::DryRun),
             _ => Work::Other(serde_json::from_str(action).map_err(|_| local(UNKNOWN))?),
         };
         if !matches!(work, Work::Other(Action::Attach { .. })) {
@@ -187,120 +181,148 @@ impl Agent {
 }
 
 pub(super) async fn run(agent: Rc<Agent>) {
-    let (scheduler, config) = (&agent.scheduler, &agent.broker.config.remote);
-    let mut periodic = [
-        (
-            Work::PeriodicBackup,
-            config.backup.interval,
-            MonoMillis::ZERO,
-        ),
-        (
-            Work::Sweep(sweeps::Kind::Periodic),
-            config.sweep_interval,
-            MonoMillis::ZERO,
-        ),
-    ];
-    let (mut backoff, mut check_at) = (Backoff::new(LOOK_EVERY, RETRY_AFTER), MonoMillis::ZERO);
-    let mut has_greeted = false;
-    let mut clock_trusted_at = clock::mono();
+    let mut duties = Duties {
+        agent: &agent,
+        has_greeted: false,
+        check_backoff: Backoff::new(LOOK_EVERY, RETRY_AFTER),
+        check_at: MonoMillis::ZERO,
+        back_up_at: MonoMillis::ZERO,
+        sweep_at: MonoMillis::ZERO,
+        clock_trusted_at: clock::mono(),
+    };
     loop {
-        if agent.is_in_charge()
-            && agent.connection().is_ok()
-            && !std::mem::replace(&mut has_greeted, true)
-        {
-            task::spawn_local(mention_earlier_backups(agent.clone()));
-        }
-        if check_at <= clock::mono() && agent.problems.of(Subject::Store).is_none() {
-            if sweeps::check(&agent).await {
-                backoff.reset();
-            } else {
-                check_at = clock::mono().saturating_add(backoff.fail());
-            }
-        }
-        let next = scheduler
-            .waiting
-            .borrow_mut()
-            .iter_mut()
-            .find_map(|(id, work)| Some((id.clone(), work.take()?)));
-        if let Some((id, work)) = next {
-            let (agent, is_long) = (
-                agent.clone(),
-                matches!(work, Work::Other(Action::Verify { .. })),
-            );
-            let job = async move {
-                agent.scheduler.finish(Job {
-                    id,
-                    ..carry_out(&agent, work).await
-                });
-            };
-            if is_long {
-                task::spawn_local(job);
-            } else {
-                job.await;
-            }
+        duties.mention_earlier_backups_once();
+        duties.check_for_missing_objects().await;
+        if duties.take_order().await {
             continue;
         }
-        for (work, interval, not_before) in &mut periodic {
-            let is_trusted = clock::is_trusted();
-            if is_trusted {
-                clock_trusted_at = clock::mono();
-            }
-            let awaits_clock = *work == Work::PeriodicBackup
-                && !is_trusted
-                && clock::mono().since(clock_trusted_at) < CLOCK_PATIENCE;
-            if *not_before <= clock::mono()
-                && !awaits_clock
-                && is_due(&agent, work, *interval)
-                && carry_out(&agent, work.clone()).await.error.is_some()
-            {
-                *not_before = clock::mono().saturating_add(RETRY_AFTER.min(*interval));
-            }
-        }
-        if !agent.is_in_charge() {
-            agent.problems.clear(Subject::Backup);
-            agent.problems.clear(Subject::Sweep);
-            scheduler.last_sweep.take();
-            scheduler.findings.take();
-            scheduler.delays.take();
-        }
-        let _ = tokio::time::timeout(LOOK_EVERY, scheduler.ordered.notified()).await;
+        duties.back_up_if_due().await;
+        duties.sweep_if_due().await;
+        duties.forget_unless_in_charge();
+        let _ = tokio::time::timeout(LOOK_EVERY, agent.scheduler.ordered.notified()).await;
     }
 }
 
-fn is_due(agent: &Agent, work: &Work, interval: Duration) -> bool {
-    let (image, config, now) = (agent.image(), &agent.broker.config.remote, clock::wall());
-    let Some(store) = image
-        .remote()
-        .store()
-        .filter(|it| it.id.is_some() && config.url.is_some() && agent.is_in_charge())
-    else {
-        return false;
-    };
-    let has_passed = |last: i64| WallMillis::from_millis(last).saturating_add(interval) <= now;
-    if *work == Work::PeriodicBackup {
-        // A clock that was wrong must not put off all further backups.
-        let past = image
-            .remote()
-            .backups()
-            .map(|it| it.object.number)
-            .filter(|it| *it <= now.saturating_add(interval).as_millis());
-        config.backup.is_enabled
-            && past.last().is_none_or(has_passed)
-            && (!backup::awaits_copies(&image)
-                || (clock::uptime() > interval && image.supports(Feature::Stamps)))
-    } else {
-        // A sweep would delete the uploads of a failed backup, on which the next attempt can build.
-        let is_put_off = agent.problems.of(Subject::Backup).is_some()
-            && !agent
-                .scheduler
-                .has_fresh_partial(config.backup.interval.saturating_mul(2))
-            && now
-                < WallMillis::from_millis(store.swept_at_ms)
-                    .saturating_add(interval.saturating_mul(PUT_OFF_INTERVALS));
-        !is_put_off
-            && !store.is_held
-            && (has_passed(store.swept_at_ms)
-                || store.swept_at_ms > now.saturating_add(interval).as_millis())
+/// What the loop remembers. A duty that has failed is not repeated before its time.
+struct Duties<'a> {
+    agent: &'a Rc<Agent>,
+    has_greeted: bool,
+    check_backoff: Backoff,
+    check_at: MonoMillis,
+    back_up_at: MonoMillis,
+    sweep_at: MonoMillis,
+    clock_trusted_at: MonoMillis,
+}
+
+impl Duties<'_> {
+    fn mention_earlier_backups_once(&mut self) {
+        if !self.has_greeted && self.agent.is_in_charge() && self.agent.connection().is_ok() {
+            self.has_greeted = true;
+            task::spawn_local(mention_earlier_backups(self.agent.clone()));
+        }
+    }
+
+    async fn check_for_missing_objects(&mut self) {
+        if clock::mono() < self.check_at || self.agent.problems.of(Subject::Store).is_some() {
+            return;
+        }
+        if sweeps::check(self.agent).await {
+            self.check_backoff.reset();
+        } else {
+            self.check_at = clock::mono().saturating_add(self.check_backoff.fail());
+        }
+    }
+
+    /// Carries out the operators' next job, and returns whether there was one. A verification runs beside the loop.
+    async fn take_order(&self) -> bool {
+        let Some((id, work)) = self.agent.scheduler.begin_next() else {
+            return false;
+        };
+        let is_long = matches!(work, Work::Other(Action::Verify { .. }));
+        let agent = self.agent.clone();
+        let job = async move {
+            let outcome = carry_out(&agent, work).await;
+            agent.scheduler.finish(Job { id, ..outcome });
+        };
+        if is_long {
+            task::spawn_local(job);
+        } else {
+            job.await;
+        }
+        true
+    }
+
+    async fn back_up_if_due(&mut self) {
+        let now = clock::mono();
+        let doubted_for = if clock::is_trusted() {
+            self.clock_trusted_at = now;
+            None
+        } else {
+            Some(now.since(self.clock_trusted_at))
+        };
+        if now < self.back_up_at || self.directed_store().is_none() {
+            return;
+        }
+        if schedule(self.agent).judge_backup(doubted_for).is_ok() {
+            let interval = self.agent.broker.config.remote.backup.interval;
+            self.back_up_at = self.attempt(Work::PeriodicBackup, interval).await;
+        }
+    }
+
+    async fn sweep_if_due(&mut self) {
+        let Some(store) = self.directed_store() else {
+            return;
+        };
+        let interval = self.agent.broker.config.remote.sweep_interval;
+        let is_due = schedule(self.agent).judge_sweep(&store, interval).is_ok();
+        if is_due && self.sweep_at <= clock::mono() {
+            self.sweep_at = self.attempt(Work::Sweep(Kind::Periodic), interval).await;
+        }
+    }
+
+    fn forget_unless_in_charge(&self) {
+        let agent = self.agent;
+        if !agent.is_in_charge() {
+            agent.problems.clear(Subject::Backup);
+            agent.problems.clear(Subject::Sweep);
+            agent.scheduler.last_sweep.take();
+            agent.scheduler.findings.take();
+            agent.scheduler.delays.take();
+        }
+    }
+
+    /// The cluster's part of the store, if it has one and this broker does the periodic work.
+    fn directed_store(&self) -> Option<RemoteStore> {
+        let is_director =
+            self.agent.broker.config.remote.url.is_some() && self.agent.is_in_charge();
+        let store = self.agent.image().remote().store().cloned()?;
+        (is_director && store.id.is_some()).then_some(store)
+    }
+
+    /// Carries out periodic work, and returns the earliest time for its next run.
+    async fn attempt(&self, work: Work, interval: Duration) -> MonoMillis {
+        match carry_out(self.agent, work).await.error {
+            Some(_) => clock::mono().saturating_add(RETRY_AFTER.min(interval)),
+            None => MonoMillis::ZERO,
+        }
+    }
+}
+
+fn schedule(agent: &Agent) -> Schedule {
+    let image = agent.image();
+    let config = &agent.broker.config.remote.backup;
+    let complete = image.remote().backups().map(|it| it.object.number);
+    let findings = agent.scheduler.findings.borrow();
+    let partial = findings.as_ref().and_then(|it| it.partial.as_ref());
+    Schedule {
+        now: clock::wall(),
+        interval: config.interval,
+        is_enabled: config.is_enabled,
+        complete: complete.map(WallMillis::from_millis).collect(),
+        partial: partial.map(|it| WallMillis::from_millis(it.moment_ms)),
+        has_failed: agent.problems.of(Subject::Backup).is_some(),
+        allows_partial: image.supports(Feature::Stamps),
+        copying_for: backup::awaits_copies(&image).then(clock::uptime),
     }
 }
 
@@ -330,7 +352,7 @@ async fn carry_out(agent: &Agent, work: Work) -> Job {
     let job = match work {
         Work::Sweep(kind) => {
             let swept = Box::pin(sweeps::run(agent, kind)).await;
-            if kind == sweeps::Kind::Periodic || swept.is_ok() {
+            if kind == Kind::Periodic || swept.is_ok() {
                 agent.problems.note(
                     Subject::Sweep,
                     || "the latest sweep has failed: ".to_owned(),
@@ -374,9 +396,7 @@ async fn back_up(agent: &Agent, work: Work) -> Job {
             .flat_map(|it| it.broken.clone())
             .collect(),
     };
-    // The cluster keeps trying for a complete backup, but stores only one partial backup in each interval.
-    let may_be_partial = agent.image().supports(Feature::Stamps)
-        && !(work == Work::PeriodicBackup && scheduler.has_fresh_partial(config.interval));
+    let may_be_partial = schedule(agent).may_be_partial(work == Work::PeriodicBackup);
     scheduler.is_backing_up.set(true);
     let made = backup::make(agent, &anew, may_be_partial).await;
     scheduler.is_backing_up.set(false);

@@ -12,6 +12,7 @@ use ottla_remote::sweep::{Order, Swept, sweep_by};
 use ottla_remote::{Error, Result, stamp};
 
 use super::connection::{Connection, unless_full};
+use super::judge::sweep::{Kind, Verdict};
 use super::losses::{self, key_of};
 use super::problems::Subject;
 use super::steps::{Step, parsed};
@@ -24,13 +25,6 @@ use crate::replica::ReplicaKey;
 const NAMED_MAX: usize = 20;
 const RANGES_MAX: usize = 1000;
 const RETENTION: &str = broker_keys::BACKUP_RETENTION_MS.name;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Periodic,
-    Ordered { ends_hold: bool },
-    DryRun,
-}
 
 /// What the latest sweep or dry run has found.
 #[derive(Default)]
@@ -85,19 +79,20 @@ pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
         Vec::from_iter(agreed.as_ref().err().map(|doubt| {
             format!("no backup expires and the scheduled sweeps wait, because {doubt}")
         }));
-    if kind == Kind::Periodic && agreed.is_err() {
+    let verdict = kind.judge(agreed.is_err());
+    if verdict == Verdict::Wait {
         agent.scheduler.delays.replace(delays);
         return Err(Error::Outdated);
     }
-    if kind != Kind::DryRun {
+    if let Verdict::Delete {
+        is_thorough,
+        ends_hold,
+    } = verdict
+    {
         let witnesses = cloud.witnesses().await?;
         agent.current_image(&connection).await?;
         cloud.check_witnesses(&witnesses, &store_of(agent)).await?;
         stamp::before_sweep(bucket, agent).await?;
-        let (is_thorough, ends_hold) = (
-            kind != Kind::Periodic,
-            kind == Kind::Ordered { ends_hold: true },
-        );
         agent
             .record(RemoteChange::BeginSweep {
                 now_ms: clock::wall().as_millis(),
@@ -151,10 +146,10 @@ pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
         );
         agent.scheduler.delays.replace(report.delays.clone());
         agent.scheduler.last_sweep.replace(Some(report.clone()));
-        agent
-            .scheduler
-            .basis
-            .survive(&swept, store_of(agent).generation);
+        let generation = store_of(agent).generation;
+        let newest_kept = swept.backups.last().map(|it| it.id);
+        let last_partial = &agent.scheduler.last_partial;
+        last_partial.update(|it| it?.after_sweep(generation, newest_kept));
         cloud.remove_probes().await?;
     }
     Ok(report)
@@ -178,12 +173,8 @@ async fn pass(
     let (image, mut swept) = loop {
         let image = agent.image();
         let swept = sweep_by(&connection.bucket, &image, &order).await?;
-        let gone = swept
-            .unreadable
-            .iter()
-            .filter(|(_, error)| matches!(error, Error::Missing(_)));
-        let gone: Vec<_> = gone.map(|(moment, _)| *moment).collect();
-        if gone.is_empty() || !matches!(kind, Kind::Ordered { .. }) {
+        let gone = kind.gives_up(&swept.unreadable);
+        if gone.is_empty() {
             break (image, swept);
         }
         for id in gone {

@@ -14,7 +14,6 @@ use ottla_storage::Offset;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::partition::offset;
 use super::{Agent, REPORT_EVERY};
 use crate::clock;
 use crate::findings::FindingsFile;
@@ -80,11 +79,12 @@ impl Unreadable {
     pub(super) fn offsets(&self) -> BTreeMap<ReplicaKey, Vec<Range<Offset>>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         for finding in self.0.borrow().values() {
-            if let Some(key) = finding.key() {
-                let first = finding.first_offset.unwrap_or(finding.last_offset);
-                all.entry(key)
-                    .or_default()
-                    .push(offset(first)..offset(finding.last_offset).next());
+            let first = finding.first_offset.unwrap_or(finding.last_offset);
+            if let Some(key) = finding.key()
+                && let Some(first) = Offset::from_wire(first)
+                && let Some(last) = Offset::from_wire(finding.last_offset)
+            {
+                all.entry(key).or_default().push(first..last.next());
             }
         }
         all

@@ -31,7 +31,7 @@ pub(super) async fn restore(
     let (connection, end) = (agent.connection()?, || {
         partition.view().map(|it| it.log.log_end())
     });
-    let start = offset(source.tier.unwrap_or(source.copy).start);
+    let start = offset(source.tier.unwrap_or(source.copy).start)?;
     if partition.open().await?.log.log_end() < start {
         take(partition, Step::StartAt(start)).await?;
     }

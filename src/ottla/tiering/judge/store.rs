@@ -1,0 +1,160 @@
+//! Decides which prefix in the store is the cluster's, and whether a broker has proved that the others share it (B2, decision 0046).
+
+use crate::metadata::BrokerId;
+use crate::metadata::remote::RemoteStore;
+
+/// What a broker does to give the cluster its prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step<'a> {
+    /// Takes a new prefix.
+    Claim,
+    /// Searches the store for the prefix that the recovered metadata have forgotten.
+    Find,
+    /// Looks in the known prefix for tiered topics that the recovered metadata have forgotten.
+    Attach(&'a str),
+    Keep,
+}
+
+/// `knows_stamps` is the feature level that an attachment needs. `is_probed` says that this process has used the prefix before.
+pub(crate) fn next_step(store: &RemoteStore, knows_stamps: bool, is_probed: bool) -> Step<'_> {
+    let is_recovered = store.is_held && knows_stamps;
+    match &store.id {
+        None if is_recovered => Step::Find,
+        None => Step::Claim,
+        Some(id) if is_recovered && !is_probed => Step::Attach(id),
+        Some(_) => Step::Keep,
+    }
+}
+
+/// What a prefix has in common with this cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resemblance {
+    /// It has records of one of the cluster's topics.
+    Topics,
+    /// Only its mark has the cluster's id.
+    Id,
+    Nothing,
+}
+
+/// The prefix that a recovered cluster had, or else the candidates among which the operator chooses.
+///
+/// Many clusters have the id of an example, and a restored cluster has the topics of its original, so only one prefix may fit at all.
+pub(crate) fn forgotten_prefix(prefixes: &[(String, Resemblance)]) -> Result<String, Vec<String>> {
+    let with = |wanted: Resemblance| -> Vec<String> {
+        let found = prefixes.iter().filter(|(_, it)| *it == wanted);
+        found.map(|(id, _)| id.clone()).collect()
+    };
+    let with_topics = with(Resemblance::Topics);
+    let with_id = with(Resemblance::Id);
+    match &with_topics[..] {
+        [id] if with_id.is_empty() => Ok(id.clone()),
+        _ => Err([with_topics, with_id].concat()),
+    }
+}
+
+/// Why a broker may not upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Doubt {
+    /// This broker does not see the new object, so one of the two has a copy of the store.
+    Denied(BrokerId),
+    Unconfirmed,
+}
+
+/// The result of asking the other brokers to look for a new object.
+#[derive(Clone, Debug)]
+pub(crate) struct Proof {
+    /// Whether each live broker sees the object. One that gave no answer uploads nothing without a proof of its own.
+    pub(crate) answers: Vec<(BrokerId, Option<bool>)>,
+    /// The number of other brokers, live or not.
+    pub(crate) other_count: usize,
+    /// Whether an earlier proof of this process still stands.
+    pub(crate) is_renewal: bool,
+}
+
+impl Proof {
+    /// No broker may deny. The first proof also needs half of all brokers, and one other if any is live.
+    pub(crate) fn judge(&self) -> Result<(), Doubt> {
+        let who_said = |answer| self.answers.iter().filter(move |it| it.1 == Some(answer));
+        if let Some((id, _)) = who_said(false).next() {
+            return Err(Doubt::Denied(*id));
+        }
+        let witnesses = who_said(true).count();
+        let has_half = 2 * (witnesses + 1) > self.other_count;
+        let has_witness = witnesses > 0 || self.answers.is_empty();
+        if self.is_renewal || (has_half && has_witness) {
+            return Ok(());
+        }
+        Err(Doubt::Unconfirmed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn b2_a_recovered_cluster_takes_no_new_prefix() {
+        for (id, is_held, knows_stamps, is_probed, step) in [
+            (None, false, true, false, Step::Claim),
+            (None, true, true, false, Step::Find),
+            (None, true, false, false, Step::Claim),
+            (Some("a"), true, true, false, Step::Attach("a")),
+            (Some("a"), true, true, true, Step::Keep),
+            (Some("a"), true, false, false, Step::Keep),
+            (Some("a"), false, true, false, Step::Keep),
+        ] {
+            let store = RemoteStore {
+                id: id.map(str::to_owned),
+                is_held,
+                ..RemoteStore::default()
+            };
+            let found = next_step(&store, knows_stamps, is_probed);
+            assert_eq!(found, step, "{store:?}");
+        }
+    }
+
+    #[test]
+    fn b2_a_forgotten_prefix_is_attached_only_if_no_other_one_fits() {
+        use Resemblance::{Id, Nothing, Topics};
+        for (a, b, expected) in [
+            (Nothing, Topics, Ok("b")),
+            (Topics, Topics, Err("a b")),
+            (Id, Topics, Err("b a")),
+            (Id, Nothing, Err("a")),
+            (Nothing, Nothing, Err("")),
+        ] {
+            let found = forgotten_prefix(&[("a".to_owned(), a), ("b".to_owned(), b)]);
+            let found = found.map_err(|candidates| candidates.join(" "));
+            assert_eq!(found.as_deref().map_err(String::as_str), expected);
+        }
+    }
+
+    #[test]
+    fn a_store_is_shared_if_nobody_denies_it_and_half_of_the_brokers_see_it() {
+        let id = |raw| BrokerId::from_wire(raw).unwrap();
+        let unconfirmed = Err(Doubt::Unconfirmed);
+        for (answers, other_count, is_renewal, verdict) in [
+            (vec![], 0, false, Ok(())),
+            (vec![], 1, false, Ok(())),
+            (vec![], 2, false, unconfirmed),
+            (vec![None], 1, false, unconfirmed),
+            (vec![Some(true), None], 3, false, Ok(())),
+            (vec![Some(true), None], 4, false, unconfirmed),
+            (vec![None, None], 4, true, Ok(())),
+            (
+                vec![Some(true), Some(false)],
+                2,
+                false,
+                Err(Doubt::Denied(id(2))),
+            ),
+            (vec![Some(false)], 1, true, Err(Doubt::Denied(id(1)))),
+        ] {
+            let proof = Proof {
+                answers: (1..).map(id).zip(answers).collect(),
+                other_count,
+                is_renewal,
+            };
+            assert_eq!(proof.judge(), verdict, "{proof:?}");
+        }
+    }
+}
