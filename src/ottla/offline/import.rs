@@ -4,11 +4,12 @@
 
 mod continuity;
 pub(super) mod image;
+pub(super) mod judge;
 mod logs;
 mod metadata_log;
 mod records;
 pub(super) mod settings;
-pub(super) mod source;
+mod source;
 
 use std::hash::Hasher as _;
 
@@ -45,7 +46,7 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
         config.roles.is_broker || !image.has_any_replica(node),
         "node {node} holds replicas, so it needs the role `broker`: correct --roles"
     );
-    let dirs = source.log_dirs(&log.metadata)?;
+    let dirs = judge::log_dirs(&source.own, node, &log.metadata)?;
     let ids: Vec<_> = dirs.iter().map(|it| it.id).collect();
     ensure!(
         config.storage.dirs.len() >= dirs.len(),
@@ -56,14 +57,14 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
         config,
         &[&request.directories[..], &request.metadata].concat(),
     )?;
-    let jobs = logs::find(&dirs, (&image, config, node), &mut report)?;
+    let jobs = logs::find(&dirs, &image, config, node, &mut report)?;
 
     let writes = !request.is_dry_run && report.refused.is_empty();
     let mut import = || -> Result<()> {
         if writes {
             target.begin((cluster_of(&source.cluster), incarnation), node, &ids)?;
         }
-        let entries = logs::import(&jobs, (request, &target, writes), progress, &mut report)?;
+        let entries = logs::import(&jobs, request, &target, writes, progress, &mut report)?;
         source.check_unchanged()?;
         if writes && report.refused.is_empty() {
             target.finish(&entries, &snapshot::encode(&image)?)?;
@@ -88,8 +89,8 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
 fn incarnation(cluster: &str, log: &MetadataLog) -> Uuid {
     let mut hasher = SipHasher13::new();
     hasher.write(cluster.as_bytes());
-    hasher.write(&log.end.0.to_be_bytes());
-    hasher.write(&log.end.1.to_be_bytes());
+    hasher.write(&log.end.epoch.get().to_be_bytes());
+    hasher.write(&log.end.offset.get().to_be_bytes());
     // Many clusters have the id of an example, but the ids of their topics are random.
     for id in log.metadata.topics.keys() {
         hasher.write(id.as_bytes());

@@ -4,6 +4,7 @@
 
 mod disks;
 mod error;
+mod judge;
 mod others;
 mod plan;
 
@@ -83,8 +84,7 @@ pub(crate) fn prepare(
         .copied()
         .filter_map(broker_id)
         .collect_tree();
-    let (mut new, plan) =
-        plan::decide(&request, &report.inventory, (&old, &voters), clock::wall())?;
+    let (mut new, plan) = plan::decide(&request, &report.inventory, &old, &voters, clock::wall())?;
     report
         .warnings
         .extend(plan::warnings(&request, &report.inventory, &old, &plan));

@@ -5,27 +5,23 @@
 
 mod choice;
 mod image;
+mod judge;
 mod logs;
 mod report;
 mod skipped;
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result};
 use ottla_client::offline::import::Finding;
 use ottla_client::offline::restore::{Progress, RestoreOutcome, RestoreReport, RestoreRequest};
 use ottla_platform::collect::CollectTree as _;
-use ottla_remote::backup::Backup;
 use siphasher::sip128::SipHasher13;
 use uuid::Uuid;
 
 use super::target::{self, Target};
-use crate::config::NodeConfig;
-use crate::metadata::record::Record;
-use crate::metadata::{BrokerId, MetadataImage, snapshot};
+use crate::metadata::{MetadataImage, snapshot};
 use crate::node::directories::{cluster_id, cluster_of};
-use choice::Chosen;
 
 /// Lists the backups, or restores one node.
 pub(crate) fn run(request: &RestoreRequest, progress: Progress) -> Result<RestoreOutcome> {
@@ -37,7 +33,7 @@ pub(crate) fn run(request: &RestoreRequest, progress: Progress) -> Result<Restor
             backups: runtime.block_on(choice::list(request))?,
         });
     }
-    let nodes = brokers(request)?;
+    let nodes = judge::brokers(request)?;
     let store = request
         .from
         .strip_prefix("file://")
@@ -69,7 +65,7 @@ async fn restore(
     let config = &request.config;
     let mut chosen = choice::choose(request).await?;
     let skipped = skipped::empty(&mut chosen.backup, &request.skipped_topics)?;
-    let secrets = secrets(request, &chosen.backup)?;
+    let secrets = judge::secrets(request, &chosen.backup)?;
     let plan = image::Plan {
         backup: &chosen.backup,
         url: &chosen.found.url,
@@ -81,7 +77,7 @@ async fn restore(
         own: &config.values,
     };
     let image = plan.image()?;
-    check_own_store(config, &image, &chosen)?;
+    judge::check_own_store(config, &image, &chosen.found.url)?;
     let raised = plan.raised_defaults()?.into_iter();
     let raised: Vec<_> = raised
         .map(|(name, value)| format!("-c {name}={value}"))
@@ -114,94 +110,6 @@ async fn restore(
         (report.abort_markers, report.done) = (written.abort_markers, true);
     }
     Ok(report)
-}
-
-/// The ids of the new cluster's brokers, in order.
-fn brokers(request: &RestoreRequest) -> Result<Vec<i32>> {
-    let (config, node) = (&request.config, request.config.node_id.get());
-    ensure!(
-        !config.membership.needs_id,
-        "the node's id decides which replicas it gets: add --id"
-    );
-    let mut nodes: BTreeSet<i32> = request.nodes.iter().copied().collect_tree();
-    ensure!(
-        nodes.len() == request.nodes.len(),
-        "--nodes names a broker twice"
-    );
-    if nodes.is_empty() {
-        let peers: Option<BTreeSet<i32>> = config
-            .peers
-            .iter()
-            .map(|it| it.id.map(BrokerId::get))
-            .collect();
-        let are_brokers = config.membership.join.is_empty()
-            && config.roles.is_broker
-            && config.roles.is_controller;
-        nodes = peers.filter(|_| are_brokers).context(
-            "this node's settings do not say which brokers the new cluster has: list their ids in \
-             --nodes",
-        )?;
-        if nodes.is_empty() {
-            nodes.insert(node);
-        }
-    }
-    match (config.roles.is_broker, nodes.contains(&node)) {
-        (true, false) => {
-            bail!("this node is broker {node}, which is not in --nodes: correct --id or --nodes")
-        }
-        (false, true) => bail!(
-            "node {node} is in --nodes, so it needs the role `broker`: correct --roles or --nodes"
-        ),
-        _ => Ok(nodes.into_iter().collect()),
-    }
-}
-
-/// The secret facts, or `None` if the old cluster had some that are not restored.
-fn secrets(request: &RestoreRequest, backup: &Backup) -> Result<Option<Vec<Record>>> {
-    const WAY_OUT: &str = "set backup.passphrase as on the old cluster, including any white space, \
-        or add --without-secrets to restore everything except users and passwords";
-    if !backup.has_secrets() {
-        return Ok((!backup.lacks_secrets).then(Vec::new));
-    }
-    if request.omits_secrets {
-        return Ok(None);
-    }
-    match request
-        .config
-        .remote
-        .backup
-        .passphrase
-        .as_ref()
-        .map(|it| backup.secrets(it))
-    {
-        Some(Ok(secrets)) => Ok(Some(secrets)),
-        Some(Err(error)) => bail!("{error}: {WAY_OUT}"),
-        None => bail!("the backup holds encrypted secrets: {WAY_OUT}"),
-    }
-}
-
-fn check_own_store(config: &NodeConfig, image: &MetadataImage, chosen: &Chosen) -> Result<()> {
-    let old = &chosen.found.url;
-    if let Some(url) = &config.remote.url {
-        ensure!(
-            !format!("{url}/").starts_with(&format!("{old}/")),
-            "remote.storage.url lies in the old cluster's directory {old}, to which the new \
-             cluster must not write: use the URL above it, or another one"
-        );
-    } else if config.roles.is_broker
-        && let Some(topic) = image
-            .topics()
-            .iter_by_name()
-            .find(|it| image.is_tiered(it.id()))
-    {
-        bail!(
-            "the topic {} is tiered, so the new cluster needs an object store: set \
-             remote.storage.url here and for `ottla node start`. The old cluster's value will do, \
-             because each cluster has its own directory there",
-            topic.name()
-        );
-    }
-    Ok(())
 }
 
 /// An id that is equal on all nodes that were restored in the same way. Its generation is 0, so no node of the old cluster can rejoin.

@@ -3,32 +3,32 @@
 //! The first write marks a directory as unfinished, and the last one removes the mark. No node starts on a marked directory, and
 //! only a marked directory is ever emptied.
 
+mod judge;
+
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use ottla_client::offline::import::Finding;
 use ottla_storage::DirectoryId;
 use ottla_storage::fs::{Fs, StdFs, replace};
 use ottla_storage::import::segments;
-use ottla_storage::journal::{self, Journal, LogKey, LogState};
+use ottla_storage::journal::{Journal, LogKey, LogState};
 use ottla_storage::log_dir::{self, LogDir, StoppedDir};
 use ottla_storage::meta_properties::{self, MetaProperties};
 use uuid::Uuid;
 
-use super::import::source::{LOCK, log_name};
+use super::import::judge::LOCK;
 use crate::config::NodeConfig;
 use crate::metadata::BrokerId;
 use crate::node::directories::{
     QUORUM_INCARNATION, QUORUM_VOTER, Unfinished, cluster_id, metadata_position,
 };
 use crate::quorum::IMPORTED_METADATA;
-
-/// The names that a directory may hold and still count as empty. The last is left by a crash during the first write.
-const HARMLESS: [&str; 3] = ["lost+found", LOCK, "meta.properties.copy.tmp"];
+use judge::{Leftovers, Mark, is_content};
 
 /// A line for the journal of the data directory at this position.
 pub(crate) type JournalEntry = (usize, LogKey, LogState);
@@ -61,10 +61,7 @@ impl Target {
         for given in &config.storage.dirs {
             let name = given.display();
             let path = resolve(given).with_context(|| format!("cannot use --data {name}"))?;
-            if let Some(other) = taken
-                .iter()
-                .find(|it| it.starts_with(&path) || path.starts_with(it))
-            {
+            if let Some(other) = judge::overlap(&path, &taken) {
                 anyhow::bail!(
                     "the data directory {name} overlaps with {}: give --data a new directory outside of it",
                     other.display()
@@ -142,8 +139,12 @@ impl Target {
             let is_same = LogDir::peek(&StdFs, path).is_some_and(|it| {
                 it.other.get(QUORUM_INCARNATION) == notes.get(QUORUM_INCARNATION)
             });
-            let stays = |name: &str| is_same && self.resumable.contains(&(at, name.to_owned()));
-            remove(path, &|name| is_content(name) && !stays(name)).with_context(|| {
+            let leftovers = Leftovers {
+                is_same_incarnation: is_same,
+                position: at,
+                resumable: &self.resumable,
+            };
+            remove(path, &|name| leftovers.is_removed(name)).with_context(|| {
                 format!(
                     "cannot remove the files of an earlier attempt in {}",
                     path.display()
@@ -188,17 +189,16 @@ impl Target {
                 .is_ok_and(|all| all.iter().any(|(_, size)| *size > 0))
         });
         has_records
-            && self
-                .begun
-                .iter()
-                .all(|(dir, marked)| is_marked(dir.path()) || dir.write_properties(marked).is_ok())
+            && self.begun.iter().all(|(dir, marked)| {
+                mark(dir.path()) == Mark::Unfinished || dir.write_properties(marked).is_ok()
+            })
     }
 
     /// Removes what was written. Whatever cannot be removed keeps its mark, and the next import removes it.
     pub(crate) fn undo(&mut self) {
         for ((dir, marked), target) in self.begun.drain(..).zip(&self.dirs) {
             let path = dir.path();
-            let is_finished = LogDir::peek(&StdFs, path).is_some() && !is_marked(path);
+            let is_finished = mark(path) == Mark::Finished;
             if (is_finished && dir.write_properties(&marked).is_err())
                 || remove(path, &is_content).is_err()
             {
@@ -225,11 +225,13 @@ pub(crate) fn explain(error: anyhow::Error, verb: &str) -> anyhow::Error {
             Some(log_dir::StartError::DiskFull { .. })
         )
     });
-    error.context(if is_full {
-        format!("nothing was {verb}, because the disk is full. Free as much space as --dry-run shows, and repeat the command")
-} else {
-format!("nothing was {verb}")
-    })
+    if !is_full {
+        return error.context(format!("nothing was {verb}"));
+    }
+    error.context(format!(
+        "nothing was {verb}, because the disk is full. Free as much space as --dry-run shows, and \
+         repeat the command"
+    ))
 }
 
 /// The absolute path without symbolic links, of a directory that need not exist.
@@ -248,8 +250,12 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
     Ok(resolved)
 }
 
-fn is_marked(dir: &Path) -> bool {
-    LogDir::peek(&StdFs, dir).is_some_and(|it| Unfinished::Import.is_set(&it))
+fn mark(dir: &Path) -> Mark {
+    match LogDir::peek(&StdFs, dir) {
+        None => Mark::Absent,
+        Some(properties) if Unfinished::Import.is_set(&properties) => Mark::Unfinished,
+        Some(_) => Mark::Finished,
+    }
 }
 
 fn check_empty(dir: &Path) -> Result<()> {
@@ -258,27 +264,8 @@ fn check_empty(dir: &Path) -> Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         entries => entries.with_context(|| format!("cannot use --data {name}"))?,
     };
-    ensure!(
-        LogDir::peek(&StdFs, dir).is_none() || is_marked(dir),
-        "{name} is not empty: it holds a finished import or restore, or a node's data, perhaps \
-         with records that exist nowhere else. Start the node on it, or give --data a new \
-         directory"
-    );
-    ensure!(
-        is_marked(dir)
-            || entries
-                .iter()
-                .all(|it| HARMLESS.contains(&it.name.as_str())),
-        "{name} is not empty, and this command never replaces data: give --data a new directory"
-    );
-    Ok(())
-}
-
-/// Whether an import writes this name, and it is not the mark.
-fn is_content(name: &str) -> bool {
-    log_name(name).is_some()
-        || name.starts_with(journal::FILE_NAME)
-        || name.starts_with(IMPORTED_METADATA)
+    let names: Vec<_> = entries.iter().map(|it| it.name.as_str()).collect();
+    judge::may_write(mark(dir), &names).map_err(|objection| anyhow!("{name} {objection}"))
 }
 
 fn remove(dir: &Path, is_chosen: &dyn Fn(&str) -> bool) -> io::Result<()> {

@@ -60,7 +60,7 @@ pub(super) fn build(
                 state: leaderless(state.clone(), epochs::after_import),
             });
         }
-        records.extend(settings::of_topic(kafka, (id, name), report));
+        records.extend(settings::of_topic(kafka, id, name, report));
         image
             .apply_records(&records)
             .with_context(|| format!("{CONTRADICTION} about the topic {name}"))?;

@@ -8,16 +8,19 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use ottla_client::offline::import::{Finding, ImportReport, ImportRequest, Progress};
 use ottla_storage::batch::BatchView;
-use ottla_storage::checkpoint::{LOG_START_FILE, LogName, RECOVERY_POINT_FILE, REPLICATION_FILE};
+use ottla_storage::checkpoint::{
+    LEADER_EPOCH_FILE, LOG_START_FILE, RECOVERY_POINT_FILE, REPLICATION_FILE, decode_epochs,
+};
 use ottla_storage::import::{ImportError, ImportOptions, ImportedLog, KafkaLog};
 use ottla_storage::journal::LogKey;
-use ottla_storage::{LogId, clean_shutdown, partition_metadata};
+use ottla_storage::{LeaderEpoch, LogId, clean_shutdown, partition_metadata};
 
 use super::continuity::Continuity;
-use super::source::{KafkaDir, log_name, read_text};
+use super::judge::{KafkaDir, log_name, topic_of_replica};
+use super::source::read_text;
 use crate::clock;
 use crate::config::{Layers, NodeConfig, TopicConfig};
-use crate::metadata::{BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex, TopicImage};
+use crate::metadata::{BrokerId, GROUP_TOPIC, MetadataImage};
 use crate::offline::target::{JournalEntry, Target};
 use crate::wire::reader::Reader;
 
@@ -44,7 +47,9 @@ enum Verdict {
 
 pub(super) fn find(
     dirs: &[&KafkaDir],
-    (image, config, node): (&MetadataImage, &NodeConfig, BrokerId),
+    image: &MetadataImage,
+    config: &NodeConfig,
+    node: BrokerId,
     report: &mut ImportReport,
 ) -> Result<Vec<Job>> {
     let (mut jobs, mut found) = (Vec::new(), BTreeSet::new());
@@ -67,9 +72,7 @@ pub(super) fn find(
                 continue;
             };
             let id = topic_id(&path.join(partition_metadata::FILE))?;
-            let Some(topic) = topic_of_replica(image, &name, node)
-                .filter(|it| id.is_none_or(|id| id == it.id().log_id()))
-            else {
+            let Some(topic) = topic_of_replica(image, node, &name, id) else {
                 report.left_out.push(Finding::new(
                     path.display().to_string(),
                     &"its topic was deleted, or its replica has moved to another broker",
@@ -84,6 +87,7 @@ pub(super) fn find(
                 found.insert(key),
                 "{subdirectory} is in two of the directories: move the outdated one away"
             );
+            // As in Kafka, a log that a checkpoint does not list has no deleted, committed or synced records.
             let [log_start, high_watermark, recovery_point] = checkpoints
                 .each_ref()
                 .map(|all| all.get(&name).copied().unwrap_or_default());
@@ -141,20 +145,18 @@ fn topic_id(file: &std::path::Path) -> Result<Option<LogId>> {
     })
 }
 
-fn topic_of_replica<'a>(
-    image: &'a MetadataImage,
-    name: &LogName,
-    node: BrokerId,
-) -> Option<&'a TopicImage> {
-    let topic = image.topics().by_name(&name.topic)?;
-    let partition = topic.partition(PartitionIndex::from_wire(name.partition.cast_signed())?)?;
-    partition.has_replica(node).then_some(&**topic)
+/// The latest epoch in the log's checkpoint, if that can be read.
+fn listed_epoch(log: &KafkaLog) -> Option<LeaderEpoch> {
+    let bytes = read_text(&log.dir.join(LEADER_EPOCH_FILE)).ok()??;
+    Some(decode_epochs(&bytes).ok()?.latest()?.epoch)
 }
 
 /// Checks all logs, and writes them if `writes` is set. After a refusal it only checks, so that the report names every obstacle.
 pub(super) fn import(
     jobs: &[Job],
-    (request, target, writes): (&ImportRequest, &Target, bool),
+    request: &ImportRequest,
+    target: &Target,
+    writes: bool,
     progress: Progress,
     report: &mut ImportReport,
 ) -> Result<Vec<JournalEntry>> {
@@ -177,12 +179,15 @@ pub(super) fn import(
             }
         });
         match imported {
-            Ok(log) => Ok(
-                match continuity.obstacle(&job.log, &log, job.is_compacted || request.allows_gaps) {
+            Ok(log) => {
+                let may_have_gaps = job.is_compacted || request.allows_gaps;
+                let obstacle =
+                    continuity.obstacle(&job.log, &log, listed_epoch(&job.log), may_have_gaps);
+                Ok(match obstacle {
                     Some(reason) => Verdict::Refused(reason),
                     None => Verdict::Taken(log, groups),
-                },
-            ),
+                })
+            }
             Err(error @ (ImportError::Read(..) | ImportError::Write(..))) => Err(error),
             Err(error) => Ok(Verdict::Refused(error.to_string())),
         }

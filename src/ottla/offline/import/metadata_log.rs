@@ -5,15 +5,16 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::offline::import::ImportReport;
-use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::BatchView;
 use ottla_storage::fs::{Fs as _, StdFs};
 use ottla_storage::import::{FileEnd, ImportError, read_batches, segments};
+use ottla_storage::{LeaderEpoch, Offset};
 
+use super::judge::{KafkaDir, LogEnd, Next};
 use super::records::{KafkaMetadata, Replay};
-use super::source::{KafkaDir, METADATA_LOG, Source};
+use super::source::{METADATA_LOG, Source};
 
 /// Kafka's own batches of metadata have at most 8 MiB.
 const RECORDS_BYTES_MAX: usize = 64 << 20;
@@ -21,8 +22,7 @@ const RECORDS_BYTES_MAX: usize = 64 << 20;
 const SNAPSHOT_FOOTER: &[u8] = &[0, 0, 0, 4];
 
 pub(super) struct MetadataLog {
-    /// The last epoch and the end offset.
-    pub(super) end: (i32, i64),
+    pub(super) end: LogEnd,
     pub(super) metadata: KafkaMetadata,
 }
 
@@ -70,10 +70,10 @@ pub(super) fn newest(source: &Source, report: &mut ImportReport) -> Result<Metad
                 "{} has newer metadata (epoch {}, offset {}) than any --metadata (epoch {}, offset {}). Add it with --metadata on \
                  every node, and repeat the imports that are done",
                 own.path.display(),
-                end.0,
-                end.1,
-                log.end.0,
-                log.end.1
+                end.epoch,
+                end.offset,
+                log.end.epoch,
+                log.end.offset
             ),
             Err(error) => report.warnings.push(format!(
                 "this node's own metadata may be newer than --metadata, and was not compared: \
@@ -88,7 +88,8 @@ pub(super) fn newest(source: &Source, report: &mut ImportReport) -> Result<Metad
         }
     }
     report.metadata_directory = dir.path.display().to_string();
-    (report.metadata_epoch, report.metadata_offset) = log.end;
+    report.metadata_epoch = log.end.epoch.get();
+    report.metadata_offset = log.end.offset.get();
     Ok(log)
 }
 
@@ -98,13 +99,14 @@ fn read(dir: &KafkaDir) -> Result<MetadataLog> {
 }
 
 fn replay(dir: &Path) -> Result<MetadataLog> {
-    let (mut replay, mut end) = (Replay::default(), (0, 0));
+    let mut replay = Replay::default();
+    let mut end = LogEnd::default();
     let files = StdFs.list(dir)?;
     // The snapshot at offset 0 holds what formatting has made, and the log repeats that.
     let snapshots = files
         .iter()
         .filter_map(|file| Some((snapshot_end(&file.name)?, &file.name)));
-    if let Some((covered, name)) = snapshots.filter(|((_, offset), _)| *offset > 0).max() {
+    if let Some((covered, name)) = snapshots.filter(|(it, _)| it.offset > Offset::ZERO).max() {
         let (path, mut is_whole) = (dir.join(name), false);
         let found = each_batch(&path, &mut |batch| {
             let records = batch.records(RECORDS_BYTES_MAX)?;
@@ -112,7 +114,7 @@ fn replay(dir: &Path) -> Result<MetadataLog> {
                 .iter()
                 .flatten()
                 .any(|it| it.key == Some(SNAPSHOT_FOOTER));
-            apply(&mut replay, batch, 0)
+            apply(&mut replay, batch, Offset::ZERO)
         })?;
         ensure!(
             is_whole && !found.is_early,
@@ -122,7 +124,7 @@ fn replay(dir: &Path) -> Result<MetadataLog> {
     }
     let all = segments(dir)?;
     let covered = all
-        .partition_point(|(base, _)| base.get() <= end.1)
+        .partition_point(|(base, _)| *base <= end.offset)
         .saturating_sub(1);
     for (at, (base, _)) in all.iter().enumerate().skip(covered) {
         let path = dir.join(format!("{:020}.log", base.get()));
@@ -131,18 +133,19 @@ fn replay(dir: &Path) -> Result<MetadataLog> {
                 "the records from offset {from} on are missing: copy the whole directory, with its .checkpoint files"
             )
         };
-        ensure!(base.get() <= end.1, missing(end.1));
+        ensure!(*base <= end.offset, missing(end.offset));
         let found = each_batch(&path, &mut |batch| {
             let header = batch.header();
-            let reached = (
-                LeaderEpoch::to_wire(header.leader_epoch()),
-                header.next_offset().get(),
-            );
-            // A follower that has fetched a snapshot may still have the log that the snapshot replaces.
-            if reached.1 > end.1 && reached.0 >= end.0 {
-                ensure!(header.base_offset().get() <= end.1, missing(end.1));
-                apply(&mut replay, batch, end.1)?;
-                end = reached;
+            match end.judge(
+                header.leader_epoch(),
+                header.base_offset()..header.next_offset(),
+            ) {
+                Next::Replaced => {}
+                Next::AfterGap => bail!(missing(end.offset)),
+                Next::Continues(reached) => {
+                    apply(&mut replay, batch, end.offset)?;
+                    end = reached;
+                }
             }
             Ok(())
         })?;
@@ -159,9 +162,12 @@ fn replay(dir: &Path) -> Result<MetadataLog> {
 }
 
 /// The epoch and the offset in the name of a snapshot.
-fn snapshot_end(name: &str) -> Option<(i32, i64)> {
+fn snapshot_end(name: &str) -> Option<LogEnd> {
     let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
-    Some((epoch.parse().ok()?, offset.parse().ok()?))
+    Some(LogEnd {
+        epoch: LeaderEpoch::from_wire(epoch.parse().ok()?)?,
+        offset: Offset::from_wire(offset.parse().ok()?)?,
+    })
 }
 
 fn each_batch(path: &Path, each: &mut dyn FnMut(&BatchView<'_>) -> Result<()>) -> Result<FileEnd> {
@@ -175,13 +181,13 @@ fn each_batch(path: &Path, each: &mut dyn FnMut(&BatchView<'_>) -> Result<()>) -
 }
 
 /// Applies the records from the offset `from` on. Control batches concern only Kafka's quorum.
-fn apply(replay: &mut Replay, batch: &BatchView<'_>, from: i64) -> Result<()> {
+fn apply(replay: &mut Replay, batch: &BatchView<'_>, from: Offset) -> Result<()> {
     if batch.header().attributes().is_control() {
         return Ok(());
     }
     for record in &batch.records(RECORDS_BYTES_MAX)? {
         let record = record?;
-        if record.offset.get() >= from {
+        if record.offset >= from {
             replay
                 .apply(record.value.unwrap_or_default())
                 .with_context(|| format!("the record at offset {}", record.offset))?;

@@ -136,7 +136,8 @@ pub(super) fn of_cluster(
 
 pub(super) fn of_topic(
     kafka: &KafkaMetadata,
-    (id, name): ([u8; 16], &str),
+    id: [u8; 16],
+    name: &str,
     report: &mut ImportReport,
 ) -> Vec<Record> {
     let (owner, mut taken) = (format!("topic {name}"), Overrides::new());

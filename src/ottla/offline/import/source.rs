@@ -5,21 +5,19 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_storage::Offset;
 use ottla_storage::checkpoint::{LogName, decode_offsets};
 use ottla_storage::fs::{Fs as _, StdFs, read_all};
 use ottla_storage::meta_properties::{self, MetaProperties, MetaPropertiesError};
-use ottla_storage::{DirectoryId, Offset};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 
-use super::records::KafkaMetadata;
+use super::judge::{self, KafkaDir, LOCK};
 use crate::metadata::BrokerId;
 
 pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
-pub(crate) const LOCK: &str = ".lock";
 /// The limit for the text files of a directory.
 const TEXT_BYTES_MAX: u64 = 256 << 20;
 
@@ -30,58 +28,27 @@ pub(super) struct Source {
     pub(super) own: Vec<KafkaDir>,
     /// The directories of `--metadata`.
     pub(super) given: Vec<KafkaDir>,
-}
-
-pub(super) struct KafkaDir {
-    pub(super) path: PathBuf,
-    pub(super) id: Option<DirectoryId>,
-    pub(super) node: BrokerId,
-    /// The names of its subdirectories, apart from the metadata log.
-    pub(super) subdirectories: Vec<String>,
-    cluster: String,
-    /// When a name in it last changed.
-    modified: SystemTime,
-    _lock: Option<Lock>,
+    _locks: Vec<Lock>,
 }
 
 impl Source {
     pub(super) fn open(own: &[PathBuf], given: &[PathBuf]) -> Result<Self> {
-        let open = |paths: &[PathBuf], is_own| {
+        let mut locks = Vec::new();
+        let mut open = |paths: &[PathBuf], is_own| {
             paths
                 .iter()
-                .map(|path| KafkaDir::open(path, is_own))
+                .map(|path| KafkaDir::open(path, is_own, &mut locks))
                 .collect::<Result<Vec<_>>>()
         };
-        let (own, given) = (open(own, true)?, open(given, false)?);
-        let first = own.first().context("name at least one directory")?;
-        let name = first.path.display();
-        for dir in own.iter().chain(&given) {
-            ensure!(
-                dir.cluster == first.cluster,
-                "{name} belongs to the cluster {} and {} to {}: give the directories of one cluster",
-                first.cluster,
-                dir.path.display(),
-                dir.cluster
-            );
-        }
-        for (at, dir) in own.iter().enumerate() {
-            let other = dir.path.display();
-            ensure!(
-                dir.node == first.node,
-                "{name} belongs to node {} and {other} to node {}: import one node at a time",
-                first.node,
-                dir.node
-            );
-            ensure!(
-                dir.id.is_none() || own[..at].iter().all(|it| it.id != dir.id),
-                "{other} has the directory.id of an earlier DIR: give each directory once"
-            );
-        }
+        let own = open(own, true)?;
+        let given = open(given, false)?;
+        let first = judge::first_of_one_node(&own, &given)?;
         Ok(Self {
             cluster: first.cluster.clone(),
             node: first.node,
             own,
             given,
+            _locks: locks,
         })
     }
 
@@ -96,31 +63,10 @@ impl Source {
         }
         Ok(())
     }
-
-    /// The node's `log.dirs`, which must all have been given.
-    pub(super) fn log_dirs(&self, metadata: &KafkaMetadata) -> Result<Vec<&KafkaDir>> {
-        let broker = metadata.brokers.get(&self.node.get());
-        let registered = broker.map_or(&[][..], |it| &it.directories);
-        for id in registered {
-            ensure!(
-                self.own.iter().any(|dir| dir.id == Some(*id)),
-                "node {} has another log directory, whose meta.properties says directory.id={id}: give all of its log.dirs",
-                self.node
-            );
-        }
-        let holds_logs = |dir: &&KafkaDir| {
-            dir.id.is_some_and(|id| registered.contains(&id))
-                || dir
-                    .subdirectories
-                    .iter()
-                    .any(|name| log_name(name).is_some())
-        };
-        Ok(self.own.iter().filter(holds_logs).collect())
-    }
 }
 
 impl KafkaDir {
-    fn open(path: &Path, is_own: bool) -> Result<Self> {
+    fn open(path: &Path, is_own: bool, locks: &mut Vec<Lock>) -> Result<Self> {
         let name = path.display();
         let entries = StdFs
             .list(path)
@@ -146,8 +92,8 @@ impl KafkaDir {
                 format!("meta.properties in {name} lacks cluster.id or node.id: restore the file")
             })?;
         let names = entries.into_iter().map(|entry| entry.name);
+        locks.extend(Lock::take(path, is_own)?);
         Ok(Self {
-            _lock: Lock::take(path, is_own)?,
             modified: path.metadata()?.modified()?,
             path: path.to_owned(),
             id: properties.directory_id,
@@ -172,15 +118,6 @@ impl KafkaDir {
             )
         })
     }
-}
-
-/// The partition whose log has a directory of this name.
-pub(crate) fn log_name(directory: &str) -> Option<LogName> {
-    let (topic, partition) = directory.rsplit_once('-')?;
-    Some(LogName {
-        topic: topic.to_owned(),
-        partition: partition.parse().ok()?,
-    })
 }
 
 /// The content of a small file, or `None` if it does not exist.

@@ -3,7 +3,6 @@
 //! The first write marks the node as unfinished and the last one removes the mark. A marked node does not start, so no crash can leave
 //! a node that runs one incarnation's history under the id of another.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +13,7 @@ use ottla_storage::{LeaderEpoch, LogId};
 use uuid::Uuid;
 
 use super::error::RecoveryError;
+use super::judge;
 use crate::config::NodeConfig;
 use crate::node::directories::{
     self, QUORUM_INCARNATION, QUORUM_LOG, QUORUM_VOTER, Unfinished, cluster_id,
@@ -51,27 +51,7 @@ impl StoppedNode {
         if let Some(other @ 1..) = holder {
             return Err(RecoveryError::LogElsewhere(paths.swap_remove(other)));
         }
-        logs.sort_unstable_by_key(|(_, log)| {
-            (
-                log.key,
-                log.is_stray,
-                std::cmp::Reverse((log.last_epoch, log.bytes)),
-            )
-        });
-        let (mut seen, mut warnings) = (BTreeSet::new(), Vec::new());
-        logs.retain(|(_, log)| {
-            let reason = if log.key.log.uuid().is_nil() {
-                "its partition.metadata is missing or damaged. Copy that file from another partition of the topic"
-            } else if !seen.insert(log.key) && log.is_stray {
-                "this node has another log of the same partition"
-            } else {
-                return true;
-            };
-            if log.bytes > 0 {
-                warnings.push(format!("{} is kept but cannot be adopted, because {reason}.", log.dir.display()));
-            }
-            false
-        });
+        let warnings = judge::retain_adoptable(&mut logs);
         Ok(Self {
             cluster,
             warnings,

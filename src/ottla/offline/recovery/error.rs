@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use super::judge::Refusal;
 use crate::controller::machine::MachineError;
 use crate::metadata::BrokerId;
 use crate::metadata::image::Rejection;
@@ -54,10 +55,7 @@ pub(crate) enum RecoveryError {
     )]
     Unidentified(String, String),
     #[error("cannot rejoin through {address}: {problem}")]
-    Rejoin {
-        address: String,
-        problem: &'static str,
-    },
+    Rejoin { address: String, problem: Refusal },
     #[error("node {node} cannot count as a survivor: {problem}")]
     Survivor { node: i32, problem: &'static str },
     #[error(

@@ -27,7 +27,8 @@ const PARTITION_MAX: u32 = 1_000_000;
 pub(super) fn decide(
     request: &RecoveryRequest,
     own: &Inventory,
-    (old, voters): (&MetadataImage, &BTreeSet<BrokerId>),
+    old: &MetadataImage,
+    voters: &BTreeSet<BrokerId>,
     now: WallMillis,
 ) -> Result<(MetadataImage, Plan), RecoveryError> {
     let config = &request.config;
@@ -339,3 +340,6 @@ pub(super) fn warnings(
     }
     warnings
 }
+
+#[cfg(test)]
+mod tests;

@@ -10,6 +10,7 @@ use ottla_remote::backup::Backup;
 use ottla_remote::catalog::{self, Entry};
 use ottla_remote::{Bucket, Cloud, Error, Limits};
 
+use super::judge::{self, Choice, Objection};
 use crate::metadata::MetadataImage;
 
 /// A backup that was read.
@@ -48,11 +49,12 @@ impl Listed {
 }
 
 /// Reads the newest backup of each cluster, so that the operator can tell the clusters apart.
-async fn describe(all: Vec<Listed>) -> Vec<FoundBackup> {
+async fn describe(all: Vec<&Listed>) -> Vec<FoundBackup> {
     let mut found: Vec<FoundBackup> = Vec::new();
-    for mut listed in all {
+    for listed in all {
+        let mut described = listed.found.clone();
         if found.last().is_none_or(|it| it.url != listed.found.url) {
-            listed.found.content =
+            described.content =
                 listed
                     .read()
                     .await
@@ -68,49 +70,43 @@ async fn describe(all: Vec<Listed>) -> Vec<FoundBackup> {
                         cluster_id: backup.cluster_id,
                     });
         }
-        found.push(listed.found);
+        found.push(described);
     }
     found
 }
 
 pub(super) async fn list(request: &RestoreRequest) -> Result<Vec<FoundBackup>> {
-    Ok(describe(find(request).await?).await)
+    let all = find(request).await?;
+    Ok(describe(all.iter().collect()).await)
 }
 
 pub(super) async fn choose(request: &RestoreRequest) -> Result<Chosen> {
-    let (mut all, from) = (find(request).await?, &request.from);
-    all.retain(|it| request.backup.is_none_or(|id| id == it.found.moment_ms));
-    let partial = all
-        .first()
-        .filter(|it| it.found.partial && request.backup.is_none())
-        .map(|it| it.found.moment_ms);
-    // Each cluster is left with its newest complete backup, if it has one.
-    all.sort_by_key(|it| (it.found.url.clone(), it.found.partial));
-    all.dedup_by(|older, newer| older.found.url == newer.found.url);
-    if all.len() > 1 {
-        let lines: Vec<_> = describe(all)
-            .await
-            .iter()
-            .map(ToString::to_string)
-            .collect();
-        bail!(
-            "{from} holds the backups of several clusters, so give --from one of these directories:\n  {}",
-            lines.join("\n  ")
-        );
-    }
-    let Some(listed) = all.pop() else {
-        bail!("{from} has no backup with this id; --list shows the ones that it has");
+    let from = &request.from;
+    let all = find(request).await?;
+    let found: Vec<_> = all.iter().map(|it| &it.found).collect();
+    let Choice { at, later_partial } = match judge::choose(&found, request.backup) {
+        Ok(choice) => choice,
+        Err(Objection::SeveralClusters(best)) => {
+            let described = describe(best.iter().map(|at| &all[*at]).collect()).await;
+            let lines: Vec<_> = described.iter().map(ToString::to_string).collect();
+            bail!(
+                "{from} holds the backups of several clusters, so give --from one of these directories:\n  {}",
+                lines.join("\n  ")
+            );
+        }
+        Err(Objection::NoSuchBackup) => {
+            bail!("{from} has no backup with this id; --list shows the ones that it has");
+        }
+        Err(Objection::OnlyPartial(id)) => bail!(
+            "{from} holds only partial backups. To restore the newest one without the partitions \
+             that it lacks, add `--backup {id}`"
+        ),
     };
-    ensure!(
-        !listed.found.partial || request.backup.is_some(),
-        "{from} holds only partial backups. To restore the newest one without the partitions that it lacks, add `--backup {}`",
-        listed.found.moment_ms
-    );
-    listed
+    all[at]
         .read()
         .await
         .map(|it| Chosen {
-            later_partial: partial,
+            later_partial,
             ..it
         })
         .map_err(|error| match error {

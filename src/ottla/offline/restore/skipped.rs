@@ -1,4 +1,4 @@
-//! `--skip-topic`: partitions that are restored without their records. They go on at their ends, so no group is ahead (B1).
+//! `--skip-topic`: partitions that are restored without their records. They go on at their ends, so no group is ahead (B1). Pure.
 
 use std::collections::BTreeMap;
 
