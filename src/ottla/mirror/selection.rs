@@ -10,8 +10,13 @@ use crate::metadata::is_internal;
 use crate::metadata::mirror::MirrorOptions;
 
 const PATTERNS_MAX: usize = 100;
+/// The pattern that the manual recommends for selecting every name.
+const ANY_NAME: &str = ".*";
 
+#[derive(Default)]
 pub(super) struct Selection {
+    /// Whether it has the topics whose names begin with `__` even without a name or a pattern for them.
+    has_underscored: bool,
     names: BTreeSet<String>,
     patterns: Vec<Pattern>,
     excluded: Vec<Pattern>,
@@ -21,6 +26,14 @@ pub(super) struct Selection {
 }
 
 impl Selection {
+    /// What a standby copies: all groups, and all topics except the coordinators' own.
+    pub(super) fn everything() -> Self {
+        Self {
+            has_underscored: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn of(options: &MirrorOptions) -> Result<Self> {
         ensure!(
             !options.source.is_empty(),
@@ -39,6 +52,7 @@ impl Selection {
             "the replication factor must be at least 1"
         );
         let selection = Self {
+            has_underscored: false,
             names: options.topics.iter().cloned().collect_tree(),
             patterns: compiled(&options.patterns)?,
             excluded: compiled(&options.exclude)?,
@@ -68,9 +82,8 @@ impl Selection {
     }
 
     pub(super) fn has_topic(&self, name: &str) -> bool {
-        let is_chosen = (self.is_everything() && !name.starts_with("__"))
-            || self.names.contains(name)
-            || matches(&self.patterns, name);
+        let is_default = self.is_everything() && (self.has_underscored || !name.starts_with("__"));
+        let is_chosen = is_default || self.names.contains(name) || matches(&self.patterns, name);
         is_chosen && !is_internal(name) && !matches(&self.excluded, name)
     }
 
@@ -108,6 +121,43 @@ impl Selection {
 /// Whether a mirror with these options copies the topic `name`.
 pub(crate) fn selects(options: &MirrorOptions, name: &str) -> bool {
     Selection::of(options).is_ok_and(|it| it.has_topic(name))
+}
+
+/// Why a mirror with these options cannot be a standby, with the flags that change that.
+pub(super) fn obstacle_to_standby(options: &MirrorOptions) -> Option<String> {
+    let has_any_name = |patterns: &[String]| patterns.iter().any(|it| it == ANY_NAME);
+    let lists_topics = !options.topics.is_empty() || !options.patterns.is_empty();
+    let limits_topics = lists_topics && !has_any_name(&options.patterns);
+    let limits_groups = !options.groups.is_empty() && !has_any_name(&options.groups);
+    let limits = [
+        (limits_topics, "--topic or --pattern", "--all-topics"),
+        (!options.exclude.is_empty(), "--exclude", "--no-exclude"),
+        (!options.copy_groups, "--no-groups", "--all-groups"),
+        (
+            options.copy_groups && limits_groups,
+            "--group",
+            "--all-groups",
+        ),
+        (!options.copy_acls, "--no-acls", "--acls"),
+        (!options.copy_quotas, "--no-quotas", "--quotas"),
+    ];
+    let mut causes = Vec::new();
+    let mut cures = Vec::new();
+    for (applies, cause, cure) in limits {
+        if applies {
+            causes.push(cause);
+            cures.push(cure);
+        }
+    }
+    if causes.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "a standby copies the whole cluster, but this mirror leaves something out because of {}: \
+         first run `ottla mirror alter` with {}",
+        causes.join(", "),
+        cures.join(" ")
+    ))
 }
 
 /// A text with which every match of the regular expression begins.
@@ -152,3 +202,6 @@ fn compiled(texts: &[String]) -> Result<Vec<Pattern>> {
 pub(super) fn is_chosen(chosen: &[String], name: &str) -> bool {
     chosen.is_empty() || chosen.iter().any(|it| it == name)
 }
+
+#[cfg(test)]
+pub(super) mod tests;
