@@ -1,18 +1,25 @@
 //! Decides which ACLs a mirror keeps in this cluster. Pure.
 //!
 //! X5: a mirror grants nothing on a topic that is local or left out, and every Allow that it copies comes with the Denies that limit it.
+//!
+//! - `copies` judges each ACL of the source, and `remains` each ACL of the mirror that is no longer among the copies.
+//! - A mirror removes only the ACLs that it owns. It owns what it has created, and after a reversal also what both clusters have.
+
+mod copies;
+mod patterns;
+mod remains;
 
 use std::collections::BTreeSet;
 
 use ottla_platform::collect::CollectTree as _;
 
+use self::copies::Verdict;
+use self::patterns::{covers_any, implying, literals};
+use self::remains::Removal;
 use super::selection::Selection;
-use crate::metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use crate::metadata::acl::{Acl, Permission, ResourceType};
 use crate::metadata::image::AclsImage;
-use crate::metadata::is_internal;
 use crate::metadata::mirror::MirrorHistory;
-use crate::metadata::schemas::{self, is_about_subjects};
-use crate::security::principal::EVERYBODY;
 
 pub(super) type Names<'a> = BTreeSet<&'a str>;
 
@@ -20,8 +27,8 @@ pub(super) type Names<'a> = BTreeSet<&'a str>;
 pub(super) struct Reach<'a> {
     pub(super) selection: &'a Selection,
     /// The topics that follow the source, or are about to.
-    pub(super) followed: Names<'a>,
-    pub(super) promoted: Names<'a>,
+    pub(super) followed: &'a Names<'a>,
+    pub(super) promoted: &'a Names<'a>,
     /// All other topics of this cluster's users.
     pub(super) local: Names<'a>,
     pub(super) existing: &'a AclsImage,
@@ -31,279 +38,189 @@ pub(super) struct Reach<'a> {
     pub(super) is_creation: bool,
 }
 
+/// The new lists of the mirror and of its history, and what an operator should know about them.
+#[derive(Default)]
+pub(super) struct Choice {
+    pub(super) owned: BTreeSet<Acl>,
+    pub(super) inherited: BTreeSet<Acl>,
+    pub(super) shared: BTreeSet<Acl>,
+    /// How many ACLs apply here because the source has them.
+    pub(super) copy_count: usize,
+    pub(super) notes: Vec<String>,
+    pub(super) differences: Vec<String>,
+}
+
+/// Some ACLs that should apply here, with the notes about their choice.
+#[derive(Default)]
+struct Chosen {
+    acls: BTreeSet<Acl>,
+    notes: Vec<String>,
+}
+
 impl Reach<'_> {
-    /// The ACLs that should hold here because of the source's.
-    pub(super) fn choose(&self, source: &BTreeSet<Acl>, notes: &mut Vec<String>) -> BTreeSet<Acl> {
-        let mut chosen = BTreeSet::new();
+    /// Decides one sync.
+    pub(super) fn choose(&self, source: &BTreeSet<&Acl>) -> Choice {
+        let copies = self.copies(source);
+        let remains = self.remains(source, &copies.acls);
+        let needed = copies
+            .acls
+            .iter()
+            .filter(|it| !self.is_redundant(it, &copies.acls, &remains.acls));
+        let kept: BTreeSet<&Acl> = needed.chain(&remains.acls).collect_tree();
+
+        let mut choice = Choice {
+            shared: self.shared(&copies.acls, &kept),
+            copy_count: copies.acls.len(),
+            notes: [copies.notes, remains.notes].concat(),
+            ..Choice::default()
+        };
+        for &acl in &kept {
+            let is_taken_over = source.contains(acl) && self.takes_over(acl);
+            if self.is_local(acl) && !is_taken_over {
+                continue;
+            }
+            choice.owned.insert(acl.clone());
+            if is_taken_over || self.is_inherited(acl) {
+                choice.inherited.insert(acl.clone());
+            }
+        }
+        for acl in self.existing.iter() {
+            if acl.permission == Permission::Allow && self.is_local(acl) && !kept.contains(acl) {
+                self.report_local_right(acl, &mut choice);
+            }
+        }
+        choice
+    }
+
+    /// Decides which ACLs a reversal takes over. `removed` has the texts of those that the source has removed since its promotion.
+    pub(super) fn adopt(&self, source: &BTreeSet<&Acl>, removed: &BTreeSet<String>) -> Choice {
+        let was_at_source = |acl: &Acl| source.contains(acl) || removed.contains(&acl.to_string());
+        let mut choice = Choice::default();
+        for acl in self.existing.iter().filter(|it| self.concerns(it)) {
+            let evidence = if was_at_source(acl) {
+                vec![acl.clone()]
+            } else if acl.permission == Permission::Allow {
+                // The source's mirror may have narrowed it.
+                literals(acl, self.followed).filter(was_at_source).collect()
+            } else {
+                // Splitting a Deny would lift it from the topics that do not exist yet.
+                Vec::new()
+            };
+            if evidence.is_empty() {
+                choice.notes.push(format!(
+                    "only this cluster has the ACL \"{acl}\", which stays, because nothing shows \
+                     that the source has removed it"
+                ));
+                continue;
+            }
+            choice.owned.insert(acl.clone());
+            choice.inherited.insert(acl.clone());
+            choice.shared.extend(evidence);
+        }
+        choice
+    }
+
+    /// The ACLs that should apply here because of the source's.
+    fn copies(&self, source: &BTreeSet<&Acl>) -> Chosen {
+        let mut chosen = Chosen::default();
         // What a Deny has to cover depends on the Allows, so those come first.
         for permission in [Permission::Allow, Permission::Deny] {
+            let allows: Vec<_> = chosen.acls.iter().cloned().collect();
             for acl in source.iter().filter(|it| it.permission == permission) {
-                let copies = self.copies_of(acl, &chosen, &mut |text| {
-                    notes.push(format!("the ACL \"{acl}\" {text}"));
-                });
-                chosen.extend(copies);
+                let verdict = self.judge(acl, &allows);
+                if self.stops_producers(acl) && !matches!(verdict, Verdict::Fence(_)) {
+                    chosen.notes.push(format!(
+                        "the ACL \"{acl}\" applies here too: if it is only a fence for the \
+                         source's producers, remove it after the promotion"
+                    ));
+                }
+                if let Some(reason) = verdict.reason() {
+                    chosen.notes.push(format!("the ACL \"{acl}\" {reason}"));
+                }
+                chosen.acls.extend(verdict.into_copies(acl));
             }
         }
         chosen
     }
 
-    fn copies_of(&self, acl: &Acl, chosen: &BTreeSet<Acl>, note: &mut dyn FnMut(&str)) -> Vec<Acl> {
-        let is_denial = acl.permission == Permission::Deny;
-        let has_write = |it: &Acl| {
-            matches!(
-                it.operation,
-                Operation::Write | Operation::IdempotentWrite | Operation::All
-            )
-        };
-        if is_denial && has_write(acl) && !is_about_subjects(acl) && self.concerns(acl) {
-            let limits_a_right = || {
-                chosen
-                    .iter()
-                    .chain(self.existing.iter())
-                    .any(|it| has_write(it) && limit(acl, it).is_some())
-            };
-            let is_lasting = acl.operation == Operation::All
-                || (self.is_creation && self.history.is_reversal)
-                || self.existing.contains(acl)
-                || (acl.principal != EVERYBODY && (self.is_creation || limits_a_right()));
-            if !is_lasting {
-                note(
-                    "is not copied, because it looks like a fence for the source's producers: if \
-                     it should apply here too, add it with `ottla acl add`",
-                );
-                return Vec::new();
+    /// What stays of the mirror's ACLs that are not among the `copies`.
+    fn remains(&self, source: &BTreeSet<&Acl>, copies: &BTreeSet<Acl>) -> Chosen {
+        let mut chosen = Chosen::default();
+        let removal = Removal::new(self, source);
+        for acl in self.owned {
+            if self.existing.contains(acl) && !copies.contains(acl) {
+                let remains = removal.judge(acl);
+                chosen.notes.extend(remains.note(acl));
+                chosen.acls.extend(remains.into_acls(acl));
             }
-            note(
-                "applies here too: if it is only a fence for the source's producers, remove it after the promotion",
-            );
         }
-        if self.is_within(acl) {
-            return vec![acl.clone()];
+        chosen
+    }
+
+    /// Whether a new copy only repeats a wider ACL that stays here and that the source lacks. After a reversal, such a copy is the
+    /// narrowed form of this cluster's own ACL.
+    fn is_redundant(&self, copy: &Acl, copies: &BTreeSet<Acl>, remains: &BTreeSet<Acl>) -> bool {
+        let may_be_narrowed = self.history.is_reversal && copy.resource_type == ResourceType::Topic;
+        if !may_be_narrowed || self.existing.contains(copy) {
+            return false;
         }
-        if prefix_of(acl).is_none()
-            && acl.resource_type == ResourceType::Topic
-            && self.promoted.contains(&*acl.name)
-        {
-            return Vec::new();
-        }
-        let is_about_topics = acl.resource_type == ResourceType::Topic;
-        // A right on the cluster cannot be narrowed, and its removal would lock the administrators out.
-        if self.owns(acl)
-            && (!is_about_topics || self.history.inherited_acls.binary_search(acl).is_ok())
-        {
-            note(
-                "reaches beyond the mirrored topics, and stays because this cluster already had \
-                 it: remove it with `ottla acl remove` if nobody needs it",
-            );
-            return vec![acl.clone()];
-        }
-        let mut copies: Vec<_> = literals(acl, &self.followed).collect();
-        if is_denial {
-            copies.extend(
-                chosen
-                    .iter()
-                    .filter_map(|allow| limit(acl, allow))
-                    .filter(|it| {
-                        self.existing.contains(it) || literals(it, &self.promoted).next().is_none()
-                    }),
-            );
-        }
-        if self.existing.contains(acl) && !self.owns(acl) {
-            return vec![acl.clone()];
-        }
-        if copies.is_empty() {
-            if prefix_of(acl).is_some() || !is_about_topics || self.local.contains(&*acl.name) {
-                note(
-                    "is not copied, because it reaches beyond the mirrored topics: if it should \
-                     apply here too, add it with `ottla acl add`",
-                );
+        implying(self.existing, copy).any(|wider| {
+            let stays = self.is_local(wider) || remains.contains(wider);
+            stays && !copies.contains(wider)
+        })
+    }
+
+    /// A reversed mirror takes over an ACL of the source when it first finds it here too, because reversals below feature level 16 may
+    /// have taken over nothing. An ACL that both had earlier and that the mirror does not own was released with `ottla acl add`.
+    fn takes_over(&self, acl: &Acl) -> bool {
+        let is_newly_shared = self.is_local(acl) && !self.was_shared(acl);
+        self.history.is_reversal && is_newly_shared && self.concerns(acl)
+    }
+
+    /// What the history records as shared. If one of these is missing later, a reversal takes that for an operator's removal.
+    fn shared(&self, copies: &BTreeSet<Acl>, kept: &BTreeSet<&Acl>) -> BTreeSet<Acl> {
+        let mut shared = copies.clone();
+        // A promoted topic's ACLs no longer follow the source, but a reversal has to know them.
+        for acl in &self.history.shared_acls {
+            let is_replaced_by_mirror = self.owns(acl) && !kept.contains(acl);
+            if is_replaced_by_mirror {
+                shared.extend(literals(acl, self.promoted));
+            } else if covers_any(acl, self.promoted) {
+                shared.insert(acl.clone());
             }
-        } else if !copies.contains(acl) {
-            note(
-                "is copied only for the mirrored topics, because it also covers topics that are \
-                 local, promoted or left out: if it should apply to those too, add it with `ottla \
-                 acl add`",
-            );
         }
-        copies
+        shared
+    }
+
+    /// Names an Allow that the source lacks and that the mirror may not remove.
+    fn report_local_right(&self, acl: &Acl, choice: &mut Choice) {
+        if self.history.is_reversal && self.concerns(acl) {
+            choice.differences.push(format!(
+                "only the copy has the ACL \"{acl}\": if the source has revoked it, remove it from \
+                 the copy with `ottla acl remove`, because a switch would grant it again"
+            ));
+        } else if covers_any(acl, self.followed) {
+            choice.notes.push(format!(
+                "the ACL \"{acl}\" grants a right on a mirrored topic that the source does not \
+                 grant: remove it here if it was revoked there"
+            ));
+        }
     }
 
     fn owns(&self, acl: &Acl) -> bool {
-        self.owned.binary_search(acl).is_ok() && self.existing.contains(acl)
+        self.existing.contains(acl) && self.owned.binary_search(acl).is_ok()
     }
 
-    /// Whether an ACL covers only what the mirror copies.
-    fn is_within(&self, acl: &Acl) -> bool {
-        let has_all = |prefix: &str| {
-            self.selection.has_prefix(prefix)
-                && !self.selection.may_exclude_prefix(prefix)
-                && starting_with(&self.local, prefix).next().is_none()
-                && (self.owns(acl) || starting_with(&self.promoted, prefix).next().is_none())
-        };
-        // An ACL of the schema registry goes wherever the registry's topic goes.
-        let (name, prefix) = if is_about_subjects(acl) {
-            (schemas::TOPIC, None)
-        } else {
-            (acl.name.as_str(), prefix_of(acl))
-        };
-        match (acl.resource_type, prefix) {
-            (ResourceType::Topic, Some(prefix)) => has_all(prefix),
-            (ResourceType::Topic, None) if is_internal(name) => has_all(""),
-            (ResourceType::Topic, None) => {
-                self.followed.contains(name)
-                    || (self.selection.has_topic(name)
-                        && !self.local.contains(name)
-                        && !self.promoted.contains(name))
-            }
-            (ResourceType::Group | ResourceType::TransactionalId, _) => true,
-            // The other rights on the cluster let a user create, delete, replicate or open any topic.
-            (ResourceType::Cluster, _)
-                if acl.permission == Permission::Allow
-                    && !matches!(
-                        acl.operation,
-                        Operation::Describe
-                            | Operation::DescribeConfigs
-                            | Operation::IdempotentWrite
-                    ) =>
-            {
-                has_all("")
-            }
-            _ => self.selection.has_prefix(""),
-        }
+    /// Whether an ACL exists here without being the mirror's.
+    fn is_local(&self, acl: &Acl) -> bool {
+        self.existing.contains(acl) && self.owned.binary_search(acl).is_err()
     }
 
-    /// Whether an ACL covers anything that the mirror copies.
-    pub(super) fn concerns(&self, acl: &Acl) -> bool {
-        let is_general = acl.resource_type != ResourceType::Topic || prefix_of(acl).is_some();
-        self.is_within(acl)
-            || literals(acl, &self.followed).next().is_some()
-            || (is_general && self.selection.has_prefix(""))
+    fn is_inherited(&self, acl: &Acl) -> bool {
+        self.history.inherited_acls.binary_search(acl).is_ok()
     }
 
-    /// Adds what remains of the mirror's ACLs that are no longer `chosen`. The source cannot change the rights of an application that has
-    /// moved, and cannot lift a Deny from a local topic.
-    pub(super) fn with_remains(
-        &self,
-        mut chosen: BTreeSet<Acl>,
-        notes: &mut Vec<String>,
-    ) -> BTreeSet<Acl> {
-        let on_promoted = self
-            .promoted
-            .iter()
-            .flat_map(|name| self.existing.covering(ResourceType::Topic, name))
-            .flatten();
-        let moved: Names<'_> = on_promoted
-            .filter(|it| it.permission == Permission::Allow)
-            .map(|it| it.principal.as_str())
-            .collect_tree();
-        let (mut remains, mut implied) = (Vec::new(), BTreeSet::new());
-        for acl in self
-            .owned
-            .iter()
-            .filter(|it| !chosen.contains(it) && self.existing.contains(it))
-        {
-            let is_denial = acl.permission == Permission::Deny;
-            // A reversal takes over a wildcard or a prefix that the source has only as literal ACLs. It stays whole until one of those goes.
-            let is_only_here = self.history.shared_acls.binary_search(acl).is_err();
-            let parts: Vec<_> = literals(acl, &self.followed).collect();
-            if is_only_here && !parts.is_empty() && parts.iter().all(|it| chosen.contains(it)) {
-                implied.extend(parts.into_iter().filter(|it| !self.existing.contains(it)));
-                remains.push(acl.clone());
-                continue;
-            }
-            remains.extend(literals(acl, &self.promoted));
-            if is_about_subjects(acl)
-                && (self.promoted.contains(schemas::TOPIC)
-                    || (is_denial && self.local.contains(schemas::TOPIC)))
-            {
-                remains.push(acl.clone());
-            }
-            if is_denial || is_only_here {
-                remains.extend(literals(acl, &self.local));
-            }
-            let has_moved = moved.contains(&*acl.principal)
-                || (is_denial
-                    && !moved.is_empty()
-                    && (acl.principal == EVERYBODY || moved.contains(EVERYBODY)));
-            if has_moved
-                && (matches!(
-                    acl.resource_type,
-                    ResourceType::Group | ResourceType::TransactionalId
-                ) || acl.operation == Operation::IdempotentWrite)
-            {
-                notes.push(format!(
-                    "the source has removed the ACL \"{acl}\", which stays because its user has a \
-                     promoted topic: keep it with `ottla acl add`, or remove it with \
-                     `ottla acl remove`"
-                ));
-                remains.push(acl.clone());
-            }
-        }
-        chosen.retain(|it| !implied.contains(it));
-        chosen.extend(remains);
-        let is_local_right = |it: &&Acl| {
-            it.permission == Permission::Allow
-                && !chosen.contains(it)
-                && !self.owns(it)
-                && literals(it, &self.followed).next().is_some()
-        };
-        notes.extend(self.existing.iter().filter(is_local_right).map(|acl| {
-            format!(
-                "the ACL \"{acl}\" grants a right on a mirrored topic that the source does not \
-                 grant: remove it here if it was revoked there"
-            )
-        }));
-        chosen
+    fn was_shared(&self, acl: &Acl) -> bool {
+        self.history.shared_acls.binary_search(acl).is_ok()
     }
-}
-
-/// The start of all names that an ACL covers, or `None` if it covers one name.
-fn prefix_of(acl: &Acl) -> Option<&str> {
-    match acl.pattern_type {
-        PatternType::Prefixed => Some(&acl.name),
-        PatternType::Literal => (acl.name == WILDCARD).then_some(""),
-    }
-}
-
-fn starting_with<'a>(names: &'a Names<'a>, prefix: &'a str) -> impl Iterator<Item = &'a str> {
-    names
-        .range(prefix..)
-        .copied()
-        .take_while(move |it| it.starts_with(prefix))
-}
-
-/// The same rule for each of the `topics` that an ACL covers.
-pub(super) fn literals<'a>(acl: &'a Acl, topics: &'a Names<'a>) -> impl Iterator<Item = Acl> {
-    let covered = starting_with(topics, prefix_of(acl).unwrap_or(&acl.name))
-        .take_while(|name| acl.resource_type == ResourceType::Topic && acl.covers(name));
-    covered.map(|name| Acl {
-        pattern_type: PatternType::Literal,
-        name: name.to_owned(),
-        ..acl.clone()
-    })
-}
-
-/// The part of a Deny that may limit an Allow. Two patterns either have no name in common, or one contains the other.
-fn limit(deny: &Acl, allow: &Acl) -> Option<Acl> {
-    let contains = |outer: &Acl, inner: &Acl| match prefix_of(inner) {
-        Some(start) => prefix_of(outer).is_some_and(|it| start.starts_with(it)),
-        None => outer.covers(&inner.name),
-    };
-    let has_user = deny.principal == allow.principal
-        || deny.principal == EVERYBODY
-        || allow.principal == EVERYBODY;
-    if allow.permission != Permission::Allow
-        || allow.resource_type != deny.resource_type
-        || !has_user
-    {
-        return None;
-    }
-    let (_, inner) = [(allow, deny), (deny, allow)]
-        .into_iter()
-        .find(|(outer, inner)| contains(outer, inner))?;
-    Some(Acl {
-        pattern_type: inner.pattern_type,
-        name: inner.name.clone(),
-        ..deny.clone()
-    })
 }

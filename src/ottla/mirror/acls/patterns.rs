@@ -1,0 +1,77 @@
+//! How the patterns of ACLs relate to each other and to topics.
+
+use super::Names;
+use crate::metadata::acl::{Acl, PatternType, Permission, ResourceType, WILDCARD};
+use crate::metadata::image::AclsImage;
+use crate::security::principal::EVERYBODY;
+
+/// The start of all names that an ACL covers, or `None` if it covers one name.
+pub(super) fn prefix_of(acl: &Acl) -> Option<&str> {
+    match acl.pattern_type {
+        PatternType::Prefixed => Some(&acl.name),
+        PatternType::Literal => (acl.name == WILDCARD).then_some(""),
+    }
+}
+
+pub(super) fn has_name_with_prefix(names: &Names<'_>, prefix: &str) -> bool {
+    let first = names.range(prefix..).next();
+    first.is_some_and(|it| it.starts_with(prefix))
+}
+
+/// The same rule for each of the `topics` that an ACL covers.
+pub(super) fn literals<'a>(acl: &'a Acl, topics: &'a Names<'a>) -> impl Iterator<Item = Acl> {
+    let start = prefix_of(acl).unwrap_or(&acl.name);
+    let covered = topics
+        .range(start..)
+        .take_while(|name| acl.resource_type == ResourceType::Topic && acl.covers(name));
+    covered.map(|name| Acl {
+        pattern_type: PatternType::Literal,
+        name: (*name).to_owned(),
+        ..acl.clone()
+    })
+}
+
+pub(super) fn covers_any(acl: &Acl, topics: &Names<'_>) -> bool {
+    literals(acl, topics).next().is_some()
+}
+
+/// Whether `outer` covers every name that `inner` covers.
+fn contains(outer: &Acl, inner: &Acl) -> bool {
+    match prefix_of(inner) {
+        Some(start) => prefix_of(outer).is_some_and(|it| start.starts_with(it)),
+        None => outer.covers(&inner.name),
+    }
+}
+
+/// Those of `all` that are the same rule as `acl`, for its names or for more.
+pub(super) fn implying<'a>(all: &'a AclsImage, acl: &'a Acl) -> impl Iterator<Item = &'a Acl> {
+    let covering = all.covering(acl.resource_type, &acl.name).flatten();
+    covering.filter(|it| {
+        it.principal == acl.principal
+            && it.host == acl.host
+            && it.operation == acl.operation
+            && it.permission == acl.permission
+            && contains(it, acl)
+    })
+}
+
+/// The part of a Deny that may limit an Allow. Two patterns either have no name in common, or one contains the other.
+pub(super) fn limit(deny: &Acl, allow: &Acl) -> Option<Acl> {
+    let share_a_user = deny.principal == allow.principal
+        || deny.principal == EVERYBODY
+        || allow.principal == EVERYBODY;
+    let are_related = allow.permission == Permission::Allow
+        && allow.resource_type == deny.resource_type
+        && share_a_user;
+    if !are_related {
+        return None;
+    }
+    if contains(allow, deny) {
+        return Some(deny.clone());
+    }
+    contains(deny, allow).then(|| Acl {
+        pattern_type: allow.pattern_type,
+        name: allow.name.clone(),
+        ..deny.clone()
+    })
+}
