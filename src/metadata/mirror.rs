@@ -31,7 +31,8 @@ pub const NO_MIRROR: &str = "";
 /// The mirror of a copy that its mirror has deleted. No mirror can have this name, so a restored copy does not follow a source again.
 pub const FORMER_MIRROR: &str = "(former mirror)";
 
-/// A deleted topic has this setting only if a mirror has deleted it. It is then not purged early when a disk fills up.
+/// A deleted topic has this setting only if a mirror has deleted it, or if it was a standby's copy. It is then not purged early
+/// when a disk fills up.
 pub const DELETE_PROTECTION: &str = "delete.protection";
 /// An encoded change ends with these bytes if it has an [`Addition`]. Any other ends with a boolean.
 const HAS_ADDITION: &[u8] = b"v16";
@@ -52,6 +53,11 @@ const LOCAL_SETTINGS: [&str; 7] = [
 /// Whether a mirror keeps this topic setting equal to the source's.
 pub fn follows_source(key: &str) -> bool {
     !LOCAL_SETTINGS.contains(&key) && !is_about_tiering(key)
+}
+
+/// The same for a mirror that may be a standby, which also follows the protection from deletion.
+pub fn follows_source_of(key: &str, is_standby: bool) -> bool {
+    follows_source(key) || (is_standby && key == DELETE_PROTECTION)
 }
 
 /// Whether a topic setting belongs to tiered storage.
@@ -309,13 +315,19 @@ impl SourceTopic {
     /// The overrides of an existing topic, after those that follow the source have been replaced. The broker's values also
     /// win for the settings of tiered storage, and in a reversal for all local settings.
     pub fn settings_over(&self, local: &Overrides) -> Overrides {
+        self.settings_of_copy(local, false)
+    }
+
+    /// The same for a mirror that may be a standby.
+    pub fn settings_of_copy(&self, local: &Overrides, is_standby: bool) -> Overrides {
+        let follows = |key: &str| follows_source_of(key, is_standby);
         let mut settings = local.clone();
-        settings.retain(|key, _| !follows_source(key));
+        settings.retain(|key, _| !follows(key));
         settings.extend(
             self.settings
                 .iter()
                 .filter(|(key, _)| {
-                    follows_source(key) || is_about_tiering(key) || self.first_state.is_some()
+                    follows(key) || is_about_tiering(key) || self.first_state.is_some()
                 })
                 .cloned(),
         );

@@ -25,7 +25,8 @@ pub(crate) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let name = &options.mirror.name;
     let mut client = options.mirror.reporting.connect.client()?;
-    let topics = unpromoted(find(&mut client, name).await?);
+    let mirror = find(&mut client, name).await?;
+    let topics = unpromoted(&mirror);
     if !topics.is_empty() && !options.delete_topics {
         bail!(
             "mirror {name} still has topics that are not promoted ({}): keep them with \
@@ -33,7 +34,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             listed(&topics)
         );
     }
-    check_unprotected(&mut client, &topics).await?;
+    check_unprotected(&mut client, &mirror).await?;
     if !options.yes {
         confirm::deletion_of(&if topics.is_empty() {
             format!("mirror {name}, which a reversal and the detection of late writes need")
@@ -54,17 +55,22 @@ pub(super) async fn run(options: Options) -> Result<()> {
     options.mirror.change(&Order::Delete, "deleted").await
 }
 
-fn unpromoted(mirror: MirrorStatus) -> Vec<String> {
+fn unpromoted(mirror: &MirrorStatus) -> Vec<String> {
     let topics = mirror
         .topics
-        .into_iter()
+        .iter()
         .filter(|topic| topic.promotion.is_none());
-    topics.map(|topic| topic.name).collect()
+    topics.map(|topic| topic.name.clone()).collect()
 }
 
 /// The controller decides on each topic alone, so it would delete the others and leave the mirror incomplete.
-async fn check_unprotected(client: &mut Client, topics: &[String]) -> Result<()> {
-    let found = configs::described(client, Kind::Topic, topics, &["delete.protection"]).await?;
+async fn check_unprotected(client: &mut Client, mirror: &MirrorStatus) -> Result<()> {
+    // The protection of a standby's copy takes effect only with the promotion.
+    if mirror.standby {
+        return Ok(());
+    }
+    let topics = unpromoted(mirror);
+    let found = configs::described(client, Kind::Topic, &topics, &["delete.protection"]).await?;
     let protected: Vec<_> = found
         .into_iter()
         .filter_map(|(topic, value)| value.trim().eq_ignore_ascii_case("true").then_some(topic))
@@ -81,8 +87,9 @@ async fn check_unprotected(client: &mut Client, topics: &[String]) -> Result<()>
 
 async fn delete_topics(client: &mut Client, mirror: &str) -> Result<()> {
     // Topics may have been added or promoted while the command waited for the confirmation.
-    let names = unpromoted(find(client, mirror).await?);
-    check_unprotected(client, &names).await?;
+    let mirror = find(client, mirror).await?;
+    check_unprotected(client, &mirror).await?;
+    let names = unpromoted(&mirror);
     let request = topic::delete_request(&names, client.timeout_ms());
     let answer = client.call_any(&request).await?;
     for topic in &answer.decode()?.responses {

@@ -19,7 +19,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
 };
-use ottla_metadata::mirror::{NO_MIRROR, follows_source, is_about_tiering};
+use ottla_metadata::mirror::{NO_MIRROR, follows_source, follows_source_of, is_about_tiering};
 use ottla_metadata::node::Seat;
 use ottla_metadata::record::Record;
 use ottla_metadata::remote::BACKUP_EXCLUDE;
@@ -194,11 +194,17 @@ fn alter_one(
     let facts = difference(&resource, &old, &new);
     if let ConfigResource::Topic(id) = resource
         && let Some(mirror) = image.mirrors().writer_of(id)
-        && facts
-            .iter()
-            .any(|it| matches!(it, Record::Config { key, .. } if follows_source(key) || (is_about_tiering(key) && mirror == NO_MIRROR)))
     {
-        return Err(Mirrored(mirror.to_owned()).into());
+        let is_standby = image.mirrors().is_standby(mirror);
+        let is_fixed = |key: &str| {
+            follows_source_of(key, is_standby) || (is_about_tiering(key) && mirror == NO_MIRROR)
+        };
+        if facts
+            .iter()
+            .any(|it| matches!(it, Record::Config { key, .. } if is_fixed(key)))
+        {
+            return Err(Mirrored(mirror.to_owned()).into());
+        }
     }
     if matches!(resource, ConfigResource::Topic(_))
         && let Some(reason) = image.read_only()

@@ -297,7 +297,7 @@ impl Plan<'_> {
             &self.image,
             &source.name,
             &old,
-            &source.settings_over(&old),
+            &source.settings_of_copy(&old, self.image.mirrors().is_standby(self.name)),
         )
         .map_err(|error| refused(&source.name, error))?;
         self.add(configs::difference(&ConfigResource::Topic(id), &old, &new));

@@ -426,7 +426,10 @@ fn find(
             .by_id(*id)
             .ok_or(DeleteTopicError::UnknownId)?,
     };
-    if settings.is_set(image, found, topic_keys::DELETE_PROTECTION) {
+    // Nobody could lift the protection of a standby's copy, because it follows the source. It takes effect with the promotion.
+    let writer = image.mirrors().writer_of(found.id());
+    let is_copy_of_standby = writer.is_some_and(|it| image.mirrors().is_standby(it));
+    if !is_copy_of_standby && settings.is_set(image, found, topic_keys::DELETE_PROTECTION) {
         return Err(DeleteTopicError::Protected);
     }
     Ok(DeletedTopic {

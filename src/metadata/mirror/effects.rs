@@ -71,14 +71,18 @@ impl Mirror {
 }
 
 impl MirrorChange {
-    /// The facts about ACLs, quotas and users that this change of the mirror `name` brings.
-    pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
-        let is_standby = match &self.standby.standing {
+    /// Whether the mirror `name` is a standby after this change.
+    fn is_of_standby(&self, name: &str, image: &MetadataImage) -> bool {
+        match &self.standby.standing {
             Some(standing) => standing.is_standby,
             None => image.mirrors().is_standby(name),
-        };
+        }
+    }
+
+    /// The facts about ACLs, quotas and users that this change of the mirror `name` brings.
+    pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
         // All rights of a standby are copies, so it keeps no list of them.
-        if is_standby {
+        if self.is_of_standby(name, image) {
             return self.standby.facts.clone();
         }
         match &self.mirror {
@@ -120,7 +124,7 @@ impl MirrorChange {
             );
         }
         for source in &self.topics {
-            let changes = source.changes(image);
+            let changes = source.changes(image, self.is_of_standby(name, image));
             if !changes.is_empty() {
                 effects.push((format!("Topic:{}", source.name), changes.join(", ")));
             }
@@ -199,7 +203,7 @@ impl Site {
 }
 
 impl SourceTopic {
-    fn changes(&self, image: &MetadataImage) -> Vec<String> {
+    fn changes(&self, image: &MetadataImage, is_standby: bool) -> Vec<String> {
         let (local, count) = (image.topics().by_name(&self.name), self.partition_count);
         let old = local
             .and_then(|it| image.topic_overrides(it.id()))
@@ -222,7 +226,7 @@ impl SourceTopic {
             if local.is_some_and(|it| usize::try_from(count) != Ok(it.partition_count())) {
                 changes.push(format!("grow to {count} partitions"));
             }
-            self.settings_over(&old)
+            self.settings_of_copy(&old, is_standby)
         };
         let keys: BTreeSet<_> = old
             .keys()

@@ -1,6 +1,9 @@
 //! Deleted topics that are kept, restored and purged.
 
 use ottla_config::DELETED_TOPIC_RETENTION;
+use ottla_metadata::mirror::{
+    Mirror, MirrorOptions, MirrorState, MirroredTopic, Phase, SourceSecret, Standing,
+};
 use ottla_metadata::record::DeferredMarker;
 use ottla_metadata::{MetadataDelta, snapshot};
 use ottla_storage::time::WallMillis;
@@ -241,4 +244,74 @@ fn a_protected_topic_is_not_deleted() {
     let mut world = World::with_brokers(settings(), 1).with_settings(&[1], &protected);
     assert_eq!(world.delete_and_keep("t"), Err(DeleteTopicError::Protected));
     assert_eq!(world.image.topics().count(), 1);
+}
+
+/// A cluster in which the mirror "m" copies the protected topic "t".
+fn world_with_protected_copy(is_standby: bool) -> World {
+    let protected = [("delete.protection", "true")];
+    let mut world = World::with_brokers(settings(), 1).with_settings(&[1], &protected);
+    let mirror = Mirror {
+        options: MirrorOptions {
+            source: Vec::new(),
+            topics: Vec::new(),
+            patterns: Vec::new(),
+            exclude: Vec::new(),
+            groups: Vec::new(),
+            copy_groups: true,
+            copy_acls: true,
+            copy_quotas: true,
+            throttle: None,
+            replication_factor: None,
+            sync_interval_ms: 1000,
+            allow_missed_deletes: false,
+        },
+        secret: SourceSecret::default(),
+        source_cluster: String::new(),
+        state: MirrorState::Running,
+        promoted: Vec::new(),
+        acls: Vec::new(),
+        quotas: Vec::new(),
+    };
+    let standing = Standing {
+        is_standby,
+        ..Standing::default()
+    };
+    let state = MirroredTopic {
+        mirror: "m".to_owned(),
+        source_id: [1; 16],
+        phase: Phase::Following,
+        complete_at: 0,
+        stops: Vec::new(),
+        reversal: None,
+    };
+    let id = world.topic("t").id();
+    world.apply(vec![
+        Record::of_mirror("m", &mirror),
+        Record::of_mirror_standing("m", &standing),
+        Record::of_mirrored_topic(id, &state),
+    ]);
+    world
+}
+
+#[test]
+fn the_protection_of_a_standbys_copy_cannot_be_lifted_and_prevents_no_deletion() {
+    for is_standby in [false, true] {
+        let mut world = world_with_protected_copy(is_standby);
+        let lift = vec![(
+            "delete.protection".to_owned(),
+            ConfigOp::Set(Some("false".to_owned())),
+        )];
+        let command = AlterConfigs {
+            resources: vec![AlterResource {
+                resource: NamedResource::Topic("t".to_owned()),
+                change: ConfigChange::Incremental(lift),
+            }],
+            validate_only: true,
+        };
+        let Outcome::AlterConfigs(lifted) = world.run(Command::AlterConfigs(command)) else {
+            panic!("the outcome belongs to another command");
+        };
+        assert_eq!(lifted[0].is_err(), is_standby);
+        assert_eq!(world.delete_and_keep("t").is_ok(), is_standby);
+    }
 }
