@@ -1,11 +1,11 @@
-//! Decides which overrides a local topic needs in order to behave like the source's.
+//! Decides which overrides a local topic needs in order to behave like the source's. Pure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::config::{Layers, Tiering, broker_keys, registry, topic_keys};
 use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{follows_source, is_about_tiering};
+use crate::metadata::mirror::{follows_source_of, is_about_tiering};
 use crate::metadata::remote::TIERING;
 use crate::metadata::{MetadataImage, Overrides};
 
@@ -29,6 +29,15 @@ pub(super) struct Setting {
     pub(super) key: String,
     pub(super) value: String,
     pub(super) is_override: bool,
+    /// For an override, the value that the topic would inherit at the source without it, if the source tells.
+    pub(super) overridden: Option<String>,
+}
+
+/// The value of the topic setting `key` that a value of the broker setting `synonym` stands for.
+pub(super) fn in_topic_unit(key: &str, synonym: &str, value: &str) -> Option<String> {
+    let key = topic_keys::find(key)?;
+    let synonym = key.synonyms.iter().find(|it| it.broker == synonym)?;
+    key.key.normalise(&synonym.convert(value)).ok()
 }
 
 /// The settings of each topic, or why the source does not tell them.
@@ -57,66 +66,122 @@ pub(super) struct Target<'a> {
     pub(super) own: Option<Overrides>,
     /// The local settings that were changed at the source while it was the active cluster.
     pub(super) changed: &'a [String],
+    pub(super) is_standby: bool,
+}
+
+/// All overrides that the local topic should have, and a sentence about each setting that is left out.
+pub(super) struct Choice {
+    pub(super) overrides: Overrides,
+    pub(super) notes: Vec<String>,
+}
+
+/// What becomes of one setting of the source.
+enum Verdict {
+    /// The local topic gets an override with this value.
+    Override(String),
+    /// The local topic needs nothing.
+    Needless,
+    Unsupported,
+    NeedsUpgrade,
+    /// The copy cannot be tiered. The text says how to change that.
+    NotTiered(String),
+    /// The setting is local, and has another value here.
+    KeepsOwn,
+}
+
+impl Verdict {
+    fn note(&self, setting: &Setting) -> Option<String> {
+        let Setting { key, value, .. } = setting;
+        match self {
+            Self::Override(_) | Self::Needless => None,
+            Self::Unsupported => Some(format!(
+                "{key}={value} is not copied, because ottla does not support it"
+            )),
+            Self::NeedsUpgrade => Some(format!(
+                "{key}={value} is not copied, because {}",
+                Feature::Schemas.refusal()
+            )),
+            Self::NotTiered(cure) => Some(format!(
+                "the source uses tiered storage, but this copy keeps all records on the brokers' disks: {cure}"
+            )),
+            Self::KeepsOwn => Some(format!(
+                "the source has {key}={value}, and this cluster keeps its own value"
+            )),
+        }
+    }
 }
 
 impl Target<'_> {
-    /// All overrides that the local topic should have. `note` gets a sentence about each setting that is not copied.
-    pub(super) fn overrides(&self, source: &[Setting], note: &mut dyn FnMut(String)) -> Overrides {
-        let mut chosen = self.own.clone().unwrap_or_default();
-        chosen.retain(|key, _| !follows_source(key));
+    pub(super) fn choose(&self, source: &[Setting]) -> Choice {
+        let mut local = self.own.clone().unwrap_or_default();
+        local.retain(|key, _| !follows_source_of(key, self.is_standby));
         let starts_tiering =
-            value(source, TIERING).is_some_and(|it| it == "true") && !chosen.contains_key(TIERING);
-        for Setting {
-            key,
-            value,
-            is_override,
-        } in source
+            value(source, TIERING).is_some_and(|it| it == "true") && !local.contains_key(TIERING);
+        let mut overrides = local.clone();
+        let mut notes = Vec::new();
+        for setting in source {
+            let verdict = self.judge(setting, &local, starts_tiering);
+            notes.extend(verdict.note(setting));
+            if let Verdict::Override(value) = verdict {
+                overrides.insert(setting.key.clone(), value);
+            }
+        }
+        if Tiering::is_enabled(&overrides) {
+            self.fit_local_retention(&mut overrides);
+        }
+        Choice { overrides, notes }
+    }
+
+    /// `local` has the topic's overrides that do not follow the source.
+    fn judge(&self, setting: &Setting, local: &Overrides, starts_tiering: bool) -> Verdict {
+        let key = setting.key.as_str();
+        let follows = follows_source_of(key, self.is_standby);
+        let was_changed = !follows && self.changed.contains(&setting.key);
+        let is_explicit = setting.is_override || was_changed;
+        let matters = is_explicit || INHERITED.contains(&key);
+        if !matters || is_only_for_source(setting) {
+            return Verdict::Needless;
+        }
+        let Some(value) =
+            topic_keys::find(key).and_then(|it| it.key.normalise(&setting.value).ok())
+        else {
+            return Verdict::Unsupported;
+        };
+        if registry::is_topic_setting(key) && !self.image.supports(Feature::Schemas) {
+            return Verdict::NeedsUpgrade;
+        }
+        if is_about_tiering(key)
+            && let Some(cure) = self.obstacle_to_tiering()
         {
-            let is_explicit = *is_override || self.changed.contains(key);
-            // The throttles name brokers of the source, and the switches would stop the uploads or delete them.
-            let is_for_source = key.ends_with(".throttled.replicas")
-                || key.starts_with("remote.log.")
-                || (key == TIERING && value != "true");
-            if is_for_source || !(is_explicit || INHERITED.contains(&key.as_str())) {
-                continue;
-            }
-            let Some(normal) = topic_keys::find(key).and_then(|it| it.key.normalise(value).ok())
-            else {
-                note(format!(
-                    "{key}={value} is not copied, because ottla does not support it"
-                ));
-                continue;
+            return if key == TIERING {
+                Verdict::NotTiered(cure)
+            } else {
+                Verdict::Needless
             };
-            if registry::is_topic_setting(key) && !self.image.supports(Feature::Schemas) {
-                note(format!(
-                    "{key}={value} is not copied, because {}",
-                    Feature::Schemas.refusal()
-                ));
-                continue;
-            }
-            let is_first = self.own.is_none()
-                || (starts_tiering && is_about_tiering(key) && !chosen.contains_key(key));
-            let differs = self.effective(&chosen, key).as_ref() != Some(&normal);
-            if let Some(obstacle) = self.obstacle_to_tiering().filter(|_| is_about_tiering(key)) {
-                if key == TIERING {
-                    note(format!(
-                        "the source uses tiered storage, but this copy keeps all records on the brokers' disks: {obstacle}"
-                    ));
-                }
-            } else if follows_source(key) || is_first || self.changed.contains(key) {
-                if is_explicit || differs {
-                    chosen.insert(key.clone(), normal);
-                }
-            } else if differs {
-                note(format!(
-                    "the source has {key}={value}, and this cluster keeps its own value"
-                ));
-            }
         }
-        if Tiering::is_enabled(&chosen) {
-            self.fit_local_retention(&mut chosen);
+        let is_first = self.own.is_none()
+            || (starts_tiering && is_about_tiering(key) && !local.contains_key(key));
+        let is_copied = follows || is_first || was_changed;
+        let differs = self.effective(local, key).as_ref() != Some(&value);
+        if differs && !is_copied {
+            return Verdict::KeepsOwn;
         }
-        chosen
+        if differs || (is_copied && is_explicit && !self.may_stand_in(setting, &value)) {
+            return Verdict::Override(value);
+        }
+        Verdict::Needless
+    }
+
+    /// Whether an override at the source, whose `value` the topic inherits here, may only stand in for this cluster's default. A mirror in
+    /// the other direction sets such overrides, and would set this one again. Copying it back would pin the default.
+    fn may_stand_in(&self, setting: &Setting, value: &str) -> bool {
+        let is_set_by_mirrors = INHERITED.contains(&setting.key.as_str());
+        let inherits_so_far = self
+            .own
+            .as_ref()
+            .is_some_and(|own| !own.contains_key(&setting.key));
+        let defaults_differ = setting.overridden.as_ref().is_some_and(|it| it != value);
+        is_set_by_mirrors && inherits_so_far && defaults_differ
     }
 
     fn effective(&self, overrides: &Overrides, key: &str) -> Option<String> {
@@ -127,22 +192,18 @@ impl Target<'_> {
     }
 
     fn obstacle_to_tiering(&self) -> Option<String> {
-        if self
+        let store = self
             .defaults
             .fixed
-            .text(broker_keys::REMOTE_STORAGE_URL.name)
-            .is_none_or(str::is_empty)
-        {
-            Some("set remote.storage.url to tier it here too".to_owned())
-        } else if self.image.supports(Feature::Failover) {
-            None
-        } else {
-            Some(
-                Feature::Failover
-                    .refusal_of("tiering it here too")
-                    .to_string(),
-            )
+            .text(broker_keys::REMOTE_STORAGE_URL.name);
+        if store.is_none_or(str::is_empty) {
+            return Some("set remote.storage.url to tier it here too".to_owned());
         }
+        if !self.image.supports(Feature::Failover) {
+            let refusal = Feature::Failover.refusal_of("tiering it here too");
+            return Some(refusal.to_string());
+        }
+        None
     }
 
     /// The controller would refuse a total retention below the local one. With -2, the local retention is the total one.
@@ -162,3 +223,14 @@ impl Target<'_> {
         }
     }
 }
+
+/// The throttles name brokers of the source, and the switches would stop the uploads or delete them.
+fn is_only_for_source(setting: &Setting) -> bool {
+    let Setting { key, value, .. } = setting;
+    key.ends_with(".throttled.replicas")
+        || key.starts_with("remote.log.")
+        || (key == TIERING && value != "true")
+}
+
+#[cfg(test)]
+mod tests;

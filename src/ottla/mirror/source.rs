@@ -14,7 +14,7 @@ use ottla_storage::Offset;
 
 use super::access::{Access, Quota};
 use super::partition::{Offsets, TopicPartition};
-use super::settings::{Described, Setting};
+use super::settings::{Described, Setting, in_topic_unit};
 use crate::broker::Broker;
 use crate::config::ConfigSource;
 use crate::metadata::acl::{Acl, Operation};
@@ -157,16 +157,23 @@ impl Source {
             });
             let request = DescribeConfigsRequest {
                 resources: resources.collect(),
+                include_synonyms: true,
                 ..DescribeConfigsRequest::default()
             };
             let answer = self.client.call_known(&request).await.map_err(explained)?;
             for result in answer.decode()?.results {
                 let settings = result.configs.into_iter().filter_map(|it| {
-                    let is_override = it.config_source == ConfigSource::Topic.wire_code();
+                    let of_topic = ConfigSource::Topic.wire_code();
+                    let is_override = it.config_source == of_topic;
+                    let below_topic = it.synonyms.iter().find(|one| one.source != of_topic);
+                    let overridden = below_topic
+                        .filter(|_| is_override)
+                        .and_then(|one| in_topic_unit(&it.name, &one.name, one.value.as_deref()?));
                     Some(Setting {
                         key: it.name.into_owned(),
                         value: it.value?.into_owned(),
                         is_override,
+                        overridden,
                     })
                 });
                 let settings = match result.error_code {

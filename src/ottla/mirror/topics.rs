@@ -139,10 +139,13 @@ impl Comparison<'_> {
                         .changed_settings
                         .get(name)
                         .map_or(&[], Vec::as_slice),
+                    is_standby: self.image.mirrors().is_standby(self.mirror),
                 };
-                Vec::from_iter(target.overrides(settings, &mut |note| {
+                let choice = target.choose(settings);
+                for note in choice.notes {
                     left_out.entry(note).or_default().push(name);
-                }))
+                }
+                Vec::from_iter(choice.overrides)
             });
             match settings.and_then(|settings| self.change(name, settings, plan)) {
                 Ok(change) => changes.extend(change),
@@ -223,9 +226,10 @@ impl Comparison<'_> {
                         "the source has fewer partitions than this copy: {WAYS_OUT}"
                     ));
                 }
+                let is_standby = self.image.mirrors().is_standby(self.mirror);
                 let differs = found.partitions.len() > local.partition_count()
                     || topic.is_near_epochs_of(local)
-                    || topic.settings_over(&old) != old;
+                    || topic.settings_of_copy(&old, is_standby) != old;
                 Ok((is_current && differs).then_some(topic))
             }
             Some(state) if state.is_read_only() => Err(format!(

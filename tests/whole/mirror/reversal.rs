@@ -389,3 +389,20 @@ fn a_partial_failover_pauses_the_mirror_and_a_switch_cuts_nothing_by_surprise() 
     });
     finish(switch, b"").assert_failed(&["stop its producers"]);
 }
+
+/// The copy got an override in place of the source's default, and the reversal copied it back.
+#[test]
+fn a_drill_between_sites_with_different_defaults_pins_no_setting() {
+    let east = node(&["log.retention.hours=100"]);
+    let west = node(&["log.retention.hours=24"]);
+    east.run("topic create t -p 1", "");
+    west.run(&create(&east, ""), "");
+    verified(&west);
+    west.run("mirror switch m --yes", "");
+    verified(&east);
+    for (lab, origin) in [(&west, "TOPIC_CONFIG"), (&east, "BROKER_CONFIG")] {
+        let described = lab.run("topic describe t", "");
+        let line = described.lines().find(|it| it.starts_with("retention.ms "));
+        assert_has(line.unwrap(), &[" 360000000 ", origin]);
+    }
+}
