@@ -217,6 +217,8 @@ pub struct SyncStatus {
     pub lacking: Vec<String>,
     /// What differs between the clusters, and the mirror does not copy. A promotion names these and goes ahead.
     pub differences: Vec<String>,
+    /// Whether the copy is known to have all records that the source had when the stored offsets of groups were read.
+    pub offsets_confirmed: bool,
     /// The number of users, if the mirror copies them.
     pub users: Option<usize>,
     /// How many topics the source hides from a mirror of all topics.

@@ -219,8 +219,11 @@ impl Agent {
                     .syncing
                     .take()
                     .filter(|_| mirror.state == MirrorState::Paused);
-                findings.status.synced_at_ms =
-                    before.and_then(|(it, _)| it.borrow().status.synced_at_ms);
+                if let Some((before, _)) = before {
+                    let before = &before.borrow().status;
+                    findings.status.synced_at_ms = before.synced_at_ms;
+                    findings.status.offsets_confirmed = before.offsets_confirmed;
+                }
             }
             running
                 .copier

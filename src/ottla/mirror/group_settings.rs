@@ -1,4 +1,7 @@
 //! Copies the settings of groups. A setting follows the source until somebody changes it here, or the group reads a promoted topic.
+//! A standby has exactly the source's settings.
+
+mod judge;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,20 +10,21 @@ use ottla_client::mirror::SincePromotion;
 use ottla_client::{ClientError, Said};
 use ottla_platform::collect::CollectTree as _;
 
-use super::groups::Groups;
+use super::groups::{self, Groups};
 use super::history::{self, group_setting};
 use super::source::explained;
 use super::sync::Syncer;
 use crate::config::ConfigSource;
 use crate::config::group_keys::GROUP_KEYS;
-use crate::metadata::MetadataImage;
 use crate::metadata::mirror::MirrorHistory;
+use crate::metadata::{ConfigResource, MetadataImage};
 use crate::telemetry::listing::listed;
 use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use crate::wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use crate::wire::messages::list_config_resources::ListConfigResourcesRequest;
+use judge::{Facts, Verdict};
 
 /// The resource type of groups, and how many of them one request names.
 const GROUP: i8 = 32;
@@ -38,11 +42,17 @@ pub(super) fn adopt(
     since: &SincePromotion,
 ) -> Vec<String> {
     let places = source.keys().chain(&since.removed_group_settings);
-    history.group_settings = places
+    let own: Settings = places
         .filter_map(|it| Some((it.clone(), group_setting(image, it)?.clone())))
-        .collect();
-    let changes = history
-        .group_settings
+        .collect_tree();
+    let changes = changes(&own, source);
+    history.group_settings = own.into_iter().collect();
+    changes
+}
+
+/// One line for each of the `own` settings that the source does not have.
+fn changes(own: &Settings, source: &Settings) -> Vec<String> {
+    let changes = own
         .iter()
         .filter_map(|(place @ (group, key), old)| match source.get(place) {
             Some(new) => {
@@ -53,25 +63,81 @@ pub(super) fn adopt(
     changes.collect()
 }
 
+/// The settings of all local groups.
+fn local_settings(image: &MetadataImage) -> Settings {
+    let mut settings = Settings::new();
+    for (resource, values) in image.configs().iter() {
+        let ConfigResource::Group(group) = resource else {
+            continue;
+        };
+        for (key, value) in values {
+            settings.insert((group.to_string(), key.clone()), value.clone());
+        }
+    }
+    settings
+}
+
+/// What the source says about the settings of its groups.
+struct Told {
+    settings: Settings,
+    /// What cannot be copied, in words.
+    omissions: Vec<String>,
+}
+
 impl Syncer<'_> {
-    /// A group that the source does not describe keeps the settings that were copied before.
+    /// The settings that this cluster should have, as far as they follow the source.
     pub(super) async fn read_group_settings(&mut self, groups: &Groups) -> Result<Settings> {
-        let copied = history::of(&self.local.image(), self.name).group_settings;
+        let is_standby = groups::is_exact(self);
+        let following = self.following_group_settings(is_standby);
+        let told = self.ask_for_group_settings(groups, following).await?;
+        self.omit(is_standby, told.omissions);
+        Ok(told.settings)
+    }
+
+    /// One line for each local setting that a standby would delete or overwrite.
+    pub(super) async fn replaced_group_settings(&mut self, groups: &Groups) -> Result<Vec<String>> {
+        let own = local_settings(&self.local.image());
+        let source = self.ask_for_group_settings(groups, own.clone()).await?;
+        Ok(changes(&own, &source.settings))
+    }
+
+    /// The local settings that go when the source removes them.
+    fn following_group_settings(&self, is_standby: bool) -> Settings {
+        let image = self.local.image();
+        if is_standby {
+            return local_settings(&image);
+        }
+        let shared = history::of(&image, self.name).group_settings;
+        shared.into_iter().collect_tree()
+    }
+
+    /// A standby has to be exact, so what is only a note for another mirror is a difference for it.
+    fn omit(&mut self, is_standby: bool, omissions: Vec<String>) {
+        if is_standby {
+            self.status.differences.extend(omissions);
+        } else {
+            self.status.notes.extend(omissions);
+        }
+    }
+
+    /// A group that the source does not describe keeps its `following` settings.
+    async fn ask_for_group_settings(
+        &mut self,
+        groups: &Groups,
+        following: Settings,
+    ) -> Result<Told> {
+        let mut omissions = Vec::new();
         let mut names: BTreeSet<_> = groups
             .with_settings()
-            .chain(copied.iter().map(|((group, _), _)| group))
+            .chain(following.keys().map(|(group, _)| group))
             .cloned()
             .collect_tree();
         // A group can have settings before it exists. Kafka lists such groups from 4.1 on.
-        match self
-            .source
-            .client
-            .call_known(&ListConfigResourcesRequest {
-                resource_types: vec![GROUP],
-            })
-            .await
-        {
-            Ok(answer) if answer.decode()?.error_code.is_error() => self.status.notes.push(
+        let request = ListConfigResourcesRequest {
+            resource_types: vec![GROUP],
+        };
+        match self.source.client.call_known(&request).await {
+            Ok(answer) if answer.decode()?.error_code.is_error() => omissions.push(
                 "the settings of groups that do not exist yet are not copied: grant the mirror's \
                  user DescribeConfigs on the cluster"
                     .to_owned(),
@@ -91,7 +157,8 @@ impl Syncer<'_> {
             .iter()
             .filter(|it| self.selection.has_group(it))
             .collect();
-        let (mut settings, mut hidden) = (Settings::new(), BTreeSet::new());
+        let mut settings = Settings::new();
+        let mut hidden = BTreeSet::new();
         for names in names.chunks(GROUPS_IN_REQUEST) {
             let resources = names.iter().map(|name| DescribeConfigsResource {
                 resource_type: GROUP,
@@ -102,48 +169,48 @@ impl Syncer<'_> {
                 resources: resources.collect(),
                 ..DescribeConfigsRequest::default()
             };
-            let answer = self
-                .source
-                .client
-                .call_known(&request)
-                .await
-                .map_err(explained)?;
+            let answer = self.source.client.call_known(&request).await;
+            let answer = answer.map_err(explained)?;
             for result in answer.decode()?.results {
                 let group = result.resource_name.into_owned();
-                for it in result
-                    .configs
-                    .into_iter()
-                    .filter(|it| it.config_source == ConfigSource::Group.wire_code())
-                {
+                let configs = result.configs.into_iter();
+                for it in configs.filter(|it| it.config_source == ConfigSource::Group.wire_code()) {
+                    let key = it.name.into_owned();
                     let value = it.value.unwrap_or_default();
-                    match GROUP_KEYS.iter().find(|known| known.key.name == it.name).and_then(|known| known.key.normalise(&value).ok()) {
-Some(value) => { settings.insert((group.clone(), it.name.into_owned()), value); }
-None => self.status.notes.push(format!("group {group}: {}={value} is not copied, because ottla does not support it", it.name)),
-}
+                    let known = GROUP_KEYS.iter().find(|known| known.key.name == key);
+                    if let Some(value) = known.and_then(|it| it.key.normalise(&value).ok()) {
+                        settings.insert((group.clone(), key), value);
+                    } else {
+                        omissions.push(format!(
+                            "group {group}: {key}={value} is not copied, because ottla does not support it"
+                        ));
+                    }
                 }
                 hidden.extend(result.error_code.is_error().then_some(group));
             }
         }
         if !hidden.is_empty() {
-            self.status.notes.push(format!(
+            omissions.push(format!(
                 "the settings of the groups {} are not copied, because the source does not \
                  describe them: grant the mirror's user DescribeConfigs on the groups",
                 listed(&hidden)
             ));
         }
-        settings.extend(
-            copied
-                .into_iter()
-                .filter(|((group, _), _)| hidden.contains(group)),
-        );
+        let kept = following.into_iter();
+        settings.extend(kept.filter(|((group, _), _)| hidden.contains(group)));
         self.confirm_origin().await?;
-        Ok(settings)
+        Ok(Told {
+            settings,
+            omissions,
+        })
     }
 
     pub(super) async fn copy_group_settings(&mut self, groups: &Groups) -> Result<()> {
-        let (source, image) = (self.read_group_settings(groups).await?, self.local.image());
-        let mut shared = Settings::from_iter(history::of(&image, self.name).group_settings);
-        let (here, mut notes) = (self.here(&image, &[]), Vec::new());
+        let source = self.read_group_settings(groups).await?;
+        let is_standby = groups::is_exact(self);
+        let image = self.local.image();
+        let mut shared = self.following_group_settings(is_standby);
+        let here = self.here(&image, &[]);
         let moved = if here.promoted.is_empty() {
             Vec::new()
         } else {
@@ -151,34 +218,43 @@ None => self.status.notes.push(format!("group {group}: {}={value} is not copied,
                 .await?
                 .of_topics(&here.promoted)
         };
+        let is_foreign = |topic: &String| {
+            !topic.is_empty()
+                && !here.followed.contains(topic.as_str())
+                && (image.topics().by_name(topic).is_some() || !self.selection.has_topic(topic))
+        };
         let places: BTreeSet<_> = source
             .keys()
             .chain(shared.keys())
             .filter(|(group, _)| self.selection.has_group(group))
             .cloned()
             .collect_tree();
+        let mut omissions = Vec::new();
         for place in places {
-            let ((group, key), there, own) =
-                (&place, source.get(&place), group_setting(&image, &place));
-            // The group's members could write to that topic by rejecting jobs.
-            let is_foreign = |topic: &String| {
-                !topic.is_empty()
-                    && !here.followed.contains(topic.as_str())
-                    && (image.topics().by_name(topic).is_some() || !self.selection.has_topic(topic))
+            let (group, key) = &place;
+            let there = source.get(&place);
+            let facts = Facts {
+                there: there.map(String::as_str),
+                here: group_setting(&image, &place).map(String::as_str),
+                shared: shared.get(&place).map(String::as_str),
+                is_standby,
+                has_moved: moved.contains(group),
+                names_foreign_topic: key == DEAD_LETTER_TOPIC && there.is_some_and(is_foreign),
             };
-            let obstacle = if own == there {
-                None
-            } else if moved.contains(group) || (own.is_some() && own != shared.get(&place)) {
-                Some("this cluster keeps its own value".to_owned())
-            } else if key == DEAD_LETTER_TOPIC && there.is_some_and(is_foreign) {
-                Some("the mirror does not copy that topic".to_owned())
-            } else {
-                self.set_group_setting(&place, there).await?
+            let obstacle = match judge::judge(facts) {
+                Verdict::Equal => None,
+                Verdict::Follow => self.set_group_setting(&place, there).await?,
+                Verdict::Keep(reason) => Some(reason.to_string()),
             };
             match (obstacle, there) {
-                (Some(obstacle), Some(value)) => notes.push(format!(
+                (Some(obstacle), Some(value)) => omissions.push(format!(
                     "group {group}: {key}={value} is not copied, because {obstacle}"
                 )),
+                (Some(obstacle), None) if is_standby => {
+                    omissions.push(format!(
+                        "group {group}: {key} is not deleted, because {obstacle}"
+                    ));
+                }
                 (None, Some(value)) => {
                     shared.insert(place, value.clone());
                 }
@@ -187,7 +263,7 @@ None => self.status.notes.push(format!("group {group}: {}={value} is not copied,
                 }
             }
         }
-        self.status.notes.extend(notes);
+        self.omit(is_standby, omissions);
         if self.is_dry_run {
             return Ok(());
         }

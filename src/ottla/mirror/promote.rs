@@ -168,6 +168,9 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
         status
             .notes
             .push("the mirror has not copied the offsets or settings of any group".to_owned());
+    } else if !known.sync.offsets_confirmed {
+        let unconfirmed = groups::name_unconfirmed(local, &attempt.names).await;
+        status.differences.extend(unconfirmed);
     }
 
     let promoted = async {

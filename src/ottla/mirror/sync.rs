@@ -16,7 +16,7 @@ use ottla_storage::pace::Backoff;
 use tokio::time::{Instant, sleep};
 
 use super::access::{Access, Here};
-use super::groups::{Groups, Memory, Occasion};
+use super::groups::{self, Groups, Memory};
 use super::local::{Local, Refused, find, topics_of};
 use super::reversal::Plan;
 use super::selection::{Selection, is_chosen};
@@ -82,6 +82,8 @@ pub(super) async fn run(
             now.extend(earlier.iter().filter(|it| !known.contains(*it)).cloned());
         }
         let mut status = std::mem::take(&mut sync.status);
+        let is_confirmed = sync.memory.is_confirmed();
+        status.offsets_confirmed = is_confirmed.unwrap_or(before.status.offsets_confirmed);
         let is_fine = status.problems.is_empty();
         let is_synced = is_fine && mirror.state == MirrorState::Running;
         status.synced_at_ms = is_synced
@@ -123,7 +125,7 @@ pub(super) struct Syncer<'a> {
     copies_groups: bool,
     /// Whether the controller only checks the changes.
     pub(super) is_dry_run: bool,
-    /// Whether offsets were once copied while no partition lagged. Until then they may have been cut to the local logs.
+    /// Whether offsets were once stored with all records that they rest on. Until then they may have been cut to the local logs.
     has_caught_up: bool,
     /// The source's incarnation at the start of the comparison, if it tells one.
     pub(super) incarnation: Option<String>,
@@ -213,7 +215,7 @@ impl<'a> Syncer<'a> {
                     .lacking
                     .extend(lacking.map(|it| format!("{}-{}", topic.name, it.partition)));
             }
-            self.offsets(&metadata).await?;
+            self.offsets().await?;
         }
         Ok(())
     }
@@ -488,45 +490,14 @@ impl<'a> Syncer<'a> {
         Ok(Some(groups))
     }
 
-    async fn offsets(&mut self, metadata: &Metadata) -> Result<()> {
+    async fn offsets(&mut self) -> Result<()> {
         let Some(groups) = self.groups(false).await? else {
             return Ok(());
         };
-        let local = self.local;
         let settings = self.copy_group_settings(&groups).await;
         self.note(settings);
-        let gathered = local.gather(Some(self.name), Scope::Broker).await?;
-        ensure!(
-            local.broker.has_controller(),
-            "this broker has lost contact with the controller"
-        );
-        let (mut versions, image) = (local.broker.metadata.versions(), local.image());
-        let mut topics = topics_of(&image, self.name);
-        topics.retain(|name, (_, state)| {
-            state.phase == Phase::Following
-                && metadata
-                    .topics
-                    .get(*name)
-                    .is_some_and(|it| is_same_topic(state, it))
-        });
-        let bounds = gathered.bounds(topics.values().map(|(topic, _)| *topic));
-        self.has_caught_up |= topics
-            .values()
-            .flat_map(|(topic, _)| gathered.about(topic))
-            .all(|(_, report)| report.is_some_and(|it| it.status.lag == Some(0)));
-        // Once a promotion has begun, these offsets could overwrite newer ones.
-        let promoted = versions.wait_for(|_| {
-            let now = local.image();
-            topics.values().any(|(topic, _)| {
-                now.mirrors()
-                    .topic(topic.id())
-                    .is_none_or(|it| it.phase != Phase::Following)
-            })
-        });
-        tokio::select! {
-            biased;
-            _ = promoted => Ok(()),
-            copied = groups.copy(self, &bounds, Occasion::Sync) => copied,
-        }
+        groups::follow(self, groups).await?;
+        self.has_caught_up |= self.memory.is_confirmed() == Some(true);
+        Ok(())
     }
 }

@@ -4,45 +4,46 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use ottla_client::Said;
-use ottla_storage::Offset;
+use ottla_platform::collect::CollectTree as _;
 use tokio::time::timeout;
 
-use super::{Bounds, Commits, Group, Groups, Position, requests};
+use super::position::{Bounds, Commits, Group, Kind, Position};
+use super::requests::{self, Refusal};
+use super::{Groups, judge};
+use crate::metadata::feature::Feature;
 use crate::mirror::freeze::NotYet;
 use crate::mirror::local::Local;
 use crate::mirror::partition::{Offsets, TopicPartition};
 use crate::mirror::reversal::Plan;
 
-/// A coordinator that is down delays a forced promotion by at most this much.
+/// A coordinator that is down delays a forced promotion by at most this much for the renewal, and this much for the names of groups.
 const RENEW_WITHIN: Duration = Duration::from_secs(15);
+const LIST_WITHIN: Duration = Duration::from_secs(5);
 
 impl Group {
-    /// The commits that give each offset the value that `choose` returns for it.
-    fn moved(&self, choose: impl Fn(&TopicPartition, &Position) -> Option<Offset>) -> Commits<'_> {
-        let offsets = self.offsets.iter().flatten().filter_map(|(key, _)| {
-            let it = self.offset(key)?;
-            Some((key, choose(key, it)?, it.metadata.as_str()))
-        });
-        offsets.collect()
+    /// The commits that give each partition the position that `choose` returns for it.
+    fn moved(&self, choose: impl Fn(&TopicPartition, &Position) -> Option<Position>) -> Commits {
+        let moved = self.positions();
+        moved
+            .filter_map(|(key, own)| Some((key.clone(), choose(key, own)?)))
+            .collect()
     }
 }
 
 /// Commits the copied offsets again, so that they do not expire before their consumers start. Returns a note if that fails.
 pub(in crate::mirror) async fn renew(local: &Local, bounds: &Bounds) -> Option<String> {
     let renewed = async {
-        let (mut client, mut is_all) = (local.client(), true);
-        for (name, group) in Groups::read_local(&mut client, &|_| true)
-            .await?
-            .0
-            .iter()
-            .filter(|(_, it)| !it.is_shared && !it.has_members)
-        {
-            let commits = group.moved(|key, it| {
-                (bounds.contains_key(key) && it.leader_epoch.is_none()).then_some(it.offset)
+        let mut client = local.client();
+        let mut is_all = true;
+        for (name, group) in Groups::read_local(&mut client, &|_| true).await?.0 {
+            if group.kind == Kind::Queue || group.has_members {
+                continue;
+            }
+            let commits = group.moved(|key, own| {
+                (bounds.contains_key(key) && !own.is_from_consumer).then(|| own.clone())
             });
-            is_all &= requests::store(&mut client, name, false, &commits)
-                .await?
-                .is_ok();
+            let outcome = requests::store(&mut client, &name, group.kind, &commits).await?;
+            is_all &= !matches!(outcome, Err(Refusal::Code(_)));
         }
         anyhow::Ok(is_all)
     };
@@ -54,10 +55,33 @@ pub(in crate::mirror) async fn renew(local: &Local, bounds: &Bounds) -> Option<S
     })
 }
 
-/// Moves the local offsets back that lie beyond `ends`, because a reversal puts other records there. A share group also forgets which
-/// of the later records it has finished.
+/// What a forced promotion of these topics says about their groups if the mirror has not confirmed its offsets.
+pub(in crate::mirror) async fn name_unconfirmed(
+    local: &Local,
+    topics: &[String],
+) -> Option<String> {
+    let mut client = local.client();
+    let groups = match timeout(LIST_WITHIN, Groups::read_local(&mut client, &|_| true)).await {
+        Ok(Ok(here)) => {
+            let names = here.of_topics(&topics.iter().map(String::as_str).collect_tree());
+            if names.is_empty() {
+                return None;
+            }
+            format!("the groups {}", names.join(", "))
+        }
+        _ => "all groups".to_owned(),
+    };
+    Some(format!(
+        "the offsets of {groups} may be ahead of records that were not copied: if their members write \
+         their results to topics, compare those with the offsets, and move the offsets back with \
+         `ottla group reset-offsets` before you start them"
+    ))
+}
+
+/// Moves the local positions back that lie beyond `ends`, because a reversal puts other records there.
 pub(in crate::mirror) async fn rewind(local: &Local, ends: &Offsets, is_check: bool) -> Result<()> {
     let mut client = local.client();
+    let stores_progress = local.image().supports(Feature::Standby);
     for (name, group) in Groups::read_local(&mut client, &|_| true).await?.0 {
         let is_known = group.offsets.as_ref().is_some_and(|all| {
             all.iter()
@@ -69,23 +93,22 @@ pub(in crate::mirror) async fn rewind(local: &Local, ends: &Offsets, is_check: b
                 "the coordinator of the group {name} is not ready: try again"
             ))
         );
-        let beyond = group.moved(|key, it| {
-            ends.get(key)
-                .filter(|end| it.offset > **end || group.is_shared)
-                .map(|end| it.offset.min(*end))
-        });
-        let is_done = if is_check {
-            Ok(beyond.is_empty() || !group.has_members)
+        let beyond = group
+            .moved(|key, own| judge::rewound(group.kind, own, *ends.get(key)?, stores_progress));
+        let outcome = if !is_check {
+            requests::store(&mut client, &name, group.kind, &beyond).await?
+        } else if group.has_members && !beyond.is_empty() {
+            Err(Refusal::HasMembers)
         } else {
-            requests::store(&mut client, &name, group.is_shared, &beyond).await?
+            Ok(())
         };
-        match is_done {
-            Ok(true) => {}
-            Ok(false) => bail!(NotYet(format!(
+        match outcome {
+            Ok(()) => {}
+            Err(Refusal::HasMembers) => bail!(NotYet(format!(
                 "the group {name} has read records that the reversal sets aside, and still has \
                  members: stop its consumers first, or wait until their sessions have expired"
             ))),
-            Err(code) => bail!(
+            Err(Refusal::Code(code)) => bail!(
                 "the offsets of the group {name} cannot be moved back: {}",
                 Said(code)
             ),
@@ -105,9 +128,9 @@ impl Groups {
         plan: &Plan,
     ) -> Result<Vec<String>> {
         self.move_all(local, &|name, key, own| {
-            plan.states
-                .contains_key(&key.topic)
-                .then_some(source.0.get(name)?.offset(key)?.offset.min(own.offset))
+            let there = source.0.get(name)?.position(key)?;
+            let is_cut_in_place = plan.states.contains_key(&key.topic);
+            is_cut_in_place.then(|| judge::yielded(own, there))
         })
         .await
     }
@@ -134,7 +157,8 @@ impl Groups {
         let mut changes = Vec::new();
         for (name, group) in &self.0 {
             let commits = group.moved(|key, own| carried(source, plan, name, key, own));
-            changes.extend(commits.iter().map(|(key, offset, _)| {
+            changes.extend(commits.iter().map(|(key, position)| {
+                let offset = position.offset;
                 format!("Group:{name}: commit the offset {offset} in the new copy of {key}")
             }));
         }
@@ -145,19 +169,14 @@ impl Groups {
     async fn move_all(
         &self,
         local: &Local,
-        choose: &impl Fn(&str, &TopicPartition, &Position) -> Option<Offset>,
+        choose: &impl Fn(&str, &TopicPartition, &Position) -> Option<Position>,
     ) -> Result<Vec<String>> {
-        let (mut client, mut notes) = (local.client(), Vec::new());
+        let mut client = local.client();
+        let mut notes = Vec::new();
         for (name, group) in &self.0 {
-            if requests::store(
-                &mut client,
-                name,
-                group.is_shared,
-                &group.moved(|key, own| choose(name, key, own)),
-            )
-            .await?
-                != Ok(true)
-            {
+            let commits = group.moved(|key, own| choose(name, key, own));
+            let outcome = requests::store(&mut client, name, group.kind, &commits).await?;
+            if outcome.is_err() {
                 notes.push(format!(
                     "the mirror could not set the offsets of the group {name}, which may still \
                      have members here: check them with `ottla group describe`"
@@ -174,8 +193,10 @@ fn carried(
     group: &str,
     key: &TopicPartition,
     own: &Position,
-) -> Option<Offset> {
-    let is_due = plan.kept.contains_key(&key.topic)
-        && source.and_then(|it| it.0.get(group)?.offset(key)).is_none();
-    is_due.then_some(own.offset.min(*plan.shared_ends.get(key)?))
+) -> Option<Position> {
+    if !plan.kept.contains_key(&key.topic) {
+        return None;
+    }
+    let there = source.and_then(|it| it.0.get(group)?.position(key));
+    judge::carried(own, there, *plan.shared_ends.get(key)?)
 }

@@ -1,0 +1,144 @@
+//! What a mirror knows about one group in one cluster. Pure.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use ottla_storage::Offset;
+
+use crate::coordinator::share::{Fate, Progress};
+use crate::mirror::partition::TopicPartition;
+use crate::wire::error_code::ErrorCode;
+
+/// The local log start and high watermark of each partition whose offsets are copied.
+pub(in crate::mirror) type Bounds = BTreeMap<TopicPartition, RangeInclusive<Offset>>;
+
+/// For each partition: nothing committed, a position, or why that is not known.
+pub(super) type Positions = BTreeMap<TopicPartition, Result<Option<Position>, ErrorCode>>;
+
+/// Positions to store, sorted by partition.
+pub(super) type Commits = Vec<(TopicPartition, Position)>;
+
+/// A name belongs to one kind of group at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Consumer,
+    Queue,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Consumer => "consumer group",
+            Self::Queue => "share group",
+        })
+    }
+}
+
+/// What is known about the records after a position's offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Later {
+    /// All of them have to be delivered.
+    Unread,
+    /// A queue's whole progress, which starts at the position's offset.
+    Exact(Progress),
+    /// The cluster tells at most how many of them a queue has not finished, and where the log ended when it counted them.
+    Hidden {
+        lag: Option<u64>,
+        end: Option<Offset>,
+    },
+}
+
+/// Where a group continues in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    pub(super) offset: Offset,
+    pub(super) metadata: String,
+    /// Whether it may be the result of consuming. A mirror and an operator store no leader epoch.
+    pub(super) is_from_consumer: bool,
+    pub(super) later: Later,
+}
+
+impl Position {
+    /// What a mirror stores in order to continue at `offset`.
+    pub(super) fn moved_to(&self, offset: Offset) -> Self {
+        Self {
+            offset,
+            metadata: self.metadata.clone(),
+            is_from_consumer: false,
+            later: Later::Unread,
+        }
+    }
+
+    /// What a mirror stores for a log with these bounds. C6: no record beyond the log's end counts as finished.
+    pub(super) fn within(&self, log: &RangeInclusive<Offset>, stores_progress: bool) -> Self {
+        let end = *log.end();
+        match &self.later {
+            // A queue's leader skips deleted records by itself, and counts them.
+            Later::Exact(progress) if stores_progress => Self {
+                later: Later::Exact(progress.copied_up_to(end.get())),
+                ..self.moved_to(self.offset.min(end))
+            },
+            // Outside the log, a consumer would reset its position and might skip records.
+            _ => self.moved_to(self.offset.max(*log.start()).min(end)),
+        }
+    }
+
+    /// Whether a queue at this position has the progress of `copy`, which [`Position::within`] has returned.
+    pub(super) fn has_progress_of(&self, copy: &Progress) -> bool {
+        matches!(&self.later, Later::Exact(own) if own.copied_up_to(i64::MAX) == *copy)
+    }
+
+    /// Whether a queue at this position would deliver a record that `other` has finished after its start offset.
+    pub(super) fn repeats_jobs_of(&self, other: &Progress) -> bool {
+        let unread = Progress::at(self.offset.get());
+        let own = match &self.later {
+            Later::Exact(own) => own,
+            Later::Unread | Later::Hidden { .. } => &unread,
+        };
+        let mut first = other.start;
+        for span in &other.spans {
+            let unfinished = own.count(first..span.end, |fate| fate != Fate::Finished);
+            if span.fate == Fate::Finished && unfinished > 0 {
+                return true;
+            }
+            first = span.end;
+        }
+        false
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Group {
+    pub(super) kind: Kind,
+    pub(super) is_classic: bool,
+    pub(super) has_members: bool,
+    /// It is always false for a queue, which therefore follows the source while it has no members.
+    pub(super) has_had_members: bool,
+    /// `None` if its coordinator has refused to tell them.
+    pub(super) offsets: Option<Positions>,
+}
+
+impl Group {
+    /// The partitions that the coordinator has named, with or without a position.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.offsets.iter().flatten().map(|(key, _)| key)
+    }
+
+    pub(super) fn positions(&self) -> impl Iterator<Item = (&TopicPartition, &Position)> {
+        self.partitions()
+            .filter_map(|key| Some((key, self.position(key)?)))
+    }
+
+    pub(super) fn position(&self, key: &TopicPartition) -> Option<&Position> {
+        self.offsets.as_ref()?.get(key)?.as_ref().ok()?.as_ref()
+    }
+
+    pub(super) fn is_about(&self, bounds: &Bounds) -> bool {
+        self.partitions().any(|key| bounds.contains_key(key))
+    }
+
+    pub(super) fn has_topic(&self, topic: &str) -> bool {
+        self.partitions().any(|key| key.topic == topic)
+    }
+}
