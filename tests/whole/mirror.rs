@@ -7,6 +7,7 @@ mod groups;
 mod problems;
 mod promotion;
 mod reversal;
+mod standby;
 mod stops;
 
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};

@@ -9,6 +9,7 @@ mod logins;
 mod mirrors;
 mod quotas;
 mod sasl;
+mod standby;
 mod stores;
 mod strangers;
 
