@@ -1,7 +1,7 @@
 //! Share groups on real nodes, driven by single requests. The proofs in `queues` use stock clients.
 
 mod failures;
-mod member;
+pub(crate) mod member;
 mod redrive;
 
 use std::io::Write as _;
@@ -21,8 +21,8 @@ use crate::repair::create;
 use crate::tiering::{self, until_local_start};
 use member::{Member, beat, configure, coordinator, counts};
 
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
+pub(crate) const ACCEPT: i8 = 1;
+pub(crate) const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const SETTINGS: &[&str] = &[
     "log.cleaner.backoff.ms=20",

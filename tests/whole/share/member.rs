@@ -117,14 +117,14 @@ pub(super) struct Fetched {
     pub(super) records: Vec<String>,
 }
 
-pub(super) struct Member {
+pub(crate) struct Member {
     client: Client,
     /// What each request starts from. It has the next session epoch.
     pub(super) request: ShareFetchRequest<'static>,
 }
 
 impl Member {
-    pub(super) fn join(lab: &Lab, node: i32, id: &'static str) -> Self {
+    pub(crate) fn join(lab: &Lab, node: i32, id: &'static str) -> Self {
         let request = ShareFetchRequest {
             group_id: Some("g".into()),
             member_id: Some(id.into()),
@@ -150,7 +150,7 @@ impl Member {
     }
 
     /// Waits for this many records. A fetch that nothing wakes outlasts the test's patience.
-    pub(super) fn take(&mut self, count: usize) -> String {
+    pub(crate) fn take(&mut self, count: usize) -> String {
         let mut records = Vec::new();
         until("the records are lent", || {
             records.extend(
@@ -162,7 +162,7 @@ impl Member {
         records.join(" ")
     }
 
-    pub(super) fn acknowledge(&mut self, first_offset: i64, types: &[i8]) -> ErrorCode {
+    pub(crate) fn acknowledge(&mut self, first_offset: i64, types: &[i8]) -> ErrorCode {
         let mut request = self.request.clone();
         let last_offset = first_offset + i64::try_from(types.len()).unwrap() - 1;
         request.topics[0].partitions[0].acknowledgement_batches = vec![AcknowledgementBatch {
