@@ -69,6 +69,7 @@ pub fn is_about_tiering(key: &str) -> bool {
 #[derive(
     Clone,
     Debug,
+    Default,
     PartialEq,
     Eq,
     Archive,

@@ -3,6 +3,7 @@
 //! - The state of a mirror is in the metadata. This module keeps only what it can learn again.
 //! - The local leader of each partition copies its records (`copier`). One broker copies everything else (`sync`), and the broker
 //!   that receives an operator's order carries it out (`orders`).
+//! - A `standby` is a mirror that copies a whole cluster exactly. `site` is the other end: this cluster as a source.
 //! - All of it runs on one thread, which starts with the first mirror or request.
 
 mod aborts;
@@ -11,6 +12,7 @@ mod acls;
 mod complete;
 mod copier;
 mod create;
+mod differences;
 mod feed;
 mod fetch_size;
 mod fork;
@@ -24,7 +26,9 @@ mod lending;
 mod local;
 mod orders;
 mod origin;
+mod orphans;
 mod partition;
+mod position;
 mod problems;
 mod progress;
 mod promote;
@@ -33,11 +37,14 @@ mod reversal;
 mod schemas;
 mod selection;
 mod settings;
+mod site;
 mod source;
+mod standby;
 mod starts;
 mod status;
 mod sync;
 mod topics;
+mod users;
 mod verify;
 
 pub(crate) use selection::selects;
@@ -58,8 +65,8 @@ use crate::broker::Broker;
 use crate::broker::mirrors::{Asked, Call};
 use crate::duty::broker_in_charge;
 use crate::findings::FindingsFile;
-use crate::metadata::ImageVersion;
 use crate::metadata::mirror::{Mirror, MirrorState};
+use crate::metadata::{ImageVersion, MetadataImage};
 use crate::quorum::{Carriers, Roster};
 use crate::task;
 use copier::Copier;
@@ -79,6 +86,10 @@ const CHANGES_WITHIN: Duration = Duration::from_millis(50);
 const CALLS_MAX: usize = 64;
 /// The most characters of a reason, so that it fits a string of the protocol.
 const REASON_LENGTH_MAX: usize = 8000;
+
+/// `Client::inventory` recognises this answer by the word "scope".
+const UNKNOWN_SCOPE: &str =
+    "the request has an unknown scope: use the same release of `ottla` as the brokers";
 
 /// The mirrors of one node, before their thread has started.
 pub(crate) struct Mirrors {
@@ -110,7 +121,10 @@ impl Mirrors {
     /// Returns once there is a mirror or a request.
     pub(crate) async fn needed(&mut self) {
         let mut applied = self.local.broker.applied.subscribe();
-        while self.first_call.is_none() && self.local.image().mirrors().iter().next().is_none() {
+        let has_work = |image: &MetadataImage| {
+            image.mirrors().iter().next().is_some() || !orphans::mirrors(image).is_empty()
+        };
+        while self.first_call.is_none() && !has_work(&self.local.image()) {
             tokio::select! {
                 call = self.calls.recv() => self.first_call = call,
                 _ = applied.changed() => {}
@@ -126,6 +140,7 @@ impl Mirrors {
             late_writes: RefCell::new(file.saved.clone()),
             local: self.local,
             running: RefCell::default(),
+            orphaned: RefCell::default(),
             followed: Cell::default(),
             described: Notify::new(),
         });
@@ -171,6 +186,7 @@ impl Mirrors {
 struct Agent {
     local: Local,
     running: RefCell<BTreeMap<Arc<str>, Running>>,
+    orphaned: RefCell<BTreeMap<Arc<str>, Orphaned>>,
     /// The version of the metadata that the replicas had when `running` last followed it.
     followed: Cell<ImageVersion>,
     /// Notified when this broker is asked about its mirrors, so that its list of problems does not lag behind `mirror status`.
@@ -182,13 +198,39 @@ struct Agent {
 struct Running {
     /// The mirror as it was when the tasks were started.
     mirror: Arc<Mirror>,
+    is_standby: bool,
     copier: Rc<Copier>,
     copying: JoinSet<()>,
     /// Only one broker has this.
     syncing: Option<(Rc<RefCell<Findings>>, JoinSet<()>)>,
 }
 
+/// This broker's work for the restored copies of one deleted mirror.
+#[derive(Default)]
+struct Orphaned {
+    /// Its lanes copy nothing. They only report where their logs end.
+    copier: Rc<Copier>,
+    /// Only one broker has this.
+    promoting: Option<JoinSet<()>>,
+}
+
 impl Agent {
+    fn follow_orphans(&self, image: &MetadataImage, is_in_charge: bool) {
+        let names = orphans::mirrors(image);
+        let mut all = self.orphaned.borrow_mut();
+        all.retain(|name, _| names.contains(&**name));
+        for name in names {
+            let orphaned = all.entry(name.into()).or_default();
+            orphaned
+                .copier
+                .follow(&self.local.broker, image, name, &orphans::without_source());
+            if orphaned.promoting.is_some() != is_in_charge {
+                orphaned.promoting =
+                    is_in_charge.then(|| task(orphans::run(self.local.clone(), name.into())));
+            }
+        }
+    }
+
     /// Starts and stops tasks as the metadata say.
     fn follow(&self) {
         let applied = *self.local.broker.applied.borrow();
@@ -197,16 +239,22 @@ impl Agent {
         }
         let (image, mut all) = (self.local.image(), self.running.borrow_mut());
         let is_syncing = broker_in_charge(&image) == Some(self.local.broker.id);
+        self.follow_orphans(&image, is_syncing);
         all.retain(|name, _| image.mirrors().find(name).is_some());
         for (name, mirror) in image.mirrors().iter() {
+            let is_standby = image.mirrors().is_standby(name);
             let running = all.entry(name.clone()).or_insert_with(|| Running {
                 mirror: mirror.clone(),
+                is_standby,
                 copier: Rc::default(),
                 copying: JoinSet::new(),
                 syncing: None,
             });
             let mut findings = Findings::default();
-            if running.copying.is_empty() || !runs_alike(&running.mirror, mirror) {
+            let has_changed =
+                running.is_standby != is_standby || !runs_alike(&running.mirror, mirror);
+            if running.copying.is_empty() || has_changed {
+                running.is_standby = is_standby;
                 running.mirror = mirror.clone();
                 running.copying = task(
                     running
@@ -254,6 +302,11 @@ impl Agent {
                 wanted.push((name.to_string(), running.copier.clone(), findings));
             }
         }
+        for (name, orphaned) in &*self.orphaned.borrow() {
+            if only == Some(name) {
+                wanted.push((name.to_string(), orphaned.copier.clone(), None));
+            }
+        }
         let mut reports = Vec::new();
         for (mirror, copier, findings) in wanted {
             let (sync, late_writes) = findings.map(|it| (it.status, it.late_writes)).unzip();
@@ -295,9 +348,18 @@ impl Agent {
                 let receipt = Box::pin(orders::carry_out(&self.local, &name, &action, &order));
                 serde_json::to_vec(&receipt.await?)?
             }
+            Asked::Inventory {
+                image,
+                hidden_topics,
+                export_refusal,
+            } => serde_json::to_vec(
+                &site::inventory(&self.local, &image, hidden_topics, export_refusal).await,
+            )?,
+            Asked::Users => serde_json::to_vec(&users::Export::of(self.local.image().users()))?,
             Asked::Describe { name, scope } => {
                 self.described.notify_one();
-                match Scope::from_code(scope).context("the request has an unknown scope: use the same release of `ottla` as the brokers")? {
+                let scope = Scope::from_code(scope).context(UNKNOWN_SCOPE)?;
+                match scope {
                     Scope::Cluster => serde_json::to_vec(
                         &status::of_cluster(&self.local, name.as_deref()).await?,
                     )?,

@@ -1,5 +1,7 @@
 //! `RestoreTopic`: brings a kept topic back, under its old name or another.
 
+use std::time::Duration;
+
 use ottla_controller::command::{AlterKeptTopics, KeptTopicError};
 use ottla_metadata::TopicId;
 use ottla_wire::error_code::ErrorCode;
@@ -8,6 +10,8 @@ use ottla_wire::messages::restore_topic::{RestoreTopicRequest, RestoreTopicRespo
 use super::kept::{self, Outcome};
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
+
+const PROMOTION_PATIENCE: Duration = Duration::from_secs(5);
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -43,10 +47,20 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> Outcome {
         return denied;
     }
     let name = request.name.to_string();
-    kept::alter(
-        cx,
-        request.timeout_ms,
-        AlterKeptTopics::Restore { id, name },
-    )
-    .await
+    let change = AlterKeptTopics::Restore { id, name };
+    let outcome = kept::alter(cx, request.timeout_ms, change).await;
+    // The restored copy of a deleted mirror becomes writable a moment later, and a producer would be refused for good until then.
+    let is_orphan = || {
+        cx.broker
+            .metadata
+            .load()
+            .mirrors()
+            .orphans()
+            .any(|(it, _)| it == id)
+    };
+    if !outcome.0.is_error() {
+        let mut applied = cx.broker.applied.subscribe();
+        let _ = tokio::time::timeout(PROMOTION_PATIENCE, applied.wait_for(|_| !is_orphan())).await;
+    }
+    outcome
 }

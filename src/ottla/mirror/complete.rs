@@ -11,6 +11,7 @@ use ottla_storage::Offset;
 
 use super::freeze::{Endings, NotYet};
 use super::partition::{Offsets, TopicPartition};
+use super::standby::rules::hidden;
 use crate::telemetry::listing::listed;
 
 /// Everything that a copy lacks.
@@ -110,6 +111,14 @@ impl Gaps {
     }
 }
 
+/// The differences that keep a copy from being complete. Only a standby promises more than the selected topics and their readers.
+pub(super) fn uncopied(sync: &SyncStatus, is_standby: bool) -> Vec<String> {
+    if is_standby {
+        return sync.differences.clone();
+    }
+    Vec::from_iter((sync.hidden_topics > 0).then(|| hidden(sync.hidden_topics)))
+}
+
 const HOLE: &str = "this cluster has lost these records, and has not fetched them again yet: if \
     this persists, delete the local topic to copy it again";
 const MISSING_START: &str = "the copy starts later than the source's log, so the mirror will copy \
@@ -170,3 +179,6 @@ pub(super) fn check_ends(endings: &Endings, source: &Offsets) -> Result<(), NotY
 pub(super) fn named<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> String {
     listed(partitions.map(ToString::to_string))
 }
+
+#[cfg(test)]
+mod tests;

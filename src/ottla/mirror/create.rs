@@ -1,6 +1,6 @@
 //! Creates a mirror with its first topics. Everything that the mirror will ask of the source is tried before anything is stored.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt};
 use ottla_client::{At, Metadata, Topics};
 use ottla_platform::collect::CollectTree as _;
@@ -8,19 +8,23 @@ use ottla_storage::Offset;
 
 use super::access::{Access, Here};
 use super::acls::Names;
-use super::groups::Groups;
+use super::groups::{self, Groups};
 use super::local::{Local, edited, effects};
 use super::reversal::Plan;
 use super::settings::Described;
 use super::source::{explained, partitions_of};
+use super::standby::{Rights, keep, removals, rules};
 use super::sync::Syncer;
 use super::{group_settings, history, origin, schemas, topics};
-use crate::clock;
+
 use crate::controller::decide::check_name;
-use crate::metadata::MetadataImage;
 use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirrorState, SourceSecret};
+use crate::metadata::mirror::{
+    Mirror, MirrorChange, MirrorHistory, MirrorOptions, MirrorState, MirroredTopic, SourceSecret,
+    StandbyChange,
+};
 use crate::metadata::record::Record;
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::telemetry::listing::listed;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,6 +35,34 @@ pub(super) enum Direction {
     ReverseLater,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Wish {
+    pub(super) direction: Direction,
+    pub(super) is_standby: bool,
+    pub(super) dry_run: bool,
+}
+
+/// A mirror that has not met its source yet.
+pub(super) const fn new_mirror(
+    options: MirrorOptions,
+    secret: SourceSecret,
+    is_paused: bool,
+) -> Mirror {
+    Mirror {
+        options,
+        secret,
+        source_cluster: String::new(),
+        state: if is_paused {
+            MirrorState::Paused
+        } else {
+            MirrorState::Running
+        },
+        promoted: Vec::new(),
+        acls: Vec::new(),
+        quotas: Vec::new(),
+    }
+}
+
 /// A new mirror, and what it has read from its source.
 struct Creation<'a> {
     sync: Syncer<'a>,
@@ -39,7 +71,7 @@ struct Creation<'a> {
     metadata: Metadata,
     wanted: Vec<String>,
     described: Described,
-    access: Access,
+    rights: Rights,
     group_settings: group_settings::Settings,
     plan: Plan,
 }
@@ -48,33 +80,27 @@ pub(super) async fn create(
     local: &Local,
     name: &str,
     mut mirror: Mirror,
-    direction: Direction,
-    dry_run: bool,
+    wish: Wish,
 ) -> Result<Receipt> {
+    let Wish {
+        direction,
+        is_standby,
+        dry_run,
+    } = wish;
     ensure!(
         check_name(name).is_ok(),
         "the name of a mirror must consist of up to 249 letters, digits, dots, dashes and underscores"
     );
-    let (image, is_reversal) = (local.image(), direction != Direction::Forward);
-    if let Some(old) = replaced(&image, name, is_reversal)?
+    let image = local.image();
+    let is_reversal = direction != Direction::Forward;
+    if let Some(old) = replaced(&image, name, is_reversal || is_standby)?
         && old.options.source == mirror.options.source
         && mirror.secret == SourceSecret::default()
     {
         mirror.secret = old.secret.clone();
     }
-    let mut sync = Syncer::new(local, name, &mirror)?;
-    let (cluster_id, metadata) = sync
-        .source
-        .client
-        .identified_metadata(Topics::All)
-        .await
-        .map_err(explained)?;
-    ensure!(
-        !is_this_cluster(local, &cluster_id, &metadata),
-        "the source is this cluster: --source names the cluster to copy from, and --bootstrap the one to copy to"
-    );
-    mirror.source_cluster = cluster_id;
-    sync.incarnation = origin::incarnation(&mut sync.source).await?;
+    let mut sync = Syncer::ordinary(local, name, &mirror)?;
+    let metadata = meet(&mut sync, &mut mirror, is_standby).await?;
     if !is_reversal {
         check_named(&mirror.options.topics, &metadata)?;
     }
@@ -94,6 +120,7 @@ pub(super) async fn create(
     sync.source.offsets(&partitions, At::Latest).await.1?;
     let described = sync.source.settings(&wanted).await?;
     let access = sync.source.access(&mirror.options).await?;
+    let rights = sync.read_rights(access).await?;
     let (groups, mut group_settings) = (sync.groups(false).await?, group_settings::Settings::new());
     if let Some(groups) = &groups {
         groups.check(
@@ -123,6 +150,14 @@ pub(super) async fn create(
         schemas::note_reversal(&mut sync, &metadata).await;
     }
     schemas::note_if_left_out(&mut sync, &metadata);
+    let mut of_groups = Vec::new();
+    if is_standby {
+        of_groups = groups::removals(&mut sync).await?;
+        if !is_reversal {
+            plan.kept = rules::own_topics(&image, name);
+        }
+    }
+    sync.compare_the_rest().await?;
 
     let mut creation = Creation {
         sync,
@@ -131,7 +166,7 @@ pub(super) async fn create(
         metadata,
         wanted,
         described,
-        access,
+        rights,
         group_settings,
         plan,
     };
@@ -146,14 +181,34 @@ pub(super) async fn create(
     }
     // The command line of an earlier release prints only the notes.
     let kept = listed(creation.plan.kept.keys());
-    if !kept.is_empty() {
+    if is_reversal && !kept.is_empty() {
         outcome.notes.push(format!(
             "the reversal deletes these local topics, which `ottla topic deleted` then lists as \
              restorable: {kept}"
         ));
     }
+    outcome.removals.extend(of_groups);
     outcome.topics = creation.receipts();
     Ok(outcome)
+}
+
+/// Learns which cluster the source is, and checks that this one may follow it. Returns the source's topics.
+async fn meet(sync: &mut Syncer<'_>, mirror: &mut Mirror, is_standby: bool) -> Result<Metadata> {
+    let identified = sync.source.client.identified_metadata(Topics::All).await;
+    let (cluster_id, mut metadata) = identified.map_err(explained)?;
+    ensure!(
+        !is_this_cluster(sync.local, &cluster_id, &metadata),
+        "the source is this cluster: --source names the cluster to copy from, and --bootstrap the one to copy to"
+    );
+    mirror.source_cluster = cluster_id;
+    sync.incarnation = origin::incarnation(&mut sync.source).await?;
+    sync.inventory = sync.source.inventory().await?;
+    if is_standby {
+        sync.check_standby(mirror)?;
+        sync.become_standby();
+    }
+    sync.keep_known_topics(&mut metadata)?;
+    Ok(metadata)
 }
 
 impl Creation<'_> {
@@ -178,9 +233,9 @@ impl Creation<'_> {
         let mut outcome = self.store(false).await?;
         let finished = async {
             notes.extend(own.carry_over(local, source, &self.plan).await?);
-            self.sync
-                .store_access(&self.access, &self.wanted, true)
-                .await?;
+            if let Rights::Chosen(access) = &self.rights {
+                self.sync.store_access(access, &self.wanted, true).await?;
+            }
             self.plan.finish(local, self.sync.name).await
         };
         finished.await.context(
@@ -192,77 +247,48 @@ impl Creation<'_> {
     }
 
     fn decide(&self, image: &MetadataImage, outcome: &mut Receipt) -> Result<MirrorChange> {
-        let Self {
-            sync, access, plan, ..
-        } = self;
-        let (name, mut status, mut mirror) = (sync.name, sync.status.clone(), self.mirror.clone());
-        let old = replaced(image, name, self.is_reversal)?;
-        ensure!(
-            old.is_none_or(|it| it.source_cluster == mirror.source_cluster),
-            "the promoted mirror {name} has another source: delete it, or choose another name"
+        let sync = &self.sync;
+        let name = sync.name;
+        self.check_others(image)?;
+        let mut status = sync.status.clone();
+        let topics = sync.comparison(image, &self.metadata).changes(
+            &self.described,
+            &self.plan,
+            &mut status,
         );
-        let topics =
-            sync.comparison(image, &self.metadata)
-                .changes(&self.described, plan, &mut status);
         ensure!(status.problems.is_empty(), status.problems.join(". "));
+        let mut mirror = self.mirror.clone();
         let mut history = MirrorHistory {
             source_incarnation: sync.incarnation.clone(),
             is_reversal: self.is_reversal,
             ..MirrorHistory::default()
         };
-        let here = Here {
-            followed: self
-                .wanted
-                .iter()
-                .chain(plan.kept.keys())
-                .map(String::as_str)
-                .collect_tree(),
-            promoted: Names::new(),
-            is_creation: true,
-            ..sync.here(image, &[])
-        };
         let mut changes = Vec::new();
-        if self.is_reversal {
-            access.adopt(
-                &mut mirror,
-                &mut history,
-                &here,
-                &plan.since,
-                &mut status.notes,
-            );
-            // A mirror removes only what it owns, so the rights change in a second step.
-            let (mut between, mut after) = (image.clone(), mirror.clone());
-            between.apply_records(&[Record::of_mirror(name, &mirror)])?;
-            access.copy_into(&mut after, &mut history.clone(), &here, &mut status);
-            changes = effects(
-                &MirrorChange {
-                    mirror: Some(after),
-                    ..MirrorChange::default()
-                },
-                name,
-                &between,
-            );
-            if mirror.options.copy_groups {
-                changes.extend(group_settings::adopt(
-                    &mut history,
-                    image,
-                    &self.group_settings,
-                    &plan.since,
-                ));
+        let mut standby = StandbyChange::default();
+        match &self.rights {
+            Rights::Exact(original) => standby = sync.equal_to(image, original)?,
+            Rights::Chosen(access) if self.is_reversal => {
+                changes = self.adopt(access, image, &mut mirror, &mut history, &mut status)?;
             }
-        } else {
-            access.copy_into(&mut mirror, &mut history, &here, &mut status);
+            Rights::Chosen(access) => {
+                access.copy_into(&mut mirror, &mut history, &self.here(image), &mut status);
+            }
         }
+        standby.standing = history::stored_standing(image, name, sync.fresh_standing());
+        // The promoted topics of an earlier mirror of this name do not belong to the new one.
+        let release = |_: &TopicImage, state: &mut MirroredTopic| {
+            if !state.is_read_only() {
+                state.mirror.clear();
+            }
+        };
         let mut change = MirrorChange {
             mirror: Some(mirror),
             topics,
             addition: history::stored(image, name, history),
-            ..edited(image, name, &|_, state| state.mirror.clear())
+            standby,
+            ..edited(image, name, &release)
         };
-        if !plan.kept.is_empty() {
-            change.addition.keep = plan.kept.values().map(|id| id.to_bytes()).collect();
-            change.addition.now_ms = clock::wall().as_millis();
-        }
+        keep(&mut change, &self.plan.kept);
         if self.is_reversal {
             changes.splice(..0, effects(&change, name, image));
         }
@@ -270,7 +296,75 @@ impl Creation<'_> {
             changes,
             ..receipt(Vec::new(), status)
         };
+        if sync.is_standby {
+            outcome.removals = removals(&change, name, image);
+        }
         Ok(change)
+    }
+
+    /// Fails if an existing mirror stands in the way.
+    fn check_others(&self, image: &MetadataImage) -> Result<()> {
+        let Syncer {
+            name, is_standby, ..
+        } = self.sync;
+        let old = replaced(image, name, self.is_reversal || is_standby)?;
+        // A standby may have a source that was built anew.
+        ensure!(
+            is_standby || old.is_none_or(|it| it.source_cluster == self.mirror.source_cluster),
+            "the promoted mirror {name} has another source: delete it, or choose another name"
+        );
+        if is_standby {
+            return self.sync.check_standby(&self.mirror);
+        }
+        match image.read_only() {
+            Some(reason) => bail!(reason),
+            None => Ok(()),
+        }
+    }
+
+    fn here<'h>(&'h self, image: &'h MetadataImage) -> Here<'h> {
+        let followed = self.wanted.iter().chain(self.plan.kept.keys());
+        Here {
+            followed: followed.map(String::as_str).collect_tree(),
+            promoted: Names::new(),
+            is_creation: true,
+            ..self.sync.here(image, &[])
+        }
+    }
+
+    /// Lets the reversal of an ordinary mirror take over the shared rights and group settings. Returns what it then changes in them.
+    fn adopt(
+        &self,
+        access: &Access,
+        image: &MetadataImage,
+        mirror: &mut Mirror,
+        history: &mut MirrorHistory,
+        status: &mut SyncStatus,
+    ) -> Result<Vec<String>> {
+        let name = self.sync.name;
+        let here = self.here(image);
+        access.adopt(mirror, history, &here, &self.plan.since, &mut status.notes);
+        // A mirror removes only what it owns, so the rights change in a second step.
+        let mut between = image.clone();
+        between.apply_records(&[Record::of_mirror(name, mirror)])?;
+        let mut after = mirror.clone();
+        access.copy_into(&mut after, &mut history.clone(), &here, status);
+        let mut second_step = MirrorChange {
+            mirror: Some(after),
+            ..MirrorChange::default()
+        };
+        // The mirror that this one replaces may have been a standby.
+        second_step.standby.standing = Some(self.sync.fresh_standing());
+        let mut changes = effects(&second_step, name, &between);
+        if mirror.options.copy_groups {
+            changes.extend(group_settings::adopt(
+                history,
+                image,
+                &self.group_settings,
+                &self.plan.since,
+            ));
+        }
+        Ok(changes)
     }
 
     fn receipts(self) -> Vec<TopicReceipt> {
@@ -295,6 +389,7 @@ pub(super) fn receipt(
         acls,
         quotas,
         notes,
+        differences,
         ..
     }: SyncStatus,
 ) -> Receipt {
@@ -304,15 +399,16 @@ pub(super) fn receipt(
         acls,
         quotas,
         notes,
+        differences,
         ..Receipt::default()
     }
 }
 
-/// The promoted mirror of this name, which a reversal replaces. Any other mirror of that name is an error.
+/// The promoted mirror of this name, which a reversal or a standby replaces. Any other mirror of that name is an error.
 fn replaced<'i>(
     image: &'i MetadataImage,
     name: &str,
-    is_reversal: bool,
+    may_replace: bool,
 ) -> Result<Option<&'i Mirror>> {
     let Some(old) = image.mirrors().find(name) else {
         return Ok(None);
@@ -323,7 +419,7 @@ fn replaced<'i>(
             .topics_of(name)
             .any(|(id, it)| it.is_read_only() && image.topics().by_id(id).is_some());
     ensure!(
-        is_reversal && is_over && image.supports(Feature::Failover),
+        may_replace && is_over && image.supports(Feature::Failover),
         "a mirror named {name} already exists: change it with `ottla mirror alter`, delete it if it is promoted, or choose another name"
     );
     Ok(Some(old))

@@ -5,7 +5,9 @@ use ottla_platform::collect::CollectTree as _;
 
 use super::local::topics_of;
 use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{Addition, Mirror, MirrorHistory, PromotedTopic, follows_source};
+use crate::metadata::mirror::{
+    Addition, Mirror, MirrorHistory, PromotedTopic, Standing, follows_source,
+};
 use crate::metadata::{ConfigResource, MetadataImage, Overrides, TopicId};
 use crate::wire::Uuid;
 
@@ -41,6 +43,24 @@ pub(super) fn stored(image: &MetadataImage, name: &str, history: MirrorHistory) 
         history: is_due.then_some(history),
         ..Addition::default()
     }
+}
+
+/// A mirror that has none yet is an ordinary one, and has seen nothing.
+pub(super) fn standing(image: &MetadataImage, name: &str) -> Standing {
+    image
+        .mirrors()
+        .standing(name)
+        .map(|it| Standing::clone(it))
+        .unwrap_or_default()
+}
+
+/// The part of a change that stores `new`, if that is necessary and possible.
+pub(super) fn stored_standing(
+    image: &MetadataImage,
+    name: &str,
+    new: Standing,
+) -> Option<Standing> {
+    (image.supports(Feature::Standby) && standing(image, name) != new).then_some(new)
 }
 
 pub(super) fn promoted_topics(image: &MetadataImage, name: &str) -> Vec<PromotedTopic> {

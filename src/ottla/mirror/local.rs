@@ -14,10 +14,13 @@ use tokio::time::{Instant, sleep};
 use super::history;
 use super::status::{BrokerReport, Gathered, Scope};
 use crate::broker::Broker;
-use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirroredTopic};
+use crate::config::registry;
+use crate::metadata::feature::Feature;
+use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirroredTopic, Standing};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::quorum::Carriers;
 use crate::relay::Relay;
+use crate::security::client::Login;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 use crate::wire::messages::update_mirror::UpdateMirrorRequest;
@@ -56,6 +59,19 @@ impl Local {
 
     pub(super) fn image(&self) -> Arc<MetadataImage> {
         self.broker.metadata.image()
+    }
+
+    /// The user as whom the brokers log in to each other, if they use a password.
+    pub(super) fn own_user(&self) -> Option<&str> {
+        match &self.broker.security.to_brokers.login {
+            Some(Login::Password(login)) => Some(&login.user),
+            _ => None,
+        }
+    }
+
+    pub(super) fn has_registry(&self, image: &MetadataImage) -> bool {
+        image.supports(Feature::Schemas)
+            && registry::is_enabled(&self.broker.config_layers(image, None))
     }
 
     pub(super) fn client(&self) -> Client {
@@ -137,6 +153,23 @@ impl Local {
                 addition: history::stored(image, name, history),
                 ..MirrorChange::default()
             })
+        };
+        self.update(name, &mut decide).await
+    }
+
+    /// Below feature level 20, it stores nothing.
+    pub(super) async fn edit_standing(
+        &self,
+        name: &str,
+        edit: &dyn Fn(&mut Standing),
+    ) -> Result<()> {
+        let mut decide = |image: &MetadataImage| {
+            find(image, name)?;
+            let mut standing = history::standing(image, name);
+            edit(&mut standing);
+            let mut change = MirrorChange::default();
+            change.standby.standing = history::stored_standing(image, name, standing);
+            Ok(change)
         };
         self.update(name, &mut decide).await
     }

@@ -1,16 +1,16 @@
 //! Carries out an operator's orders. Creation and promotion have files of their own.
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use ottla_client::mirror::{Order, Receipt};
 
-use super::create::{self, Direction};
+use super::create::{self, Direction, Wish};
 use super::freeze::NotYet;
 use super::local::{Local, edited, find, topics_of};
 use super::origin::{self, NEW_SOURCE};
 use super::reversal::Plan;
-use super::selection::Selection;
+use super::selection::{Selection, obstacle_to_standby};
 use super::sync::Syncer;
-use super::{history, promote, verify};
+use super::{history, promote, site, standby, verify};
 use crate::controller::command::MirrorError;
 use crate::metadata::MetadataImage;
 use crate::metadata::feature::Feature;
@@ -40,6 +40,7 @@ pub(super) async fn carry_out(
         order.action() == action,
         "the mirror request's content does not match the action that it declares for the audit log"
     );
+    let is_standby = matches!(order, Order::CreateStandby { .. });
     match order {
         Order::Create {
             options,
@@ -48,33 +49,38 @@ pub(super) async fn carry_out(
             reverse,
             dry_run,
             before_promotion,
+        }
+        | Order::CreateStandby {
+            options,
+            secret,
+            paused,
+            reverse,
+            dry_run,
+            before_promotion,
         } => {
-            let state = if paused {
-                MirrorState::Paused
-            } else {
-                MirrorState::Running
-            };
-            let mirror = Mirror {
-                options,
-                secret,
-                source_cluster: String::new(),
-                state,
-                promoted: Vec::new(),
-                acls: Vec::new(),
-                quotas: Vec::new(),
-            };
             let direction = match (reverse, before_promotion && dry_run) {
                 (false, _) => Direction::Forward,
                 (true, false) => Direction::Reverse,
                 (true, true) => Direction::ReverseLater,
             };
-            let created = Box::pin(create::create(local, name, mirror, direction, dry_run)).await;
+            let wish = Wish {
+                direction,
+                is_standby,
+                dry_run,
+            };
+            let mirror = create::new_mirror(options, secret, paused);
+            let created = Box::pin(create::create(local, name, mirror, wish)).await;
             return if direction == Direction::ReverseLater {
                 created.or_else(NotYet::into_receipt)
             } else {
                 created
             };
         }
+        Order::MakeStandby { dry_run } => {
+            return Box::pin(standby::convert(local, name, dry_run)).await;
+        }
+        Order::SetReadOnly { is_on } => site::set_read_only(local, is_on).await?,
+        Order::ExportUsers { principal } => site::export_users(local, principal.as_deref()).await?,
         Order::Promote {
             topics,
             force,
@@ -164,7 +170,10 @@ async fn resume(local: &Local, name: &str) -> Result<Receipt> {
         let mut stops = topics_of(image, name)
             .into_values()
             .flat_map(|(_, it)| &it.stops);
-        ensure!(stops.all(|it| it.reason != NEW_SOURCE), NEW_SOURCE);
+        let is_new_source = history::standing(image, name).is_contradicted
+            || stops.any(|it| it.reason == NEW_SOURCE);
+        ensure!(!is_new_source, NEW_SOURCE);
+        standby::check_resumable(image, name)?;
         let mut change = edited(image, name, &|_, state| {
             state.stops.clear();
             if matches!(state.phase, Phase::Frozen(_)) {
@@ -254,6 +263,9 @@ async fn alter(
     let image = local.image();
     let old = find(&image, name)?;
     let mut sync = Syncer::new(local, name, &altered(old)?)?;
+    if let Some(obstacle) = obstacle_to_standby(options).filter(|_| sync.is_standby) {
+        bail!("the mirror {name} is a standby, so it cannot leave anything out ({obstacle})");
+    }
     let mut added = options.topics.clone();
     added.retain(|topic| !old.options.topics.contains(topic));
     if secret.is_some() || options.source != old.options.source || !added.is_empty() {
@@ -279,4 +291,39 @@ async fn alter(
         })
     };
     local.update(name, &mut decide).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+
+    #[test]
+    fn only_an_abandoned_mirror_takes_its_rights_along() {
+        let quota = (
+            QuotaEntity::default(),
+            QuotaKey::ProducerByteRate,
+            QuotaValue::new(1.0).unwrap(),
+        );
+        for (state, promoted, is_reversal, are_removed) in [
+            (MirrorState::Running, None, false, true),
+            (MirrorState::Paused, None, false, true),
+            (MirrorState::Running, None, true, false),
+            (MirrorState::Running, Some("orders"), false, false),
+            (MirrorState::Promoted, None, false, false),
+        ] {
+            let old = Mirror {
+                state,
+                promoted: promoted.into_iter().map(str::to_owned).collect(),
+                quotas: vec![quota.clone()],
+                ..create::new_mirror(MirrorOptions::default(), SourceSecret::default(), false)
+            };
+            let left = removal(&old, is_reversal).mirror.unwrap_or(old).quotas;
+            assert_eq!(
+                left.is_empty(),
+                are_removed,
+                "{state:?} {promoted:?} {is_reversal}"
+            );
+        }
+    }
 }

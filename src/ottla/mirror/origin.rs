@@ -1,21 +1,28 @@
-//! Tells whether the source is still the cluster that was mirrored. A recovery or a restore keeps the cluster id, but may lose
-//! anything else, and the copy may then be all that is left.
+//! Tells whether the source is still the cluster that was mirrored. A recovery, a restore or a disk snapshot keeps the cluster id, but
+//! may lose anything else, and the copy may then be all that is left.
+//!
+//! X8: once the source has contradicted the copy, nothing follows it until an operator decides.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{Receipt, from_json};
 use ottla_client::{ClientError, Metadata, Topic};
 
+use super::contradiction::{self, Contradiction};
 use super::create::receipt;
 use super::history;
 use super::local::{Local, edited, effects, find, topics_of};
+use super::position::{self, Continuity};
 use super::reversal::Plan;
 use super::source::{Source, explained};
+use super::standby::{NO_INVENTORY, Rights, check_resumable, keep, rules};
 use super::status::Scope;
 use super::sync::Syncer;
 use super::topics::{self, is_same_topic};
-use crate::metadata::MetadataImage;
 use crate::metadata::epochs::is_jump;
-use crate::metadata::mirror::{MirrorChange, MirrorState, Phase, Stop};
+use crate::metadata::mirror::{
+    MirrorChange, MirrorState, MirroredTopic, Phase, StandbyChange, Standing, Stop,
+};
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 
@@ -52,56 +59,128 @@ pub(super) fn has_jumped(topic: &Topic, epoch: i32) -> bool {
         .any(|it| is_jump(epoch, it.leader_epoch))
 }
 
+const BEHIND: &str = "the source has answered with older metadata than before, so nothing but records is copied: if \
+    this persists, check its health, or follow it as it is now with `ottla mirror resume --accept-source`";
+
+/// Whether the leader epochs of a followed topic show a recovery or a restore.
+fn has_jumps(image: &MetadataImage, mirror: &str, source: &Metadata) -> bool {
+    topics_of(image, mirror)
+        .into_iter()
+        .any(|(name, (own, state))| {
+            let Some(topic) = source.topics.get(name) else {
+                return false;
+            };
+            let is_comparable = state.promotion().is_none()
+                && is_same_topic(state, topic)
+                && topic.partitions.len() >= own.partition_count();
+            let epoch = own.partitions().map(|(_, it)| it.leader_epoch.get()).max();
+            is_comparable && epoch.is_some_and(|epoch| has_jumped(topic, epoch))
+        })
+}
+
+fn stop(topic: &TopicImage, state: &mut MirroredTopic, reason: &str) {
+    for (index, _) in topic.partitions() {
+        if state.phase == Phase::Following && state.stop_of(index.get()).is_none() {
+            state.stops.push(Stop {
+                partition: index.get(),
+                reason: reason.to_owned(),
+            });
+        }
+    }
+}
+
+/// The change that stops a mirror whose source has another history. It stays stopped even if all its topics are deleted.
+fn stopped(image: &MetadataImage, mirror: &str) -> MirrorChange {
+    let mut change = edited(image, mirror, &|topic, state| {
+        stop(topic, state, NEW_SOURCE);
+    });
+    let standing = Standing {
+        is_contradicted: true,
+        ..history::standing(image, mirror)
+    };
+    change.standby.standing = history::stored_standing(image, mirror, standing);
+    change
+}
+
+/// The leaders find a topic that was created anew too, but the new topic's rights must not arrive before they have.
+fn with_recreated_stopped(image: &MetadataImage, mirror: &str, source: &Metadata) -> MirrorChange {
+    if image.mirrors().is_standby(mirror) {
+        return MirrorChange::default();
+    }
+    edited(image, mirror, &|topic, state| {
+        let there = source.topics.get(&**topic.name());
+        if there.is_some_and(|it| !it.error.is_error() && !is_same_topic(state, it)) {
+            stop(topic, state, &Contradiction::Recreated.reason("", false));
+        }
+    })
+}
+
 impl Syncer<'_> {
-    /// Stops all partitions and fails if the source is a new one.
-    pub(super) async fn check_origin(&mut self, metadata: &Metadata) -> Result<()> {
+    /// Fails if the source is a new one, or contradicts the copy in another way.
+    pub(super) async fn check_origin(&mut self, metadata: &mut Metadata) -> Result<()> {
         self.incarnation = incarnation(&mut self.source).await?;
         let mut is_new = false;
         let mut decide = |image: &MetadataImage| {
             find(image, self.name)?;
             let mut history = history::of(image, self.name);
-            let jumps = topics_of(image, self.name)
-                .into_iter()
-                .any(|(name, (own, state))| {
-                    let source = metadata.topics.get(name).filter(|it| {
-                        state.promotion().is_none()
-                            && is_same_topic(state, it)
-                            && it.partitions.len() >= own.partition_count()
-                    });
-                    source
-                        .zip(own.partitions().map(|(_, it)| it.leader_epoch.get()).max())
-                        .is_some_and(|(source, epoch)| has_jumped(source, epoch))
-                });
-            is_new = jumps
-                || history
-                    .source_incarnation
-                    .as_ref()
-                    .zip(self.incarnation.as_ref())
-                    .is_some_and(|(old, new)| old != new);
-            if !is_new {
-                history.source_incarnation =
-                    self.incarnation.clone().or(history.source_incarnation);
-                return Ok(MirrorChange {
-                    addition: history::stored(image, self.name, history),
-                    ..MirrorChange::default()
-                });
+            let is_other = matches!((&history.source_incarnation, &self.incarnation), (Some(old), Some(new)) if old != new);
+            is_new = is_other || has_jumps(image, self.name, metadata);
+            if is_new {
+                return Ok(stopped(image, self.name));
             }
-            Ok(edited(image, self.name, &|topic, state| {
-                for (index, _) in topic.partitions() {
-                    if state.phase == Phase::Following && state.stop_of(index.get()).is_none() {
-                        state.stops.push(Stop {
-                            partition: index.get(),
-                            reason: NEW_SOURCE.to_owned(),
-                        });
-                    }
-                }
-            }))
+            history.source_incarnation = self.incarnation.clone().or(history.source_incarnation);
+            Ok(MirrorChange {
+                addition: history::stored(image, self.name, history),
+                ..with_recreated_stopped(image, self.name, metadata)
+            })
         };
         self.local.update(self.name, &mut decide).await?;
-        if is_new {
-            bail!(NEW_SOURCE);
+        ensure!(!is_new, NEW_SOURCE);
+        self.check_position().await?;
+        self.keep_known_topics(metadata)?;
+        self.check_halt()
+    }
+
+    pub(super) fn check_halt(&self) -> Result<()> {
+        match contradiction::halt(&self.local.image(), self.name) {
+            Some(reason) => bail!(reason),
+            None => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Reads the source's inventory, and fails unless it continues the last one.
+    pub(super) async fn check_position(&mut self) -> Result<()> {
+        // Another broker may store a newer position at any time, and this answer only has to be as new as an earlier one.
+        let seen = history::standing(&self.local.image(), self.name);
+        ensure!(!seen.is_contradicted, NEW_SOURCE);
+        self.inventory = self.source.inventory().await?;
+        let Some(now) = self.inventory.as_ref().map(|it| &it.position) else {
+            return Ok(());
+        };
+        match seen
+            .position
+            .map_or(Continuity::Continues, |seen| position::judge(&seen, now))
+        {
+            Continuity::Continues => {
+                let advance = |standing: &mut Standing| {
+                    if standing
+                        .position
+                        .as_ref()
+                        .is_none_or(|it| it.version <= now.version)
+                    {
+                        standing.position = Some(now.clone());
+                    }
+                };
+                self.local.edit_standing(self.name, &advance).await
+            }
+            Continuity::Behind => bail!(BEHIND),
+            Continuity::Contradicts => {
+                self.local
+                    .update(self.name, &mut |image| Ok(stopped(image, self.name)))
+                    .await?;
+                bail!(NEW_SOURCE)
+            }
+        }
     }
 
     /// Fails if the answers since [`Self::check_origin`] may have come from a new source.
@@ -122,10 +201,13 @@ pub(super) async fn accept(local: &Local, name: &str, dry_run: bool) -> Result<R
     let mirror = find(&image, name)?;
     let mut sync = Syncer::new(local, name, mirror)?;
     sync.incarnation = incarnation(&mut sync.source).await?;
-    let metadata = sync.source.metadata(None).await?;
+    let mut metadata = sync.source.metadata(None).await?;
+    sync.inventory = sync.source.inventory().await?;
+    sync.keep_known_topics(&mut metadata)?;
     let wanted = topics::wanted(&image, name, mirror, &sync.selection, &metadata);
     let described = sync.source.settings(&wanted).await?;
     let access = sync.source.access(&mirror.options).await?;
+    let rights = sync.read_rights(access).await?;
     let mut outcome = Receipt::default();
     let mut decide = |image: &MetadataImage| {
         let (mut mirror, mut history, mut status) = (
@@ -137,6 +219,7 @@ pub(super) async fn accept(local: &Local, name: &str, dry_run: bool) -> Result<R
             mirror.state != MirrorState::Promoted,
             "the mirror {name} is promoted, and follows no source"
         );
+        check_resumable(image, name)?;
         mirror.state = MirrorState::Running;
         topics::compare_sets(
             image,
@@ -149,23 +232,38 @@ pub(super) async fn accept(local: &Local, name: &str, dry_run: bool) -> Result<R
         );
         status.notes.push("the copy also follows the source's log starts, and the offsets and settings of its groups".to_owned());
         history.source_incarnation.clone_from(&sync.incarnation);
-        access.copy_into(
-            &mut mirror,
-            &mut history,
-            &sync.here(image, &wanted),
-            &mut status,
-        );
-        let change = MirrorChange {
-            mirror: Some(mirror),
-            topics: sync.comparison(image, &metadata).changes(
-                &described,
-                &Plan::default(),
+        let mut plan = Plan::default();
+        let mut standby = StandbyChange::default();
+        match &rights {
+            Rights::Chosen(access) => access.copy_into(
+                &mut mirror,
+                &mut history,
+                &sync.here(image, &wanted),
                 &mut status,
             ),
+            Rights::Exact(original) => {
+                standby = sync.equal_to(image, original)?;
+                plan.kept = rules::absent_topics(
+                    image,
+                    name,
+                    sync.inventory.as_ref().context(NO_INVENTORY)?,
+                );
+                // The deletions are among the changes.
+                status.problems.clear();
+            }
+        }
+        standby.standing = history::stored_standing(image, name, sync.fresh_standing());
+        let mut change = MirrorChange {
+            mirror: Some(mirror),
+            topics: sync
+                .comparison(image, &metadata)
+                .changes(&described, &plan, &mut status),
             addition: history::stored(image, name, history),
+            standby,
             validate_only: dry_run,
             ..edited(image, name, &|_, state| state.stops.clear())
         };
+        keep(&mut change, &plan.kept);
         outcome = Receipt {
             changes: effects(&change, name, image),
             missing: status.problems.clone(),

@@ -49,6 +49,10 @@ pub(super) fn publish(reports: &[BrokerReport], image: &MetadataImage, reporter:
                 ));
             }
         }
+        if image.mirrors().standby() == Some(name) && !sync.differences.is_empty() {
+            let text = format!("is not an exact copy: {}", sync.differences.join("; "));
+            found.push(problem(name, Code::MirrorIncomplete, &text));
+        }
         let is_running = image
             .mirrors()
             .find(name)

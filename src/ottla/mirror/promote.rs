@@ -5,11 +5,13 @@
 //! 3. A planned promotion copies the offsets, and checks the source's ends again. After any failure up to here, the topics thaw.
 //! 4. The promotion is stored. A topic with open transactions stays read-only until their abort markers are committed.
 
+pub(super) mod verdicts;
+
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt, TopicStatus};
-use ottla_client::{At, RETRY_BACKOFF};
+use ottla_client::mirror::{PartitionState, Receipt, SyncStatus, TopicReceipt, TopicStatus};
+use ottla_client::{At, Metadata, RETRY_BACKOFF};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use tokio::time::{Instant, sleep};
@@ -30,6 +32,7 @@ use crate::clock;
 use crate::metadata::mirror::{MirrorChange, MirrorState, Phase};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::telemetry::listing::listed;
+use verdicts::{Candidate, Motion};
 
 /// The source's ends must stand still for this many looks, a second apart.
 const LOOKS: u32 = 3;
@@ -71,8 +74,13 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         "the mirror is paused: run `ottla mirror resume`, so that it can catch up"
     );
     let mut sync = Syncer::new(local, name, mirror)?;
-    sync.is_dry_run = dry_run;
-    let metadata = sync.source.metadata(None).await.map_err(|error| {
+    ensure!(
+        !sync.is_standby || attempt.is_whole,
+        "a standby is promoted as a whole: leave out --topic"
+    );
+    // A dry run of a standby does what its next sync would do anyway, because otherwise it would stumble over a deleted topic.
+    sync.is_dry_run = dry_run && !sync.is_standby;
+    let mut metadata = sync.source.metadata(None).await.map_err(|error| {
         anyhow!(
             "{error}. Try again once it answers. If it is gone for good, --force promotes without \
              the records that were not copied"
@@ -82,7 +90,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         // An earlier attempt may have been interrupted.
         attempt.set_phase(&Phase::Following).await?;
     }
-    sync.check_origin(&metadata).await?;
+    sync.check_origin(&mut metadata).await?;
     sync.access(&metadata).await?;
     // The ACLs are copied once more at the end, with the same notes.
     sync.status = SyncStatus {
@@ -92,6 +100,9 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     sync.topics(&metadata, topics).await?;
     sync.check()?;
     let attempt = Attempt::new(local, name, topics)?;
+    if dry_run && sync.is_standby {
+        return attempt.rehearse(&metadata, sync).await;
+    }
     let ends = attempt.steady_ends(&mut sync).await?;
     let gathered = local.gather(Some(name), Scope::Producers).await?;
     sync.starts(&gathered).await?;
@@ -109,6 +120,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
                 .collect_tree(),
         )
         .await?;
+        sync.compare_the_rest().await?;
         return Ok(receipt(receipts(endings), sync.status));
     }
     let promoted = async {
@@ -117,6 +129,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         copy_offsets(&mut sync, &bounds)
             .await
             .map_err(|error| NotYet(format!("{error:#}")))?;
+        sync.compare_the_rest().await?;
         check_ends(&endings, &attempt.source_ends(&mut sync).await?)?;
         attempt.check_frozen(&mut sync).await?;
         attempt.store(&endings).await
@@ -162,6 +175,7 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
         .flatten();
     let mut status = SyncStatus {
         notes: known.sync.notes,
+        differences: known.sync.differences,
         ..SyncStatus::default()
     };
     if !known.options.copy_groups {
@@ -190,7 +204,8 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
         let split = aborts::split_transactions(&local.image(), &gathered, &endings, complete_at);
         if !dry_run {
             status.notes.extend(groups::renew(local, &bounds).await);
-            tracing::warn!(mirror = name, ?missing, split_transactions = ?split, notes = ?status.notes, "the mirror is promoted by force");
+            tracing::warn!(mirror = name, ?missing, split_transactions = ?split, differences = ?status.differences,
+                notes = ?status.notes, "the mirror is promoted by force");
             attempt.store(&endings).await?;
         }
         anyhow::Ok((endings, split))
@@ -267,24 +282,53 @@ impl<'a> Attempt<'a> {
     }
 
     async fn steady_ends(&self, sync: &mut Syncer<'_>) -> Result<Offsets> {
-        let (mut ends, mut moves) = (self.source_ends(sync).await?, Vec::new());
+        let mut ends = self.source_ends(sync).await?;
+        let mut moves = Vec::new();
         for _ in 0..LOOKS {
             sleep(Duration::from_secs(1)).await;
             let before = std::mem::replace(&mut ends, self.source_ends(sync).await?);
-            let moved = named(ends.keys().filter(|it| ends.get(*it) != before.get(*it)));
-            moves.extend(Some(moved).filter(|it| !it.is_empty()));
+            moves.push(named(
+                ends.keys().filter(|it| ends.get(*it) != before.get(*it)),
+            ));
         }
-        match &moves[..] {
-            [] => Ok(ends),
-            // That may have been the last write, or the marker of a transaction that has timed out.
-            [moved] => bail!(NotYet(format!(
+        let is_read_only = sync.inventory.as_ref().is_some_and(|it| it.is_read_only);
+        match verdicts::motion(&moves, is_read_only) {
+            Motion::Still => Ok(ends),
+            Motion::Settling(moved) => bail!(NotYet(format!(
                 "the source's end offset has just advanced in {moved}"
             ))),
-            [.., moved] => bail!(
-                "the source's end offset is still advancing in {moved}: stop the producers that \
-                 write there, or deny Write to User:* with an ACL"
-            ),
+            Motion::Written(moved) => {
+                let fence = if sync.is_standby {
+                    "run `ottla cluster read-only` there"
+                } else {
+                    "deny Write to User:* with an ACL"
+                };
+                bail!(
+                    "the source's end offset is still advancing in {moved}: stop the producers that write there, or {fence}"
+                )
+            }
         }
+    }
+
+    /// The dry run for a standby. A switch makes the source read-only only afterwards, so writes and a lag are no obstacles.
+    async fn rehearse(&self, metadata: &Metadata, mut sync: Syncer<'_>) -> Result<Receipt> {
+        let gathered = self
+            .local
+            .gather(Some(self.mirror), Scope::Producers)
+            .await?;
+        sync.starts(&gathered).await?;
+        sync.store_missed(&gathered).await?;
+        let mut topics = self.statuses(&gathered, &sync.status);
+        for topic in &mut topics {
+            topic
+                .partitions
+                .retain(|it| it.state != PartitionState::Mirroring || !it.missing.is_empty());
+        }
+        Gaps::of(&topics, &sync.status).check()?;
+        let endings = self.preview(&gathered)?;
+        sync.access(metadata).await?;
+        sync.compare_the_rest().await?;
+        Ok(receipt(receipts(endings), sync.status))
     }
 
     fn statuses(&self, gathered: &Gathered, sync: &SyncStatus) -> Vec<TopicStatus> {
@@ -361,21 +405,19 @@ impl<'a> Attempt<'a> {
     async fn store(&self, endings: &Endings) -> Result<()> {
         let mut decide = |image: &MetadataImage| {
             for (name, (topic, state)) in topics_of(image, self.mirror) {
-                let is_due = self.has(topic) || (self.is_whole && state.promotion().is_none());
-                let is_ready = state.phase == self.frozen && endings.contains_key(name);
+                let topic = Candidate {
+                    is_chosen: self.has(topic),
+                    phase: &state.phase,
+                    has_ending: endings.contains_key(name),
+                };
                 ensure!(
-                    !is_due || is_ready,
+                    !topic.blocks(&self.frozen, self.is_whole),
                     NotYet(format!("the topic {name} has changed during the promotion"))
                 );
             }
             let change = edited(image, self.mirror, &|topic, state| {
                 if let Some(promotion) = endings.get(&**topic.name()).cloned() {
-                    state.stops.clear();
-                    state.phase = if promotion.aborted.is_empty() {
-                        Phase::Promoted(promotion)
-                    } else {
-                        Phase::Aborting(promotion)
-                    };
+                    verdicts::promote(state, promotion);
                 }
             });
             let mut mirror = find(image, self.mirror)?.clone();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use ottla_client::mirror::login;
+use ottla_client::mirror::{Inventory, login};
 use ottla_client::{
     At, Client, ClientError, Isolation, Metadata, Said, Topics, all_acls_request, read_acls,
 };
@@ -15,17 +15,20 @@ use ottla_storage::Offset;
 use super::access::{Access, Quota};
 use super::partition::{Offsets, TopicPartition};
 use super::settings::{Described, Setting, in_topic_unit};
+use super::users::Export;
 use crate::broker::Broker;
 use crate::config::ConfigSource;
 use crate::metadata::acl::{Acl, Operation};
 use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{Mirror, MirrorOptions};
+use crate::metadata::mirror::{Mirror, MirrorOptions, USERS_SCOPE};
 use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
 use crate::wire::messages::describe_cluster::DescribeClusterRequest;
 use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
+use crate::wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
 use crate::wire::messages::metadata::MetadataRequest;
 
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
@@ -145,6 +148,49 @@ impl Source {
             answer.decode()?.cluster_authorized_operations,
             Operation::Describe,
         ))
+    }
+
+    /// `None` if the source is Kafka or an earlier ottla, or if the mirror's user may not describe the cluster.
+    pub(super) async fn inventory(&mut self) -> Result<Option<Inventory>> {
+        if !self.lists_all_groups().await? {
+            return Ok(None);
+        }
+        self.client.inventory().await.map_err(explained)
+    }
+
+    /// `None` if the source does not tell them.
+    pub(super) async fn user_names(&mut self) -> Result<Option<Vec<String>>> {
+        if !self.lists_all_groups().await? {
+            return Ok(None);
+        }
+        let request = DescribeUserScramCredentialsRequest { users: None };
+        let answer = match self.client.call_known(&request).await {
+            Err(ClientError::NoCommonVersion { .. }) => return Ok(None),
+            answer => answer.map_err(explained)?,
+        };
+        let response = answer.decode()?;
+        let names = response.results.iter().map(|it| it.user.to_string());
+        Ok((!response.error_code.is_error()).then(|| names.collect()))
+    }
+
+    pub(super) async fn users(&mut self) -> Result<Export> {
+        let request = DescribeMirrorsRequest {
+            name: None,
+            scope: USERS_SCOPE,
+        };
+        let answer = self.client.call_known(&request).await.map_err(explained)?;
+        let response = answer.decode()?;
+        if response.error_code.is_error() {
+            let reason = response.error_message.as_deref();
+            bail!(
+                "cannot copy the users: {}",
+                reason.unwrap_or_else(|| response.error_code.message())
+            );
+        }
+        // The parser's message could quote a credential.
+        serde_json::from_slice(&response.mirrors).map_err(|_| {
+            anyhow!("the source's export of its users cannot be read: upgrade this cluster")
+        })
     }
 
     pub(super) async fn settings(&mut self, names: &[String]) -> Result<Described> {

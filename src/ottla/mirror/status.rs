@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use ottla_client::Metadata;
 use ottla_client::mirror::{
     MirrorStatus, OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus,
 };
@@ -10,7 +11,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use serde::{Deserialize, Serialize};
 
-use super::complete::{Gaps, missing_start};
+use super::complete::{Gaps, missing_start, uncopied};
 use super::groups::Bounds;
 use super::history;
 use super::local::{Local, find, topics_of};
@@ -216,6 +217,21 @@ impl Gathered {
         topics.collect()
     }
 
+    /// Whether a partition with records is waiting although the source names a leader for it.
+    pub(super) fn is_waiting_for(&self, source: &Metadata) -> bool {
+        self.partitions.values().any(|it| {
+            let there = source
+                .topics
+                .get(&it.topic)
+                .and_then(|topic| topic.partitions.get(&it.status.partition));
+            let is_empty =
+                it.status.end_offset.is_some() && it.status.end_offset == it.status.start_offset;
+            it.status.state == PartitionState::Waiting
+                && !is_empty
+                && there.is_some_and(|it| it.leader.is_some())
+        })
+    }
+
     /// Whether a broker still treats one of these sorted topics as mirrored.
     pub(super) fn has_any_of(&self, names: &[String]) -> bool {
         self.partitions
@@ -296,6 +312,7 @@ pub(super) async fn of_cluster(local: &Local, only: Option<&str>) -> Result<Vec<
         for topic in &mut topics {
             topic.late_writes = findings.late_writes.remove(&topic.name).unwrap_or_default();
         }
+        let standby = image.mirrors().is_standby(name);
         let missing = if mirror.state == MirrorState::Promoted {
             let is_forced = topics
                 .iter()
@@ -312,7 +329,9 @@ pub(super) async fn of_cluster(local: &Local, only: Option<&str>) -> Result<Vec<
                 .chain(doubt)
                 .collect()
         } else {
-            Gaps::of(&topics, &findings.status).all()
+            let mut missing = Gaps::of(&topics, &findings.status).all();
+            missing.extend(uncopied(&findings.status, standby));
+            missing
         };
         MirrorStatus {
             name: name.to_string(),
@@ -324,6 +343,7 @@ pub(super) async fn of_cluster(local: &Local, only: Option<&str>) -> Result<Vec<
             since_promotion: history::since_promotion(&image, name, mirror),
             topics,
             sync: findings.status,
+            standby,
         }
     });
     Ok(statuses.collect())

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use ottla_client::Metadata;
-use ottla_client::mirror::{OffsetRange, SyncStatus};
+use ottla_client::mirror::{Inventory, OffsetRange, SyncStatus};
+use ottla_client::{Metadata, RETRY_BACKOFF};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::pace::Backoff;
 use tokio::time::{Instant, sleep};
@@ -21,11 +21,13 @@ use super::local::{Local, Refused, find, topics_of};
 use super::reversal::Plan;
 use super::selection::{Selection, is_chosen};
 use super::source::{Source, explained};
+use super::standby::check_resumable;
 use super::status::{Gathered, Scope};
 use super::topics::{self, Comparison, is_same_topic};
 use super::{aborts, history, schemas};
 use crate::broker::apply::topic_config;
 use crate::clock;
+use crate::metadata::acl::{Acl, Permission, ResourceType};
 use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop};
 use crate::metadata::{MetadataImage, TopicId};
@@ -34,6 +36,9 @@ use crate::metadata::{MetadataImage, TopicId};
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The progress of a compacted topic is stored four times in each `delete.retention.ms`, but not more often than this.
 const STORE_EVERY_MIN: Duration = Duration::from_secs(5);
+
+/// A lane tries its source every two seconds.
+const LANES_CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 /// The broker that carries out a forced promotion gets this long to abort the transactions itself.
 const ABORTS_OVERDUE: Duration = Duration::from_secs(30);
@@ -71,6 +76,10 @@ pub(super) async fn run(
         let round = sync.round(&mut late_writes).await;
         if round.is_ok() {
             last_whole = sync.status.clone();
+        }
+        if round.is_err() {
+            sync.status.differences.clone_from(&last_whole.differences);
+            sync.status.hidden_topics = last_whole.hidden_topics;
         }
         sync.note(round);
         // A forced promotion has to print what the last round found before the source failed.
@@ -116,12 +125,14 @@ pub(super) async fn run(
 }
 
 /// Compares one mirror with its source, and collects what it finds in `status`.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Syncer<'a> {
     pub(super) local: &'a Local,
     pub(super) name: &'a str,
     pub(super) source: Source,
     pub(super) selection: Selection,
     pub(super) status: SyncStatus,
+    pub(super) is_standby: bool,
     copies_groups: bool,
     /// Whether the controller only checks the changes.
     pub(super) is_dry_run: bool,
@@ -129,12 +140,32 @@ pub(super) struct Syncer<'a> {
     has_caught_up: bool,
     /// The source's incarnation at the start of the comparison, if it tells one.
     pub(super) incarnation: Option<String>,
+    /// What the source has said about itself in this comparison, if it says anything.
+    pub(super) inventory: Option<Inventory>,
+    /// The digests of the source's users and of the local ones, when they last differed in nothing that a standby copies.
+    pub(super) settled_users: Option<(u64, u64)>,
+    /// Whether the last round has already waited in vain for the lanes.
+    has_awaited_lanes: bool,
     pub(super) lacks_start_since: BTreeMap<TopicId, Instant>,
     pub(super) memory: Memory,
 }
 
 impl<'a> Syncer<'a> {
     pub(super) fn new(local: &'a Local, name: &'a str, mirror: &Mirror) -> Result<Self> {
+        let mut sync = Self::ordinary(local, name, mirror)?;
+        if local.image().mirrors().is_standby(name) {
+            sync.become_standby();
+        }
+        Ok(sync)
+    }
+
+    pub(super) fn become_standby(&mut self) {
+        self.is_standby = true;
+        self.selection = Selection::everything();
+    }
+
+    /// It ignores the kind of an existing mirror of this name.
+    pub(super) fn ordinary(local: &'a Local, name: &'a str, mirror: &Mirror) -> Result<Self> {
         let selection = Selection::of(&mirror.options)?;
         Ok(Self {
             local,
@@ -145,6 +176,10 @@ impl<'a> Syncer<'a> {
             copies_groups: mirror.options.copy_groups,
             is_dry_run: false,
             incarnation: None,
+            is_standby: false,
+            inventory: None,
+            settled_users: None,
+            has_awaited_lanes: false,
             lacks_start_since: BTreeMap::new(),
             memory: Memory::default(),
             has_caught_up: !mirror.options.copy_groups || mirror.state != MirrorState::Running,
@@ -177,22 +212,24 @@ impl<'a> Syncer<'a> {
         self.store_progress(&gathered).await?;
         self.note(aborts::finish(local, self.name, ABORTS_OVERDUE).await);
         let state = find(&local.image(), self.name)?.state;
-        let metadata = match self.source.metadata(None).await {
+        let mut metadata = match self.source.metadata(None).await {
             Err(error) if state == MirrorState::Promoted => {
                 self.status.notes.push(format!(
                     "the mirror cannot check the source for late writes: {error}"
                 ));
                 return Ok(());
             }
-            metadata => metadata?,
+            metadata => metadata.inspect_err(|_| self.has_awaited_lanes = false)?,
         };
         self.find_late_writes(&metadata, late_writes).await;
         self.find_late_topics(&metadata).await?;
         schemas::note_if_left_out(self, &metadata);
         if state != MirrorState::Promoted {
-            self.check_origin(&metadata).await?;
+            self.check_origin(&mut metadata).await?;
         }
         if state == MirrorState::Running {
+            check_resumable(&local.image(), self.name)?;
+            self.await_lanes(&metadata).await?;
             let access = self.access(&metadata).await;
             // A new topic must not exist before its Denies do.
             let known: Vec<_> = topics_of(&local.image(), self.name)
@@ -216,8 +253,33 @@ impl<'a> Syncer<'a> {
                     .extend(lacking.map(|it| format!("{}-{}", topic.name, it.partition)));
             }
             self.offsets().await?;
+            self.compare_the_rest().await?;
         }
         Ok(())
+    }
+
+    /// Whether the mirror would notice from the source's metadata that it is another cluster, or has gone back in time.
+    fn knows_position(&self) -> bool {
+        self.inventory.is_some() && self.local.image().supports(Feature::Standby)
+    }
+
+    /// X8: otherwise only the logs show a contradiction, so the sync lets the leaders compare them before it copies any right.
+    async fn await_lanes(&mut self, source: &Metadata) -> Result<()> {
+        if self.knows_position() {
+            return Ok(());
+        }
+        let deadline = Instant::now() + LANES_CONNECT_WITHIN;
+        loop {
+            let gathered = self.local.gather(Some(self.name), Scope::Broker).await?;
+            self.store_progress(&gathered).await?;
+            self.check_halt()?;
+            let is_waiting = gathered.is_waiting_for(source);
+            if !is_waiting || self.has_awaited_lanes || Instant::now() >= deadline {
+                self.has_awaited_lanes = is_waiting;
+                return Ok(());
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
     }
 
     /// Remembers and reports the records that the source deleted before they were copied.
@@ -381,11 +443,14 @@ impl<'a> Syncer<'a> {
     pub(super) async fn access(&mut self, metadata: &Metadata) -> Result<()> {
         let image = self.local.image();
         let mirror = find(&image, self.name)?;
-        let access = self.source.access(&mirror.options).await?;
+        let mut access = self.source.access(&mirror.options).await?;
         self.confirm_origin().await?;
+        if self.is_standby {
+            return self.copy_exactly(access).await;
+        }
         let mut topics = topics_of(&image, self.name);
         topics.retain(|_, (_, state)| state.promotion().is_none());
-        let is_known = self.incarnation.is_some()
+        let is_known = self.knows_position()
             || topics.is_empty()
             || topics.iter().any(|(name, (_, state))| {
                 metadata
@@ -399,6 +464,17 @@ impl<'a> Syncer<'a> {
              the old id: the ACLs and quotas stay as they are until you delete or promote the \
              topics"
         );
+        // A right on the name of a deleted topic is meant for its successor, and must not open the old records.
+        let is_for_successor = |acl: &Acl| {
+            acl.permission == Permission::Allow
+                && acl.resource_type == ResourceType::Topic
+                && topics.contains_key(acl.name.as_str())
+                && !metadata.topics.contains_key(&acl.name)
+                && !image.acls().contains(acl)
+        };
+        if let Some(acls) = &mut access.acls {
+            acls.retain(|it| !is_for_successor(it));
+        }
         self.store_access(
             &access,
             &topics::wanted(&image, self.name, mirror, &self.selection, metadata),

@@ -187,7 +187,7 @@ fn a_source_that_has_uploaded_other_records_stops_the_copy() {
     source.run("produce t", "d\n");
     source.run(TIER, "");
     until_local_start(&source, 1, 4);
-    target.run("mirror resume m", "");
+    target.run("mirror resume m --accept-source --yes", "");
     await_partition(&target, "state", "stopped");
     await_records(&target, "a\nb\nlost\n");
 }

@@ -1,0 +1,107 @@
+//! Names what differs between the clusters although the mirror works as it should, so that no switch hides it.
+
+use anyhow::Result;
+use ottla_platform::collect::CollectTree as _;
+
+use super::history;
+use super::local::topics_of;
+use super::standby::rules;
+use super::sync::Syncer;
+use super::users::{self, Salts};
+use crate::metadata::mirror::PasswordPair;
+use crate::metadata::schemas;
+use crate::telemetry::listing::listed;
+
+impl Syncer<'_> {
+    /// The groups and the ACLs add their own differences. This compares the rest.
+    pub(super) async fn compare_the_rest(&mut self) -> Result<()> {
+        let image = self.local.image();
+        let differences = &mut self.status.differences;
+        if let Some(inventory) = &self.inventory {
+            if inventory.hidden_topics > 0 && self.selection.has_prefix("") {
+                self.status.hidden_topics = inventory.hidden_topics;
+                differences.push(rules::hidden(inventory.hidden_topics));
+            }
+            let copies_schemas = topics_of(&image, self.name).contains_key(schemas::TOPIC);
+            if copies_schemas
+                && inventory.has_registry
+                && !self.local.has_registry(&image)
+                && !self.is_standby
+            {
+                differences.push(
+                    "the schema registry is on only at the source: run `ottla schema enable` here"
+                        .to_owned(),
+                );
+            }
+        }
+        if image.mirrors().standby() == Some(self.name) {
+            let own = rules::own_topics(&image, self.name);
+            if !own.is_empty() {
+                differences.push(format!(
+                    "only this cluster has these restored topics, so delete them once you have read them: {}",
+                    listed(own.keys())
+                ));
+            }
+        }
+        self.compare_users().await
+    }
+
+    async fn compare_users(&mut self) -> Result<()> {
+        let mut there: Salts = match &self.inventory {
+            Some(inventory) if self.is_standby && inventory.credentials.is_ok() => {
+                self.status.users = Some(inventory.users.len());
+                return self.remember_passwords(&[]).await;
+            }
+            Some(inventory) => inventory
+                .users
+                .iter()
+                .map(|(user, salts)| (user.clone(), Some(*salts)))
+                .collect_tree(),
+            None => match self.source.user_names().await? {
+                Some(names) => names.into_iter().map(|user| (user, None)).collect_tree(),
+                None => return Ok(()),
+            },
+        };
+        let image = self.local.image();
+        let mut here = users::salts(image.users());
+        if let Some(user) = self.local.own_user() {
+            there.remove(user);
+            here.remove(user);
+        }
+        let compared = users::compare(
+            &there,
+            &here,
+            &history::standing(&image, self.name).passwords,
+        );
+        self.status.differences.extend(compared.differences);
+        if let Some(inventory) = self
+            .inventory
+            .as_ref()
+            .filter(|_| self.is_standby && !there.is_empty())
+        {
+            if let Err(reason) = &inventory.credentials {
+                self.status
+                    .notes
+                    .push(format!("the users are not copied, because {reason}"));
+            }
+            if inventory.administrator.as_deref() != image.users().administrator() {
+                self.status.differences.push(format!(
+                    "the first administrator, who is a super user, is {} at the source and {} here",
+                    inventory.administrator.as_deref().unwrap_or("nobody"),
+                    image.users().administrator().unwrap_or("nobody")
+                ));
+            }
+        }
+        self.remember_passwords(&compared.pairs).await
+    }
+
+    async fn remember_passwords(&self, pairs: &[PasswordPair]) -> Result<()> {
+        // A new mirror names the differences before it is stored.
+        if self.local.image().mirrors().find(self.name).is_none() {
+            return Ok(());
+        }
+        self.local
+            .edit_standing(self.name, &|it| it.passwords = pairs.to_vec())
+            .await
+    }
+}

@@ -1,0 +1,75 @@
+//! Makes a restored copy writable if its mirror no longer exists, in the way of a forced promotion.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use ottla_platform::collect::CollectTree as _;
+use tokio::time::sleep;
+
+use super::create::new_mirror;
+use super::local::Local;
+use super::promote::verdicts;
+use super::{aborts, freeze};
+use crate::metadata::MetadataImage;
+use crate::metadata::mirror::{Mirror, MirrorOptions, Phase, Promotion, SourceSecret};
+
+/// Every attempt uses the same phase, so a new broker in charge continues the work of the last one.
+const FROZEN: Phase = Phase::Frozen(1);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The names of the deleted mirrors that still have read-only topics.
+pub(super) fn mirrors(image: &MetadataImage) -> BTreeSet<&str> {
+    let restored = image
+        .mirrors()
+        .orphans()
+        .filter(|(id, _)| image.topics().by_id(*id).is_some());
+    restored.map(|(_, mirror)| mirror).collect_tree()
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(local: Local, mirror: Arc<str>) {
+    let mut has_warned = false;
+    loop {
+        if let Err(error) = promote(&local, &mirror).await
+            && !std::mem::replace(&mut has_warned, true)
+        {
+            tracing::warn!(%mirror, "a restored copy is not writable yet: {error:#}");
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}
+
+async fn promote(local: &Local, mirror: &str) -> Result<()> {
+    local
+        .edit_topics(mirror, &|_, state| {
+            if state.promotion().is_none() {
+                state.phase = FROZEN;
+            }
+        })
+        .await?;
+    let (_, endings) = freeze::settle(local, mirror, &FROZEN).await?;
+    local
+        .edit_topics(mirror, &|topic, state| {
+            if let Some(ending) = endings
+                .get(&**topic.name())
+                .filter(|_| state.phase == FROZEN)
+            {
+                verdicts::promote(
+                    state,
+                    Promotion {
+                        forced: true,
+                        ..ending.clone()
+                    },
+                );
+            }
+        })
+        .await?;
+    aborts::finish(local, mirror, Duration::ZERO).await
+}
+
+/// What the lanes of such topics take for their mirror.
+pub(super) fn without_source() -> Mirror {
+    new_mirror(MirrorOptions::default(), SourceSecret::default(), true)
+}

@@ -1,0 +1,137 @@
+//! The decisions of a promotion, apart from whether the copy is complete. Pure.
+
+use crate::metadata::mirror::{MirroredTopic, Phase, Promotion};
+
+/// What the source's end offsets have done while the promotion watched them. The texts name the partitions that moved last.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Motion<'a> {
+    Still,
+    /// That may have been the last write, or the marker of a transaction that has timed out.
+    Settling(&'a str),
+    /// Producers are still running.
+    Written(&'a str),
+}
+
+/// Each of the `looks` names the partitions that have moved since the one before. A read-only source writes only markers.
+pub(super) fn motion(looks: &[String], is_read_only: bool) -> Motion<'_> {
+    let moves: Vec<_> = looks.iter().filter(|it| !it.is_empty()).collect();
+    match moves[..] {
+        [] => Motion::Still,
+        [.., last] if is_read_only || moves.len() == 1 => Motion::Settling(last),
+        [.., last] => Motion::Written(last),
+    }
+}
+
+/// A topic of the mirror at the moment at which the promotion is stored.
+pub(super) struct Candidate<'a> {
+    /// Whether the attempt has frozen it.
+    pub(super) is_chosen: bool,
+    pub(super) phase: &'a Phase,
+    /// Whether the attempt knows where its logs end.
+    pub(super) has_ending: bool,
+}
+
+impl Candidate<'_> {
+    /// Whether the topic may have records beyond the known ends, or would stay behind in a mirror that counts as promoted.
+    pub(super) fn blocks(&self, frozen: &Phase, is_whole: bool) -> bool {
+        let is_promoted = matches!(self.phase, Phase::Aborting(_) | Phase::Promoted(_));
+        let is_due = self.is_chosen || (is_whole && !is_promoted);
+        let is_ready = self.phase == frozen && self.has_ending;
+        is_due && !is_ready
+    }
+}
+
+/// A topic with open transactions stays read-only until they are aborted.
+pub(in crate::mirror) fn promote(state: &mut MirroredTopic, promotion: Promotion) {
+    state.stops.clear();
+    state.phase = if promotion.aborted.is_empty() {
+        Phase::Promoted(promotion)
+    } else {
+        Phase::Aborting(promotion)
+    };
+}
+
+#[cfg(test)]
+pub(in crate::mirror) mod tests {
+    use super::*;
+    use crate::metadata::mirror::OpenTransaction;
+
+    pub(in crate::mirror) fn promotion(
+        end_offsets: &[i64],
+        has_open_transaction: bool,
+    ) -> Promotion {
+        let open = OpenTransaction {
+            partition: 0,
+            producer_id: 7,
+            producer_epoch: 0,
+            coordinator_epoch: 0,
+            first_offset: 1,
+        };
+        Promotion {
+            at_ms: 0,
+            forced: false,
+            end_offsets: end_offsets.to_vec(),
+            first_epoch: 0,
+            first_producer_id: 0,
+            aborted: Vec::from_iter(has_open_transaction.then_some(open)),
+        }
+    }
+
+    pub(in crate::mirror) fn following(mirror: &str, source_id: u8) -> MirroredTopic {
+        MirroredTopic {
+            mirror: mirror.to_owned(),
+            source_id: [source_id; 16],
+            phase: Phase::Following,
+            complete_at: 0,
+            stops: Vec::new(),
+            reversal: None,
+        }
+    }
+
+    #[test]
+    fn a_source_that_moves_twice_has_producers_unless_it_is_read_only() {
+        for (looks, is_read_only, expected) in [
+            (["", "", ""], false, Motion::Still),
+            (["a-0", "", ""], false, Motion::Settling("a-0")),
+            (["a-0", "", "b-0"], false, Motion::Written("b-0")),
+            (["a-0", "", "b-0"], true, Motion::Settling("b-0")),
+        ] {
+            assert_eq!(motion(&looks.map(str::to_owned), is_read_only), expected);
+        }
+    }
+
+    #[test]
+    fn a_promotion_is_stored_only_for_topics_that_are_still_frozen_by_it() {
+        let promoted = Phase::Promoted(promotion(&[], false));
+        for (is_chosen, phase, has_ending, is_whole, blocks) in [
+            (true, &Phase::Frozen(1), true, true, false),
+            (true, &Phase::Frozen(1), false, true, true),
+            (true, &Phase::Frozen(2), true, false, true),
+            (true, &Phase::Following, true, false, true),
+            (false, &Phase::Following, false, true, true),
+            (false, &Phase::Following, false, false, false),
+            (false, &promoted, false, true, false),
+        ] {
+            let topic = Candidate {
+                is_chosen,
+                phase,
+                has_ending,
+            };
+            let actual = topic.blocks(&Phase::Frozen(1), is_whole);
+            assert_eq!(
+                actual, blocks,
+                "{is_chosen} {phase:?} {has_ending} {is_whole}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_topic_with_an_open_transaction_is_not_writable_at_once() {
+        for has_open_transaction in [false, true] {
+            let mut state = following("m", 1);
+            promote(&mut state, promotion(&[5], has_open_transaction));
+            assert!(state.promotion().is_some());
+            assert_eq!(state.is_read_only(), has_open_transaction);
+        }
+    }
+}

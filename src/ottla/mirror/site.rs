@@ -1,0 +1,162 @@
+//! This cluster as the source of mirrors: what it tells them, and the orders that prepare it for a standby (decision 0052).
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use ottla_client::mirror::{Inventory, from_json};
+use ottla_client::{RETRY_BACKOFF, Topics};
+use ottla_platform::collect::CollectTree as _;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::local::Local;
+use super::users::{self, Export};
+use crate::metadata::feature::Feature;
+use crate::metadata::mirror::{
+    BrokerStart, INVENTORY_SCOPE, MirrorChange, NO_MIRROR, ReadOnly, Site, SourcePosition,
+};
+use crate::metadata::{ImageVersion, MetadataImage};
+use crate::security::principal;
+use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
+
+/// A cluster without a controller still describes itself, after this time and without an incarnation.
+const DRAW_WITHIN: Duration = Duration::from_secs(3);
+const APPLY_WITHIN: Duration = Duration::from_secs(30);
+
+pub(super) async fn inventory(
+    local: &Local,
+    image: &MetadataImage,
+    hidden_topics: usize,
+    export_refusal: Option<String>,
+) -> Inventory {
+    if image.mirrors().site().incarnation.is_none() && image.supports(Feature::Standby) {
+        let draw = |_: &MetadataImage, site: &mut Site| {
+            site.incarnation
+                .get_or_insert_with(|| uuid::Uuid::new_v4().into_bytes());
+            Ok(())
+        };
+        // The next request tries again.
+        let _ = timeout(DRAW_WITHIN, edit(local, &draw)).await;
+    }
+    let starts = image.brokers().iter().map(|it| BrokerStart {
+        broker: it.id.get(),
+        version: it.registered_at.0,
+        process: it.incarnation.0.into_bytes(),
+    });
+    let site = image.mirrors().site();
+    Inventory {
+        level: image.feature_level(),
+        position: SourcePosition {
+            incarnation: local.image().mirrors().site().incarnation,
+            version: image.version().0,
+            starts: starts.collect(),
+        },
+        is_read_only: site.is_read_only,
+        standby: image.mirrors().standby().map(str::to_owned),
+        topics: image
+            .topics()
+            .iter()
+            .map(|it| it.id().to_string())
+            .collect_tree(),
+        hidden_topics,
+        has_registry: local.has_registry(image),
+        users: users::salts(image.users()),
+        administrator: image.users().administrator().map(str::to_owned),
+        user_export: site.user_export.clone(),
+        credentials: match export_refusal {
+            Some(reason) => Err(reason),
+            None => Ok(Export::of(image.users()).digest()),
+        },
+    }
+}
+
+pub(super) async fn set_read_only(local: &Local, is_on: bool) -> Result<()> {
+    let set = |image: &MetadataImage, site: &mut Site| {
+        match image.read_only() {
+            // The flag would outlive the standby's promotion.
+            Some(ReadOnly::Standby(_)) if is_on => {}
+            Some(reason @ ReadOnly::Standby(_)) => bail!(reason),
+            _ => site.is_read_only = is_on,
+        }
+        Ok(())
+    };
+    edit(local, &set).await?;
+    applied_everywhere(local).await
+}
+
+pub(super) async fn export_users(local: &Local, to: Option<&str>) -> Result<()> {
+    if let Some(to) = to {
+        ensure!(
+            local.broker.security.access.has_authorizer(),
+            "a cluster without an authorizer exports no users: set authorizer.class.name on every node"
+        );
+        let is_one_user = principal::user_name(to).is_some_and(|it| !it.is_empty())
+            && ![principal::ANONYMOUS, principal::EVERYBODY].contains(&to);
+        ensure!(
+            is_one_user,
+            "the users can only be exported to one user who logs in, such as User:standby"
+        );
+    }
+    let set = |image: &MetadataImage, site: &mut Site| {
+        if let Some(reason) = image.read_only() {
+            bail!(reason);
+        }
+        site.user_export = to.map(str::to_owned);
+        Ok(())
+    };
+    edit(local, &set).await?;
+    applied_everywhere(local).await
+}
+
+async fn edit(
+    local: &Local,
+    change: &dyn Fn(&MetadataImage, &mut Site) -> Result<()>,
+) -> Result<()> {
+    let mut decide = |image: &MetadataImage| {
+        let old = image.mirrors().site();
+        let mut site = old.clone();
+        change(image, &mut site)?;
+        let mut edited = MirrorChange::default();
+        if site != *old {
+            ensure!(image.supports(Feature::Standby), Feature::Standby.refusal());
+            edited.standby.site = Some(site);
+        }
+        Ok(edited)
+    };
+    local.update(NO_MIRROR, &mut decide).await?;
+    // This broker gets the controller's answer before it gets the change.
+    let mut versions = local.broker.metadata.versions();
+    let is_applied =
+        |_: &ImageVersion| decide(&local.image()).is_ok_and(|it| it == MirrorChange::default());
+    timeout(APPLY_WITHIN, versions.wait_for(is_applied))
+        .await
+        .context(NOT_APPLIED)??;
+    Ok(())
+}
+
+const NOT_APPLIED: &str = "the change is stored, but a broker has not applied it yet: run `ottla cluster health`, and try again";
+
+/// Returns once every live broker has this one's metadata.
+async fn applied_everywhere(local: &Local) -> Result<()> {
+    let version = local.image().version().0;
+    let deadline = Instant::now() + APPLY_WITHIN;
+    while !oldest_version(local).await.is_ok_and(|it| it >= version) {
+        ensure!(Instant::now() < deadline, NOT_APPLIED);
+        sleep(RETRY_BACKOFF).await;
+    }
+    Ok(())
+}
+
+async fn oldest_version(local: &Local) -> Result<u64> {
+    let request = DescribeMirrorsRequest {
+        name: None,
+        scope: INVENTORY_SCOPE,
+    };
+    let mut client = local.client();
+    let mut oldest = u64::MAX;
+    for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
+        let answer = client.broker(id)?.call(&request).await?;
+        let inventory: Inventory = from_json(&answer.decode()?.mirrors)?;
+        oldest = oldest.min(inventory.position.version);
+    }
+    Ok(oldest)
+}

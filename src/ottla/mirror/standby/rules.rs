@@ -1,0 +1,169 @@
+//! What a standby changes in order to equal its source, and when a cluster may become one. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::mirror::Inventory;
+use ottla_platform::collect::CollectTree as _;
+
+use crate::metadata::acl::{Acl, Permission};
+use crate::metadata::feature::Feature;
+use crate::metadata::mirror::{MirrorState, Phase};
+use crate::metadata::record::Record;
+use crate::metadata::{MetadataImage, TopicId, is_internal};
+use crate::mirror::access::Quota;
+use crate::mirror::local::topics_of;
+use crate::wire::Uuid;
+
+/// Why this cluster cannot become the standby of a source through the mirror `name`.
+pub(in crate::mirror) fn obstacle(
+    image: &MetadataImage,
+    name: &str,
+    source: Option<&Inventory>,
+) -> Option<String> {
+    if !image.supports(Feature::Standby) {
+        return Some(Feature::Standby.refusal().to_string());
+    }
+    let mut mirrors = image.mirrors().iter();
+    if let Some((other, _)) =
+        mirrors.find(|(other, it)| ***other != *name && it.state != MirrorState::Promoted)
+    {
+        return Some(format!(
+            "a standby has no other mirror: promote or delete the mirror {other} first"
+        ));
+    }
+    let Some(source) = source.filter(|it| Feature::Standby.exists_at(it.level)) else {
+        return Some(format!(
+            "the source of a standby must be an ottla cluster at feature level {} or later, and the mirror's user needs \
+             Describe on that cluster; an ordinary mirror also copies from Kafka and from earlier releases",
+            Feature::Standby.level()
+        ));
+    };
+    (source.hidden_topics > 0).then(|| hidden(source.hidden_topics))
+}
+
+pub(in crate::mirror) fn hidden(count: usize) -> String {
+    format!(
+        "the source hides {count} of its topics from the mirror's user, so they are not copied: \
+         grant that user Read and DescribeConfigs on all topics"
+    )
+}
+
+/// The topics of this cluster's users that the mirror does not write.
+pub(in crate::mirror) fn own_topics(
+    image: &MetadataImage,
+    name: &str,
+) -> BTreeMap<String, TopicId> {
+    let own = image
+        .topics()
+        .iter()
+        .filter(|it| !is_internal(it.name()) && image.mirrors().writer_of(it.id()) != Some(name));
+    own.map(|it| (it.name().to_string(), it.id()))
+        .collect_tree()
+}
+
+/// The copies whose topics the source has deleted. A standby creates a copy only after it has stored the position of an inventory
+/// with that topic, so an inventory that is at least as new lacks the topic only if it was deleted.
+pub(in crate::mirror) fn deleted_topics(
+    image: &MetadataImage,
+    name: &str,
+    source: &Inventory,
+) -> BTreeMap<String, TopicId> {
+    let seen = image
+        .mirrors()
+        .standing(name)
+        .and_then(|it| it.position.as_ref());
+    if seen.is_none_or(|it| it.version > source.position.version) {
+        return BTreeMap::new();
+    }
+    absent_topics(image, name, source)
+}
+
+/// The copies whose topics an inventory lacks, for whatever reason.
+pub(in crate::mirror) fn absent_topics(
+    image: &MetadataImage,
+    name: &str,
+    source: &Inventory,
+) -> BTreeMap<String, TopicId> {
+    let absent = topics_of(image, name)
+        .into_iter()
+        .filter(|(_, (_, state))| {
+            state.phase == Phase::Following && !has_topic(source, Uuid::from_bytes(state.source_id))
+        });
+    absent
+        .map(|(name, (topic, _))| (name.to_owned(), topic.id()))
+        .collect_tree()
+}
+
+pub(in crate::mirror) fn has_topic(source: &Inventory, id: Uuid) -> bool {
+    source.topics.contains(&TopicId::new(id).to_string())
+}
+
+/// The facts that give this cluster exactly the source's ACLs. They may take several entries of the quorum's log, so those that
+/// restrict come first. The brokers' own principal keeps its rights, because they belong to this cluster's replication.
+pub(in crate::mirror) fn acl_facts(
+    image: &MetadataImage,
+    source: &[Acl],
+    own_principal: Option<&str>,
+) -> Vec<Record> {
+    let source: BTreeSet<_> = source.iter().collect_tree();
+    let stays_local =
+        |acl: &Acl| acl.permission == Permission::Allow && own_principal == Some(&acl.principal);
+    let added = source
+        .iter()
+        .filter(|it| !image.acls().contains(it))
+        .map(|it| (*it, true));
+    let removed = image
+        .acls()
+        .iter()
+        .filter(|it| !source.contains(it) && !stays_local(it))
+        .map(|it| (it, false));
+    let (restricting, widening): (Vec<_>, Vec<_>) = added
+        .chain(removed)
+        .partition(|(acl, is_present)| *is_present == (acl.permission == Permission::Deny));
+    let facts = restricting.into_iter().chain(widening);
+    facts
+        .map(|(acl, is_present)| Record::Acl {
+            acl: acl.clone(),
+            is_present,
+        })
+        .collect()
+}
+
+/// The facts that give this cluster exactly the source's quotas.
+pub(in crate::mirror) fn quota_facts(image: &MetadataImage, source: &[Quota]) -> Vec<Record> {
+    let local = image
+        .quotas()
+        .iter()
+        .map(|(entity, key, _)| ((entity, key), None));
+    let mut wanted: BTreeMap<_, _> = local.collect_tree();
+    wanted.extend(
+        source
+            .iter()
+            .map(|(entity, key, value)| ((entity, *key), Some(*value))),
+    );
+    let mut facts = Vec::new();
+    for ((entity, key), value) in wanted {
+        if image.quotas().find(entity.clone(), key) != value {
+            facts.push(Record::Quota {
+                entity: entity.clone(),
+                key,
+                value,
+            });
+        }
+    }
+    facts
+}
+
+/// Whether a fact takes something from this cluster, or overwrites it.
+pub(in crate::mirror) fn is_removal(image: &MetadataImage, fact: &Record) -> bool {
+    match fact {
+        Record::Acl { is_present, .. } => !is_present,
+        Record::Quota { entity, key, .. } => image.quotas().find(entity.clone(), *key).is_some(),
+        Record::Credential { user, hash, .. } => image.users().find(user, *hash).is_some(),
+        Record::Administrator { .. } => image.users().administrator().is_some(),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests;

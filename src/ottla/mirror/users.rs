@@ -1,0 +1,195 @@
+//! Compares the users of two clusters, and decides which credentials a standby copies. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash as _, Hasher as _};
+
+use anyhow::{Context as _, Result};
+use ottla_platform::collect::CollectTree as _;
+use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher13;
+
+use crate::metadata::credential::{Credential, ScramHash};
+use crate::metadata::image::UsersImage;
+use crate::metadata::mirror::PasswordPair;
+use crate::metadata::record::Record;
+use crate::telemetry::listing::listed;
+
+/// The users of a cluster, each with a hash of its salts if the cluster tells it. Every new password comes with a new salt.
+pub(super) type Salts = BTreeMap<String, Option<u64>>;
+
+/// All credentials of a cluster, as it sends them to its standby. It is never shown (A3).
+#[derive(Serialize, Deserialize)]
+pub(super) struct Export {
+    administrator: Option<String>,
+    credentials: Vec<Exported>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Exported {
+    user: String,
+    mechanism: i8,
+    iterations: u32,
+    salt: Vec<u8>,
+    stored_key: Vec<u8>,
+    server_key: Vec<u8>,
+}
+
+impl Export {
+    pub(super) fn of(users: &UsersImage) -> Self {
+        let credentials = users.iter().map(|(user, hash, it)| Exported {
+            user: user.to_owned(),
+            mechanism: hash.code(),
+            iterations: it.iterations,
+            salt: it.salt.clone(),
+            stored_key: it.stored_key.clone(),
+            server_key: it.server_key.clone(),
+        });
+        Self {
+            administrator: users.administrator().map(str::to_owned),
+            credentials: credentials.collect(),
+        }
+    }
+
+    /// It depends on the keys, so only a principal that may read those gets it.
+    pub(super) fn digest(&self) -> u64 {
+        let mut hasher = SipHasher13::new();
+        self.administrator.hash(&mut hasher);
+        for it in &self.credentials {
+            (
+                &it.user,
+                it.mechanism,
+                it.iterations,
+                &it.salt,
+                &it.stored_key,
+                &it.server_key,
+            )
+                .hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+
+    /// The facts that turn the users `here` into these. The brokers log in to each other as `own_user`, whose password stays local.
+    pub(super) fn facts(&self, here: &UsersImage, own_user: Option<&str>) -> Result<Vec<Record>> {
+        let mut wanted = BTreeMap::new();
+        for it in &self.credentials {
+            let hash = ScramHash::from_code(it.mechanism).context(
+                "the source has credentials for an unknown mechanism: upgrade this cluster",
+            )?;
+            let credential = Credential {
+                salt: it.salt.clone(),
+                iterations: it.iterations,
+                stored_key: it.stored_key.clone(),
+                server_key: it.server_key.clone(),
+            };
+            wanted.insert((it.user.clone(), hash), Some(credential));
+        }
+        for (user, hash, _) in here.iter() {
+            wanted.entry((user.to_owned(), hash)).or_insert(None);
+        }
+        let mut facts = Vec::new();
+        // A user who gets the old administrator's name must not have that role for a moment.
+        if self.administrator.as_deref() != here.administrator() {
+            facts.push(Record::Administrator {
+                user: self.administrator.clone(),
+            });
+        }
+        for ((user, hash), credential) in wanted {
+            let old = here.find(&user, hash).map(AsRef::as_ref);
+            let stays_local = own_user == Some(&user) && old.is_some();
+            if old != credential.as_ref() && !stays_local {
+                facts.push(Record::Credential {
+                    user,
+                    hash,
+                    credential,
+                });
+            }
+        }
+        Ok(facts)
+    }
+}
+
+/// Other releases compute the same numbers, and mirrors store them.
+pub(super) fn salts(users: &UsersImage) -> BTreeMap<String, u64> {
+    let mut hashers = BTreeMap::<&str, SipHasher13>::new();
+    for (user, _, credential) in users.iter() {
+        hashers.entry(user).or_default().write(&credential.salt);
+    }
+    let hashes = hashers
+        .into_iter()
+        .map(|(user, it)| (user.to_owned(), it.finish()));
+    hashes.collect_tree()
+}
+
+/// What a mirror that does not copy the users can tell about them.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Comparison {
+    pub(super) differences: Vec<String>,
+    /// What to remember for the next comparison.
+    pub(super) pairs: Vec<PasswordPair>,
+}
+
+/// Two passwords cannot be compared, so a pair differs only if one of them has changed since the mirror `remembered` both.
+pub(super) fn compare(
+    there: &Salts,
+    here: &BTreeMap<String, u64>,
+    remembered: &[PasswordPair],
+) -> Comparison {
+    let mut comparison = Comparison::default();
+    let mut found = BTreeMap::<&str, Vec<&String>>::new();
+    for user in there
+        .keys()
+        .chain(here.keys())
+        .collect_tree::<BTreeSet<_>>()
+    {
+        let difference = match (there.get(user), here.get(user)) {
+            (None, _) => Some(
+                "only this cluster has these users, so delete them here if the source has deleted them",
+            ),
+            (_, None) => Some("only the source has these users, so create them here"),
+            (Some(None), Some(_)) => None,
+            (Some(Some(there)), Some(here)) => {
+                let now = PasswordPair {
+                    user: user.clone(),
+                    there: *there,
+                    here: *here,
+                };
+                let before = remembered
+                    .binary_search_by(|it| it.user.cmp(user))
+                    .map(|at| &remembered[at]);
+                let newer = before
+                    .ok()
+                    .and_then(|before| Some((before, newer_side(before, &now)?)));
+                comparison
+                    .pairs
+                    .push(newer.map_or(now, |(before, _)| before.clone()));
+                newer.map(|(_, difference)| difference)
+            }
+        };
+        if let Some(difference) = difference {
+            found.entry(difference).or_default().push(user);
+        }
+    }
+    comparison.differences = found
+        .iter()
+        .map(|(text, users)| format!("{text}: {}", listed(users)))
+        .collect();
+    comparison
+}
+
+fn newer_side(before: &PasswordPair, now: &PasswordPair) -> Option<&'static str> {
+    if now.there == now.here {
+        return None;
+    }
+    match (now.there != before.there, now.here != before.here) {
+        (true, false) => Some(
+            "the passwords of these users have changed only at the source, so set them here too",
+        ),
+        (false, true) => Some(
+            "the passwords of these users have changed only in this cluster, so set them at the source too",
+        ),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;
