@@ -2,6 +2,7 @@
 
 mod access;
 mod complete;
+mod contradictions;
 mod copying;
 mod groups;
 mod problems;

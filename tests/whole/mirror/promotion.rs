@@ -137,3 +137,39 @@ fn force_aborts_open_transactions_and_a_reversal_sets_the_extra_records_aside() 
         .flat_map(|it| std::fs::read(it).unwrap());
     assert!(String::from_utf8_lossy(&aside.collect::<Vec<_>>()).contains("extra"));
 }
+
+/// The restored topic stayed read-only, and its writers were told to promote a mirror that no longer existed.
+#[test]
+fn a_copy_that_is_restored_after_its_mirror_was_deleted_is_writable() {
+    let mut source = source();
+    let target = mirror_of(&source);
+    source.kill(1);
+    super::run_all(
+        &target,
+        &["mirror delete m --delete-topics --yes", "topic restore t"],
+    );
+    target.run("produce t", "c\n");
+    assert_eq!(read(&target), "a\nb\nc\n");
+}
+
+/// Nothing compared the users, so one whom the source had deleted could log in again after a switch.
+#[test]
+fn a_promotion_names_the_users_that_differ() {
+    let source = source();
+    let target = super::node(&[]);
+    for lab in [&source, &target] {
+        for user in ["leaver", "renewed", "steady"] {
+            lab.run(&format!("user create {user}"), "first-password\n");
+        }
+    }
+    target.run(&create(&source, ""), "");
+    super::verified(&target);
+    source.run("user delete leaver --yes", "");
+    source.run("user create joiner", "first-password\n");
+    source.run("user passwd renewed", "second-password\n");
+    let promoted = target.try_run("mirror promote m --yes", "");
+    let said = promoted.stdout() + &promoted.stderr();
+    assert_eq!(promoted.code(), 0, "{said}");
+    super::assert_has(&said, &["leaver", "joiner", "renewed"]);
+    assert!(!said.contains("steady"), "{said}");
+}
