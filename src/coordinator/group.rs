@@ -12,6 +12,7 @@ pub mod groups;
 pub(crate) mod kept;
 pub mod names;
 pub mod offsets;
+pub mod readers;
 pub mod record;
 pub mod request;
 pub mod shard;

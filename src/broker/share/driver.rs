@@ -28,6 +28,8 @@ use crate::partitions;
 const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_STEPS: u32 = 25;
 
+const RESTORE_POLL: Duration = Duration::from_millis(100);
+
 /// For this long after a save, changes that no request waits for do not start a save of their own.
 const LINGER: Duration = Duration::from_millis(10);
 
@@ -62,6 +64,10 @@ impl Driver {
     async fn run(mut self) {
         let (cx, lender) = (self.cx.clone(), self.lender.clone());
         let _watching = lender.replica.watch(lender.clone());
+        if !self.await_restore().await {
+            self.refusal = Some(ErrorCode::NotLeaderOrFollower.into());
+            return;
+        }
         let epoch = loop {
             self.refusal = Some(match self.load().await {
                 Ok(epoch) => break epoch,
@@ -88,6 +94,21 @@ impl Driver {
             () = self.serve(epoch, &dying) => {}
             () = dead_letters::write_all(&cx, &lender, &dying) => {}
         }
+    }
+
+    /// Waits while the topic is being restored from a backup, because a load would cut the progress off at the end of the incomplete
+    /// log. Returns false if the lender is no longer needed.
+    async fn await_restore(&self) -> bool {
+        let broker = &self.cx.broker;
+        let topic = self.lender.replica.key().topic;
+        while broker.metadata.load().is_restoring(topic) {
+            let is_leader = self.leader_epoch().is_some();
+            if !is_leader || broker.purgatory.is_closed() || self.lender.retire(false) {
+                return false;
+            }
+            tokio::time::sleep(RESTORE_POLL).await;
+        }
+        true
     }
 
     async fn load(&mut self) -> Result<LeaderEpoch, ErrorCode> {

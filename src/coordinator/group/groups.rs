@@ -4,6 +4,8 @@
 //!   tombstone when it has neither members nor offsets.
 //! - What is replayed is what was written: a group after a move is the group before it, with fresh sessions.
 
+mod restored;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -405,6 +407,11 @@ impl Groups {
                 let answer = self.store_share(cx.image, store, &mut fx);
                 fx.answer(ask, Response::StoreShare(answer));
                 id
+            }
+            Request::RestorePositions(restore) => {
+                let answer = self.restore_positions(cx, &restore, &mut fx);
+                fx.answer(ask, Response::RestorePositions(answer));
+                restore.group
             }
             Request::List(filter) => {
                 fx.answer(ask, Response::List(Ok(self.list(&filter))));
@@ -858,16 +865,17 @@ impl Groups {
         image: &MetadataImage,
         fetch: &FetchOffsets,
     ) -> Result<FetchedOffsets, GroupError> {
-        let Some(group) = self.all.get(&fetch.group) else {
-            let offsets = Offsets::default().fetch(image, fetch.of.as_deref(), false);
-            return Ok(FetchedOffsets { offsets });
-        };
-        if let (Some(by), Kind::Consumer(consumer)) = (&fetch.by, &group.kind) {
+        let group = self.all.get(&fetch.group);
+        if let (Some(by), Some(Kind::Consumer(consumer))) = (&fetch.by, group.map(|it| &it.kind)) {
             consumer.check_fetch(by)?;
         }
-        let offsets = group
-            .offsets
-            .fetch(image, fetch.of.as_deref(), fetch.require_stable);
+        let none = Offsets::default();
+        let known = group.map_or(&none, |it| &it.offsets);
+        let mut offsets = known.fetch(image, fetch.of.as_deref(), fetch.require_stable);
+        // Only tools ask for all offsets.
+        if fetch.of.is_some() {
+            restored::hold_awaited(image, &mut offsets, fetch.require_stable)?;
+        }
         Ok(FetchedOffsets { offsets })
     }
 

@@ -56,6 +56,11 @@ impl Offsets {
         !self.on_the_way.is_empty()
     }
 
+    /// Whether something is on its way for a partition of this topic.
+    pub(super) fn is_on_the_way_in(&self, topic: &str) -> bool {
+        self.on_the_way.keys().any(|of| &*of.topic == topic)
+    }
+
     /// A record was written.
     pub(super) fn wrote(&mut self, of: &TopicPartition, written: Written) {
         let records = self.on_the_way.entry(of.clone()).or_default();
@@ -229,7 +234,7 @@ impl Offsets {
     }
 
     /// The committed offset of the topic that has the name now. The answer does not wait for a [`Self::relocation`].
-    fn shown(&self, image: &MetadataImage, of: &TopicPartition) -> Option<&OffsetValue> {
+    pub(super) fn shown(&self, image: &MetadataImage, of: &TopicPartition) -> Option<&OffsetValue> {
         let is_here = |value: &&OffsetValue| {
             let deleted = value.topic.and_then(|id| image.deletions().find(id));
             deleted.is_none_or(|it| kept::home(image, it.id).as_ref() == Some(&of.topic))
@@ -262,7 +267,7 @@ impl Offsets {
         keys.filter_map(move |of| self.shown(image, &of).map(|value| (of, value)))
     }
 
-    fn find(&self, of: &TopicPartition) -> Option<&OffsetValue> {
+    pub(super) fn find(&self, of: &TopicPartition) -> Option<&OffsetValue> {
         self.committed.get(&of.topic)?.get(&of.partition)
     }
 

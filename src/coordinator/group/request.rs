@@ -12,6 +12,7 @@ use ottla_storage::{ProducerEpoch, ProducerId};
 
 use super::error::GroupError;
 use super::names::{GroupId, InstanceId, MemberId};
+use super::readers::RestorePositions;
 use super::share::{
     AlterShareOffsets, DeleteShareOffsets, DescribeShare, FetchShareOffsets, ShareDescribed,
     ShareHeartbeat, ShareOffsets, StoreShare,
@@ -71,6 +72,8 @@ pub enum Request {
     DeleteShareOffsets(DeleteShareOffsets),
     /// A leader loads or saves a share group's progress.
     StoreShare(StoreShare),
+    /// Gives a group its positions in a topic that comes back from a backup.
+    RestorePositions(RestorePositions),
 }
 
 /// The answer to the request of the same name.
@@ -116,6 +119,8 @@ pub enum Response {
     DeleteShareOffsets(Result<BTreeSet<TopicId>, GroupError>),
     /// To [`Request::StoreShare`].
     StoreShare(Result<Stored, GroupError>),
+    /// To [`Request::RestorePositions`].
+    RestorePositions(Result<Vec<PartitionIndex>, GroupError>),
 }
 
 macro_rules! refusals {
@@ -162,7 +167,8 @@ refusals!(
     FetchShareOffsets,
     AlterShareOffsets,
     DeleteShareOffsets,
-    StoreShare
+    StoreShare,
+    RestorePositions
 );
 
 /// A protocol that a member can speak (an assignor, for consumers), and what it says about itself in it.
@@ -596,6 +602,7 @@ impl Request {
             | Self::AlterShareOffsets(_)
             | Self::DeleteShareOffsets(_)
             | Self::StoreShare(_)
+            | Self::RestorePositions(_)
             | Self::DeleteGroup(_) => true,
             Self::Heartbeat(_)
             | Self::FetchOffsets(_)
@@ -620,6 +627,7 @@ impl Request {
             Self::ShareHeartbeat(heartbeat) => heartbeat.bytes(),
             Self::AlterShareOffsets(alter) => alter.bytes(),
             Self::StoreShare(store) => store.state.bytes(),
+            Self::RestorePositions(restore) => restore.bytes(),
             Self::CommitOffsets(commit) => {
                 let all = commit.offsets.iter();
                 all.map(|new| of(&commit.group, &new.of) + new.metadata.len())
@@ -755,4 +763,5 @@ questions! {
     AlterShareOffsets: AlterShareOffsets(|it| it) -> ();
     DeleteShareOffsets: DeleteShareOffsets(|it| it) -> BTreeSet<TopicId>;
     StoreShare: StoreShare(|it| it) -> Stored;
+    RestorePositions: RestorePositions(|it| it) -> Vec<PartitionIndex>;
 }

@@ -8,7 +8,7 @@ use super::MetadataImage;
 use super::cow_map::CowMap;
 use super::digest::Digest;
 use crate::epochs::Era;
-use crate::mirror::{MirroredTopic, NO_MIRROR};
+use crate::mirror::{MirroredTopic, NO_MIRROR, Phase};
 use crate::record::Record;
 use crate::remote::{BACKUP_EXCLUDE, BackupRef, RemoteLog, RemoteStore, StoreHistory, TIERING};
 use crate::{PartitionIndex, TopicId};
@@ -59,6 +59,17 @@ impl MetadataImage {
             .topics_of(NO_MIRROR)
             .filter(|(_, it)| it.is_read_only());
         unfinished.filter_map(|(id, state)| Some((self.topics().by_id(id)?, state)))
+    }
+
+    /// Whether the topic is among the [`Self::restoring_topics`].
+    pub fn is_restoring(&self, topic: TopicId) -> bool {
+        self.mirrors().writer_of(topic) == Some(NO_MIRROR)
+    }
+
+    /// Whether the topic's restore has yet to store the positions of the groups. Until then the topic stays empty.
+    pub fn awaits_positions(&self, topic: TopicId) -> bool {
+        let state = self.mirrors().topic(topic);
+        state.is_some_and(|it| it.mirror == NO_MIRROR && matches!(it.phase, Phase::Frozen(_)))
     }
 
     /// Whether the quorum was recovered, and no leader has compared the partition's remote log with the store since then.

@@ -17,6 +17,7 @@ use crate::group::request::{
 mod conversion;
 mod kept;
 mod read_only;
+mod restored;
 mod share;
 mod transactions;
 

@@ -38,7 +38,7 @@ impl ShareGroup {
     }
 
     /// The state of a partition, if the group uses its topic. A partition that was added later starts at its first record.
-    fn stored(&self, of: SharePartition) -> Option<Stored> {
+    pub(in crate::group) fn stored(&self, of: SharePartition) -> Option<Stored> {
         let is_added = of.1.get() >= *self.value.topics.get(&of.0)?;
         let initial = || Stored {
             progress: is_added.then(|| Progress::at(0)),
@@ -167,6 +167,26 @@ impl ShareGroup {
         }
         self.write_value(fx);
         Ok(())
+    }
+
+    /// Stores the progress from a backup, or returns the start offset that the group has instead. Members do not matter, because no
+    /// leader loads the progress in a topic that is being restored.
+    pub(in crate::group) fn restore(
+        &mut self,
+        image: &MetadataImage,
+        of: SharePartition,
+        progress: &Progress,
+        fx: &mut Effects,
+    ) -> Option<i64> {
+        let written = self.written(of).unwrap_or_default();
+        if let Some(own) = &written.progress {
+            return Some(own.start);
+        }
+        if self.adopt(image, of.0) {
+            self.write_value(fx);
+        }
+        self.write_state(image, of, &written.reset(Some(progress.clone())), fx);
+        None
     }
 
     /// Deletes the progress in the topics that `is_doomed` selects, and returns them.

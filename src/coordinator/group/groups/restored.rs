@@ -1,0 +1,152 @@
+//! The groups' part in the restore of a topic from a backup (decision 0047).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicId, TopicImage};
+use ottla_storage::Offset;
+
+use super::{Group, Groups, Kind, write_all};
+use crate::group::effects::{Cx, Effects};
+use crate::group::error::GroupError;
+use crate::group::names::GroupId;
+use crate::group::readers::{Position, Positions, RestorePositions};
+use crate::group::record::{Fact, OffsetValue};
+use crate::group::request::{FetchedOffset, TopicPartition};
+
+impl Group {
+    fn position(
+        &self,
+        topic: TopicId,
+        names: &[Arc<str>],
+        index: PartitionIndex,
+    ) -> Option<Position> {
+        if let Kind::Share(share) = &self.kind {
+            return share.stored((topic, index))?.progress.map(Position::Shared);
+        }
+        let mut values = names.iter().filter_map(|name| {
+            self.offsets.find(&TopicPartition {
+                topic: name.clone(),
+                partition: index.get(),
+            })
+        });
+        // An earlier topic of the same name may have left its offset.
+        let value = values.find(|it| it.topic.is_none_or(|id| id == topic))?;
+        let offset = Offset::from_wire(value.offset)?;
+        Some(Position::Committed(offset, value.metadata.clone()))
+    }
+}
+
+impl Groups {
+    /// The groups that have a position in the topic, whose offsets may be stored under any of the `names`.
+    pub(in crate::group) fn positions_in(
+        &self,
+        topic: TopicId,
+        names: &[Arc<str>],
+        partition_count: usize,
+    ) -> BTreeMap<GroupId, Positions> {
+        let mut all = BTreeMap::<GroupId, Positions>::new();
+        for (id, group) in &self.all {
+            for index in (0..partition_count).filter_map(PartitionIndex::from_position) {
+                if let Some(position) = group.position(topic, names, index) {
+                    all.entry(id.clone()).or_default().insert(index, position);
+                }
+            }
+        }
+        all
+    }
+
+    pub(super) fn restore_positions(
+        &mut self,
+        cx: &Cx<'_>,
+        restore: &RestorePositions,
+        fx: &mut Effects,
+    ) -> Result<Vec<PartitionIndex>, GroupError> {
+        // This broker's metadata may be behind.
+        let topic = cx.image.topics().by_id(restore.topic);
+        let topic = topic.ok_or(GroupError::NotAvailable)?;
+        // The caller releases the readers after this answer, so the answer must not rest on a commit that may still be lost.
+        if self.is_committing_in(&restore.group, topic.name()) {
+            return Err(GroupError::NotAvailable);
+        }
+        let mut kept = Vec::new();
+        for (&index, position) in &restore.positions {
+            let own = match position {
+                Position::Committed(offset, metadata) => {
+                    let value = OffsetValue {
+                        offset: offset.get(),
+                        // Consumers would compare an epoch with a log that is still incomplete.
+                        leader_epoch: -1,
+                        metadata: metadata.clone(),
+                        committed_at: cx.wall,
+                        expires_at: None,
+                        topic: Some(topic.id()),
+                    };
+                    self.restore_offset(cx.image, &restore.group, topic, index, value, fx)?
+                }
+                Position::Shared(progress) => {
+                    let share = self.share(&restore.group, true)?;
+                    share.restore(cx.image, (topic.id(), index), progress, fx)
+                }
+            };
+            if own.is_some_and(|it| it != position.offset()) {
+                kept.push(index);
+            }
+        }
+        Ok(kept)
+    }
+
+    fn is_committing_in(&self, id: &GroupId, topic: &str) -> bool {
+        let group = self.all.get(id);
+        group.is_some_and(|it| it.offsets.is_on_the_way_in(topic))
+    }
+
+    /// Stores the value, or returns the offset that the group has instead.
+    fn restore_offset(
+        &mut self,
+        image: &MetadataImage,
+        id: &GroupId,
+        topic: &TopicImage,
+        index: PartitionIndex,
+        value: OffsetValue,
+        fx: &mut Effects,
+    ) -> Result<Option<i64>, GroupError> {
+        let group = self.all.entry(id.clone()).or_insert_with(|| Group::new(id));
+        if matches!(group.kind, Kind::Share(_)) {
+            return Err(GroupError::NotOfKind("consumer"));
+        }
+        let of = TopicPartition {
+            topic: topic.name().clone(),
+            partition: index.get(),
+        };
+        if let Some(own) = group.offsets.shown(image, &of) {
+            return Ok(Some(own.offset));
+        }
+        write_all(id, vec![Fact::Offset(of, Some(value))], fx);
+        Ok(None)
+    }
+}
+
+/// Makes a consumer ask again while a restore may still bring its offset, or the records up to that offset. Otherwise it would find
+/// no offset or one beyond the log, and apply `auto.offset.reset`.
+pub(super) fn hold_awaited(
+    image: &MetadataImage,
+    offsets: &mut [FetchedOffset],
+    require_stable: bool,
+) -> Result<(), GroupError> {
+    for offset in offsets {
+        let Some(topic) = image.topics().by_name(&offset.of.topic) else {
+            continue;
+        };
+        let awaits_records = offset.committed.is_some() && image.is_restoring(topic.id());
+        if !awaits_records && !image.awaits_positions(topic.id()) {
+            continue;
+        }
+        // Only a client that asks for stable offsets knows the error for a single partition.
+        if !require_stable {
+            return Err(GroupError::LoadInProgress);
+        }
+        offset.is_unstable = true;
+    }
+    Ok(())
+}

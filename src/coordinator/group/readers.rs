@@ -1,0 +1,127 @@
+//! The positions of groups in one topic: how they are read from a backup, and how a restored topic gets them (decision 0047).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_storage::Offset;
+use ottla_storage::batch::BatchView;
+
+use super::groups::Groups;
+use super::kept;
+use super::names::GroupId;
+use super::record::{Fact, Record};
+use super::request::RECORD_BYTES;
+use super::share::ShareFact;
+use crate::batch::{self, UnreadableError};
+use crate::share::Progress;
+
+/// Where a group continues in a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Position {
+    /// A consumer group's offset, with the metadata of its commit.
+    Committed(Offset, Arc<str>),
+    /// A share group's progress.
+    Shared(Progress),
+}
+
+/// One group's positions in a topic. They are all of the same kind.
+pub type Positions = BTreeMap<PartitionIndex, Position>;
+
+/// Stores each position unless the group has one in that partition, even if the group has members. It creates the group if
+/// necessary. The answer lists the partitions in which the group keeps another position.
+#[derive(Clone, Debug)]
+pub struct RestorePositions {
+    pub group: GroupId,
+    pub topic: TopicId,
+    pub positions: Positions,
+}
+
+impl Position {
+    /// The first offset that the group has not finished.
+    pub fn offset(&self) -> i64 {
+        match self {
+            Self::Committed(offset, _) => offset.get(),
+            Self::Shared(progress) => progress.start,
+        }
+    }
+}
+
+impl RestorePositions {
+    pub(super) fn bytes(&self) -> usize {
+        let own_bytes = |position: &Position| match position {
+            Position::Committed(_, metadata) => metadata.len(),
+            Position::Shared(progress) => 10 * progress.spans.len(),
+        };
+        let key_bytes = RECORD_BYTES + self.group.as_str().len();
+        let all = self.positions.values();
+        all.map(|it| key_bytes + own_bytes(it)).sum()
+    }
+}
+
+/// Replays one partition of `__consumer_offsets` as its coordinator would, but keeps only the facts about one topic.
+#[derive(Debug)]
+pub struct Readers {
+    topic: TopicId,
+    /// The names under which its offsets may be stored. The second one remains for a moment after an undeletion.
+    names: [Arc<str>; 2],
+    groups: Groups,
+}
+
+impl Readers {
+    /// `name` is the topic's name at the end of the log.
+    pub fn of(topic: TopicId, name: &str) -> Self {
+        Self {
+            topic,
+            names: [name.into(), kept::name(topic)],
+            groups: Groups::default(),
+        }
+    }
+
+    /// Applies the next batch of the log.
+    ///
+    /// # Errors
+    /// No coordinator has written the batch.
+    pub fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
+        let attributes = batch.header().attributes();
+        let producer = batch.header().producer_id();
+        let transaction = producer.filter(|_| attributes.is_transactional());
+        if attributes.is_control() {
+            if let Some((producer, marker)) = producer.zip(batch::marker(batch)?) {
+                self.groups.end_transaction(producer, marker.is_commit);
+            }
+            return Ok(());
+        }
+        batch::replay(batch, &mut |record| {
+            let Some(record) = self.relevant(record) else {
+                return;
+            };
+            match transaction {
+                Some(producer) => self.groups.add_pending(producer, record),
+                None => self.groups.replay(record),
+            }
+        })
+    }
+
+    /// The positions so far. Those of open transactions do not count.
+    pub fn positions(&self, partition_count: usize) -> BTreeMap<GroupId, Positions> {
+        self.groups
+            .positions_in(self.topic, &self.names, partition_count)
+    }
+
+    fn relevant(&self, mut record: Record) -> Option<Record> {
+        let is_relevant = match &mut record.fact {
+            Fact::Offset(of, _) => self.names.contains(&of.topic),
+            Fact::Share(ShareFact::Partition(of, _) | ShareFact::Supplement(of, _)) => {
+                of.0 == self.topic
+            }
+            // A share group that does not use the topic counts as deleted.
+            Fact::Share(ShareFact::Group(value)) => {
+                value.take_if(|it| !it.topics.contains_key(&self.topic));
+                true
+            }
+            _ => false,
+        };
+        is_relevant.then_some(record)
+    }
+}

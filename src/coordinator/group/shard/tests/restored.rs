@@ -1,0 +1,164 @@
+//! The positions that a topic brings from a backup.
+
+use ottla_metadata::mirror::{MirroredTopic, NO_MIRROR, Phase, Promotion};
+use ottla_metadata::record::Record as Metadata;
+use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_storage::batch::BatchView;
+
+use super::share::{beat, call};
+use super::*;
+use crate::group::readers::{Position, Readers, RestorePositions};
+use crate::group::share::StoreShare;
+use crate::share::{Claim, Fate, Progress, Span, Stored};
+
+const ID: [u8; 16] = [1; 16];
+
+fn topic() -> TopicId {
+    TopicId::from_wire(ID).unwrap()
+}
+
+fn first() -> PartitionIndex {
+    PartitionIndex::default()
+}
+
+/// A world in which the topic "t" is being restored.
+fn restoring(phase: Phase) -> World {
+    let state = MirroredTopic {
+        mirror: NO_MIRROR.to_owned(),
+        source_id: [2; 16],
+        phase,
+        complete_at: 0,
+        stops: Vec::new(),
+        reversal: None,
+    };
+    let name = "t".to_owned();
+    let records = [
+        Metadata::Topic { id: ID, name },
+        Metadata::of_mirrored_topic(topic(), &state),
+    ];
+    let mut world = World::new();
+    world.image.apply_records(&records).unwrap();
+    world
+}
+
+fn committed(offset: u32) -> Position {
+    Position::Committed(offset.into(), "".into())
+}
+
+/// The job at offset 3 is open, and the two after it are finished.
+fn shared() -> Position {
+    let span = |end, fate| Span {
+        end,
+        fate,
+        failures: 0,
+    };
+    Position::Shared(Progress {
+        spans: vec![span(4, Fate::Open), span(6, Fate::Finished)],
+        ..Progress::at(3)
+    })
+}
+
+fn restore(position: Position) -> RestorePositions {
+    RestorePositions {
+        group: "g".into(),
+        topic: topic(),
+        positions: [(first(), position)].into(),
+    }
+}
+
+/// The position of "g" in the first partition of a topic named "t", according to the log.
+fn logged(world: &World, id: TopicId) -> Option<Position> {
+    let bytes = crate::batch::encode(&world.log, WallMillis::ZERO).unwrap();
+    let mut readers = Readers::of(id, "t");
+    readers.replay(&BatchView::parse(&bytes).unwrap()).unwrap();
+    readers.positions(1).remove("g")?.remove(&first())
+}
+
+#[test]
+fn a_group_gets_a_position_only_where_it_has_none() {
+    let world = &mut restoring(Phase::Frozen(0));
+    assert_eq!(call(world, restore(committed(60))), Ok(Vec::new()));
+    assert_eq!(call(world, restore(committed(60))), Ok(Vec::new()));
+    assert_eq!(call(world, restore(committed(7))), Ok(vec![first()]));
+    assert_eq!(
+        call(world, restore(shared())),
+        Err(GroupError::NotOfKind("share"))
+    );
+    world.move_on();
+    assert_eq!(call(world, restore(committed(7))), Ok(vec![first()]));
+    assert_eq!(logged(world, topic()), Some(committed(60)));
+    assert_eq!(logged(world, TopicId::from_wire([9; 16]).unwrap()), None);
+}
+
+#[test]
+fn a_running_queue_gets_its_finished_jobs_once() {
+    let world = &mut restoring(Phase::Frozen(0));
+    beat(world, "a", 0).unwrap();
+    assert_eq!(call(world, restore(shared())), Ok(Vec::new()));
+    let other = Position::Shared(Progress::at(0));
+    assert_eq!(call(world, restore(other)), Ok(vec![first()]));
+    assert_eq!(
+        call(world, restore(committed(0))),
+        Err(GroupError::NotOfKind("consumer"))
+    );
+    assert_eq!(logged(world, topic()), Some(shared()));
+    world.move_on();
+    let claim = Claim {
+        serial: 1,
+        ..Claim::default()
+    };
+    let load = StoreShare {
+        group: "g".into(),
+        of: (topic(), first()),
+        state: Stored::load(claim),
+    };
+    let loaded = call(world, load).unwrap().progress;
+    assert_eq!(loaded.map(Position::Shared), Some(shared()));
+}
+
+#[test]
+fn a_repeated_restore_is_not_confirmed_before_the_first_is_committed() {
+    let world = &mut restoring(Phase::Frozen(0));
+    world.ask(Request::RestorePositions(restore(committed(60))));
+    assert_eq!(
+        call(world, restore(committed(60))),
+        Err(GroupError::NotAvailable)
+    );
+}
+
+#[test]
+fn a_consumer_waits_for_its_position_and_for_the_records() {
+    let promoted = Phase::Promoted(Promotion {
+        at_ms: 0,
+        forced: false,
+        end_offsets: vec![100],
+        first_epoch: 0,
+        first_producer_id: 0,
+        aborted: Vec::new(),
+    });
+    for (phase, has_position, is_held) in [
+        (Phase::Frozen(0), false, true),
+        (Phase::Frozen(0), true, true),
+        (Phase::Following, false, false),
+        (Phase::Following, true, true),
+        (promoted, true, false),
+    ] {
+        let world = &mut restoring(phase);
+        if has_position {
+            call(world, restore(committed(60))).unwrap();
+        }
+        let mut ask = |of, require_stable| {
+            let fetch = FetchOffsets {
+                group: "g".into(),
+                by: None,
+                of,
+                require_stable,
+            };
+            call(world, fetch).map(|it| it.offsets.iter().any(|one| one.is_unstable))
+        };
+        assert_eq!(ask(Some(vec![of()]), true), Ok(is_held));
+        let refusal = is_held.then_some(GroupError::LoadInProgress);
+        assert_eq!(ask(Some(vec![of()]), false).err(), refusal);
+        assert_eq!(ask(None, true), Ok(false));
+    }
+}
