@@ -52,6 +52,8 @@ struct Assessed {
     #[serde(flatten)]
     status: BackupStatus,
     age_ms: Option<u64>,
+    /// The ids of the backups that need a lost object.
+    damaged: Vec<i64>,
     checking: bool,
     healthy: bool,
     problems: Vec<String>,
@@ -91,7 +93,9 @@ async fn now(options: Options) -> Result<()> {
 async fn status(reporting: Reporting) -> Result<()> {
     let all = calls::checked_status(&mut reporting.connect.client()?).await?;
     let problems = [problems::of_backups(&all), problems::failures(&all)].concat();
+    let damaged = all.stored_backups.iter().filter(|it| it.damage.is_some());
     let report = Assessed {
+        damaged: damaged.map(|it| it.moment_ms).collect(),
         notes: problems::notes(&all),
         url: all.url,
         checking: all.checking,
@@ -140,6 +144,9 @@ impl Report for Assessed {
                 let (moment, age) = (rfc3339(id), span(age_ms(id)));
                 writeln!(out, "{label}    {moment} ({age} ago), {size}, id {id}")?;
             }
+        }
+        if !self.damaged.is_empty() {
+            writeln!(out, "damaged   {}", listed(self.damaged.iter().rev()))?;
         }
         if let Some(at) = status.verified_at_ms {
             writeln!(out, "last read {} ago, by a verification", span(age_ms(at)))?;

@@ -94,6 +94,8 @@ pub struct StoredBackup {
     pub pinned: bool,
     /// The size of its records, if the metadata record it.
     pub bytes: Option<u64>,
+    /// The first lost object that it needs, in a sentence. It is not known while [`RemoteStatus::checking`] is true.
+    pub damage: Option<String>,
 }
 
 /// Offsets of one partition that a sweep deletes from the store.

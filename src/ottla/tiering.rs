@@ -10,6 +10,7 @@ mod agreement;
 mod backup;
 mod connection;
 mod cut;
+mod damage;
 mod downloads;
 mod identity;
 mod judge;

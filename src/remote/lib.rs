@@ -18,6 +18,7 @@ mod buffers;
 pub mod catalog;
 mod cloud;
 pub mod copy;
+pub mod damage;
 mod frame;
 pub mod manifest;
 mod mend;

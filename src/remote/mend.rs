@@ -12,7 +12,23 @@ use crate::plan::Survey;
 use crate::upload::Source;
 use crate::{Bucket, Error, Result};
 
+/// The sizes of the objects that the store lists in a directory, by their nonces.
+pub(crate) type Sizes = BTreeMap<u64, u64>;
+
 impl Bucket {
+    pub(crate) async fn sizes(&self, directory: Directory) -> Result<Sizes> {
+        self.store
+            .list(&directory.to_string())
+            .try_filter_map(async |it| Ok(Name::parse(&it.name).map(|name| (name.nonce, it.size))))
+            .try_collect()
+            .await
+    }
+
+    /// Whether a listing should have the object, and does not have it with the right size.
+    pub(crate) fn lacks(&self, sizes: &Sizes, object: &ObjectRef) -> bool {
+        sizes.get(&object.nonce) != Some(&object.size) && !self.is_inherited(object.generation)
+    }
+
     /// The objects of a log that the store does not list, or whose nonces are among the `damaged` ones, each with the offsets that
     /// depend on it.
     pub async fn losses(
@@ -24,14 +40,8 @@ impl Bucket {
         let Some(object) = log.manifest else {
             return Ok(Vec::new());
         };
-        let listing = self.store.list(&directory.to_string());
-        let sizes = listing
-            .try_filter_map(async |it| Ok(Name::parse(&it.name).map(|name| (name.nonce, it.size))));
-        let sizes: BTreeMap<u64, u64> = sizes.try_collect().await?;
-        let is_lost = |it: &ObjectRef| {
-            damaged.contains(&it.nonce)
-                || (sizes.get(&it.nonce) != Some(&it.size) && !self.is_inherited(it.generation))
-        };
+        let sizes = self.sizes(directory).await?;
+        let is_lost = |it: &ObjectRef| damaged.contains(&it.nonce) || self.lacks(&sizes, it);
         let loss = |kind, it: &Span| {
             (
                 directory.name(kind, &it.object),

@@ -35,6 +35,8 @@ pub(crate) struct Pin {
 #[derive(Serialize)]
 struct Listed {
     backups: Vec<StoredBackup>,
+    /// Whether the cluster has yet to look for lost objects.
+    checking: bool,
 }
 
 pub(super) async fn list(reporting: Reporting) -> Result<()> {
@@ -52,6 +54,7 @@ pub(super) async fn list(reporting: Reporting) -> Result<()> {
     print(
         &Listed {
             backups: status.stored_backups,
+            checking: status.checking,
         },
         reporting.format(),
     )?;
@@ -102,11 +105,14 @@ impl Report for Listed {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut table = Table::new(&["BACKUP", "MOMENT", "AGE", "SIZE", "KIND", "PINNED"]);
         for one in &self.backups {
-            let (id, kind, pinned) = (
-                one.moment_ms,
-                if one.partial { "partial" } else { "complete" },
-                if one.pinned { "yes" } else { "no" },
-            );
+            let id = one.moment_ms;
+            let kind = match (&one.damage, one.partial) {
+                (Some(_), _) => "damaged",
+                (None, true) => "partial",
+                (None, false) if self.checking => "unchecked",
+                (None, false) => "complete",
+            };
+            let pinned = if one.pinned { "yes" } else { "no" };
             table.row([
                 &id,
                 &rfc3339(id),
@@ -116,7 +122,14 @@ impl Report for Listed {
                 &pinned,
             ]);
         }
-        table.write(out)
+        table.write(out)?;
+        if self.backups.iter().any(|it| it.damage.is_some()) {
+            writeln!(
+                out,
+                "note: a damaged backup needs a lost object; `ottla backup list TOPIC` shows whether it still has a topic"
+            )?;
+        }
+        Ok(())
     }
 }
 

@@ -115,6 +115,16 @@ pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
             span(age)
         ));
     }
+    let stored = status
+        .stored_backups
+        .iter()
+        .find(|it| it.moment_ms == newest.moment_ms);
+    if let Some(damage) = stored.and_then(|it| it.damage.as_ref()) {
+        found.push(format!(
+            "the newest backup, {}, is damaged, because {damage}; {advice}",
+            newest.moment_ms
+        ));
+    }
     found.extend(newest.lacks_secrets.then(|| LACKS_SECRETS.to_owned()));
     found
 }

@@ -21,7 +21,7 @@ use super::judge::schedule::Schedule;
 use super::judge::sweep::Kind;
 use super::problems::Subject;
 use super::steps::Step;
-use super::{Agent, backup, local, prefix, restore, sweeps, verification};
+use super::{Agent, backup, damage, local, prefix, restore, sweeps, verification};
 use crate::clock;
 use crate::controller::command::RemoteError;
 use crate::duty::broker_in_charge;
@@ -92,6 +92,7 @@ impl Scheduler {
             status.stored_backups.sort_by_key(|it| it.moment_ms);
             for backup in &mut status.stored_backups {
                 backup.pinned = findings.pins.contains(&backup.moment_ms);
+                backup.damage = findings.damaged.get(&backup.moment_ms).cloned();
             }
         }
         for own in &mut status.brokers {
@@ -465,22 +466,23 @@ async fn act(agent: &Agent, action: Action) -> Result<Receipt> {
 async fn pin(agent: &Agent, id: i64, is_pinned: bool) -> Result<Receipt> {
     let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
     agent.confirm_without_upload(&connection).await?;
-    if !catalog::entries(&connection.bucket, &agent.image())
-        .await?
-        .iter()
-        .any(|it| it.id == id)
-    {
+    let entries = catalog::entries(&connection.bucket, &agent.image()).await?;
+    let Some(entry) = entries.iter().find(|it| it.id == id) else {
         return Err(local(format!(
             "there is no backup {id}: see `ottla backup list`"
         )));
-    }
+    };
     catalog::set_pin(&connection.bucket, id, is_pinned).await?;
     if let Some(findings) = &mut *agent.scheduler.findings.borrow_mut() {
         findings.pins.remove(&id);
         findings.pins.extend(is_pinned.then_some(id));
     }
+    let mut warnings = Vec::new();
+    if is_pinned {
+        warnings.extend(damage::before_pin(agent, &connection.bucket, entry).await);
+    }
     Ok(Receipt {
         backup: Some(id),
-        warnings: Vec::new(),
+        warnings,
     })
 }

@@ -2,7 +2,7 @@
 //!
 //! The findings are not stored. A broker that takes charge finds them again with a dry run, before it makes a backup.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::remote::{BackupInfo, DeletedOffsets, StoredBackup, SweepReport};
 use ottla_platform::collect::CollectTree as _;
@@ -16,7 +16,7 @@ use super::judge::sweep::{Kind, Verdict};
 use super::losses::{self, key_of};
 use super::problems::Subject;
 use super::steps::{Step, parsed};
-use super::{Agent, status};
+use super::{Agent, damage, status};
 use crate::clock;
 use crate::config::{agreement, broker_keys};
 use crate::metadata::remote::{RemoteChange, RemoteStore};
@@ -35,6 +35,8 @@ pub(super) struct Findings {
     pub(super) broken: Vec<([u8; 16], i32)>,
     /// The backups that the metadata do not record.
     pub(super) unrecorded: Vec<StoredBackup>,
+    /// The backups that need a lost object, each with the first reason.
+    pub(super) damaged: BTreeMap<i64, String>,
     pub(super) pins: BTreeSet<i64>,
     /// The newest backup, if it is partial.
     pub(super) partial: Option<BackupInfo>,
@@ -274,6 +276,7 @@ async fn findings(
                 ..StoredBackup::default()
             })
             .collect(),
+        damaged: damage::after_sweep(agent, bucket, swept).await?,
         pins: catalog::pins(bucket).await?,
         ..Findings::default()
     };

@@ -2,6 +2,8 @@
 //!
 //! A verification runs beside backups and sweeps. It passes its findings to a dry run of a sweep, which knows what is still needed.
 
+mod conclusion;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -14,8 +16,9 @@ use ottla_remote::{Error, Result, async_trait, catalog};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+use self::conclusion::{Facts, Failure};
 use super::losses::key_of;
-use super::{Agent, local, sweeps, transfers, unreadable};
+use super::{Agent, damage, local, sweeps, transfers, unreadable};
 use crate::clock;
 use crate::findings::FindingsFile;
 use crate::metadata::feature::Feature;
@@ -118,7 +121,8 @@ impl Inspector for Run<'_> {
 
 /// Verifies one backup or everything, as fast as the limits of downloads allow.
 pub(super) async fn at_once(agent: &Agent, only: Option<i64>) -> Result<VerifyReport> {
-    let (_turn, connection) = (agent.verifier.turn.lock().await, agent.connection()?);
+    let _turn = agent.verifier.turn.lock().await;
+    let connection = agent.connection()?;
     agent.confirm_without_upload(&connection).await?;
     let entries = catalog::entries(&connection.bucket, &agent.image()).await?;
     let backup = entries
@@ -128,37 +132,36 @@ pub(super) async fn at_once(agent: &Agent, only: Option<i64>) -> Result<VerifyRe
     if backup.is_none() && (only.is_some() || !agent.image().remote().is_in_use()) {
         return Err(local("there is no such backup: see `ottla backup list`"));
     }
-    let (run, generation) = (Run::new(agent, None), || {
-        agent.image().remote().store().map(|it| it.generation)
-    });
+    let run = Run::new(agent, None);
+    let generation = || agent.image().remote().store().map(|it| it.generation);
     let began_in = generation();
     let unreadable = run.read(only).await?;
     let swept = sweeps::look(agent).await?;
-    // A sweep may have deleted objects that expired while this was running.
-    let was_swept = generation() != began_in;
-    let backups = unreadable
-        .iter()
-        .filter(|(id, _)| swept.unreadable.contains_key(id) || only.is_some());
-    let mut problems: Vec<_> = backups
-        .map(|(id, error)| format!("backup {id} cannot be read: {error}"))
-        .collect();
-    for (Name { directory, .. }, error) in run.lost.take() {
-        if !was_swept
-            || only.is_some()
-            || swept.missing.contains_key(&directory)
-            || swept.skipped.contains_key(&directory)
-        {
-            problems.extend(
-                directory
-                    .partition()
-                    .map(|it| format!("{}: {error}", agent.name_of(key_of(it)))),
-            );
-        }
-    }
+    let unreadable_backups = unreadable.iter().map(|(id, error)| Failure {
+        message: format!("backup {id} cannot be read: {error}"),
+        is_confirmed: swept.unreadable.contains_key(id),
+    });
+    let lost_objects = run.lost.take().into_iter().filter_map(|(name, error)| {
+        let directory = name.directory;
+        Some(Failure {
+            message: format!("{}: {error}", agent.name_of(key_of(directory.partition()?))),
+            is_confirmed: swept.missing.contains_key(&directory)
+                || swept.skipped.contains_key(&directory),
+        })
+    });
+    let ids = entries.iter().map(|it| it.id);
+    let facts = Facts {
+        only,
+        was_swept: generation() != began_in,
+        unreadable_backups: unreadable_backups.collect(),
+        lost_objects: lost_objects.collect(),
+        store_problems: sweeps::problems(agent, &swept),
+        damaged_backups: ids
+            .filter(|id| damage::known(agent, *id).is_some())
+            .collect(),
+    };
+    let problems = facts.conclude();
     if only.is_none() {
-        if problems.is_empty() {
-            problems = sweeps::problems(agent, &swept);
-        }
         agent.verifier.ended_ms.set(Some(clock::wall().as_millis()));
     }
     if problems.is_empty() {

@@ -81,7 +81,7 @@ export interface Reports {
   "mirror status": { mirrors: [Mirror] };
   "remote status": {
     url: string | null; remote_bytes: number; restored_from: string | null; inherited_bytes: number; last_sweep: { finished_at_ms: number } | null; brokers: (Transfers & { notes: string[] })[]; problems: string[];
-    configured: boolean; down_brokers: number[]; checking: boolean; restoring: string[]; stored_backups: { partial: boolean; pinned: boolean }[];
+    configured: boolean; down_brokers: number[]; checking: boolean; restoring: string[]; stored_backups: { partial: boolean; pinned: boolean; damage: string | null }[];
     backup: { enabled: boolean; interval_ms: number; count: number; oldest: Backup | null; newest: Backup | null; excluded_topics: string[]; verified_at_ms: number | null };
   };
   "backup status": { problems: string[] };

@@ -58,12 +58,13 @@ export function storage(place) {
       "Last sweep": status.last_sweep ? ago(status.last_sweep.finished_at_ms) : "unknown",
     });
     list.set(status.brokers);
-    // Only the store knows which backups are pinned or partial.
+    // Only the store knows which backups are pinned, partial or damaged.
     const stored = status.checking ? null : status.stored_backups;
     backups.set({
       Schedule: backup.enabled ? `every ${duration(backup.interval_ms)}` : "none",
       Backups: count(backup.count), Newest: ago(backup.newest?.moment_ms), Size: bytes(backup.newest?.bytes), Oldest: time(backup.oldest?.moment_ms),
       Pinned: count(stored?.filter((one) => one.pinned).length), Partial: count(stored?.filter((one) => one.partial).length),
+      Damaged: count(stored?.filter((one) => one.damage).length),
       "Excluded topics": count(backup.excluded_topics.length), "Last verification": ago(backup.verified_at_ms ?? undefined),
     });
     fill(notes, listed([...status.down_brokers.map((id) => `broker ${id} is down, so its uploads and problems are not shown`), ...status.remarks,
