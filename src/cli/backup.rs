@@ -1,5 +1,6 @@
 //! `ottla backup`: backs the cluster up to its object store, and says how recent the backups are (docs/backup.md).
 
+mod contents;
 mod restore;
 mod stored;
 
@@ -22,15 +23,15 @@ pub(super) enum Command {
     Now(Options),
     /// Show the age of the newest backup (exit code 1 if it is missing, overdue or incomplete, or the store has a problem)
     Status(Reporting),
-    /// List the backups in the store
-    List(Reporting),
+    /// List the backups in the store, or what each of them has of one topic
+    List(stored::List),
     /// Read all backups and tiered records, and compare them with their checksums (exit code 1 if anything is lost)
     Verify(stored::Verify),
     /// Keep a backup beyond backup.retention.ms
     Pin(stored::Pin),
     /// Let a pinned backup expire again
     Unpin(stored::Pin),
-    /// Bring one topic back from a backup, with its offsets
+    /// Bring one topic back from a backup, with its offsets and the positions of its groups
     Restore(restore::Options),
 }
 
@@ -62,7 +63,7 @@ struct Assessed {
 
 pub(super) async fn run(command: Command) -> Result<()> {
     match command {
-        Command::List(reporting) => stored::list(reporting).await,
+        Command::List(options) => stored::list(options).await,
         Command::Verify(options) => stored::verify(options).await,
         Command::Pin(options) => stored::pin(options, true).await,
         Command::Unpin(options) => stored::pin(options, false).await,

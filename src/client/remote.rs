@@ -41,6 +41,11 @@ pub enum Action {
     Attach {
         prefix: Option<String>,
     },
+    /// Fills [`Receipt::contents`] with what one backup, or each of them, has under the name `topic`.
+    List {
+        topic: String,
+        backup: Option<i64>,
+    },
 }
 
 /// Identifies work that an operator has started. [`RemoteStatus::jobs`] shows its outcome.
@@ -71,6 +76,63 @@ pub struct Receipt {
     /// The id of the backup that it has used.
     pub backup: Option<i64>,
     pub warnings: Vec<String>,
+    /// The topic in the backups that were listed, oldest first, or in the one that a restore has chosen.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub contents: Vec<TopicInBackup>,
+    /// The groups that a restore has given their positions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restored_groups: Vec<String>,
+}
+
+/// What one backup has under a topic's name. Its lists may be shortened, but its counts cover everything.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicInBackup {
+    /// The backup's id.
+    pub moment_ms: i64,
+    /// The backup's prefix, if it is from before the cluster was restored.
+    pub prefix: Option<String>,
+    pub partial: bool,
+    /// `None` if the backup cannot be read.
+    pub topic_id: Option<String>,
+    pub partition_count: usize,
+    /// The offsets of all partitions together.
+    pub offset_count: u64,
+    pub partitions: Vec<PartitionInBackup>,
+    /// `None` if the groups were not read.
+    pub group_count: Option<usize>,
+    pub groups: Vec<GroupInBackup>,
+    /// Whether the store has all objects of the topic's records. `None` if that was not checked.
+    pub restorable: Option<bool>,
+    /// What the backup lacks of the topic's records and groups.
+    pub damage: Vec<String>,
+}
+
+/// The offsets of one partition in a backup. The end is exclusive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionInBackup {
+    pub partition: i32,
+    pub start_offset: i64,
+    pub end_offset: i64,
+}
+
+/// A group's positions in one topic of a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupInBackup {
+    pub group: String,
+    /// Whether it is a share group.
+    pub queue: bool,
+    /// The offsets that it has not finished.
+    pub lag: i64,
+    /// Empty if the answer has no room for them.
+    pub offsets: Vec<GroupOffset>,
+}
+
+/// The first offset of a partition that a group has not finished.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupOffset {
+    pub partition: i32,
+    pub offset: i64,
 }
 
 /// The outcome of a verification.

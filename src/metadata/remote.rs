@@ -241,6 +241,9 @@ pub enum RemoteChange {
         ends: Vec<(i32, i64)>,
         now_ms: i64,
     },
+    /// Lets the leaders fill such a topic, now that the groups have their positions in it. Only a topic that was created at feature
+    /// level 20 waits for this.
+    ThawRestore([u8; 16]),
 }
 
 impl RemoteChange {

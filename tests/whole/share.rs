@@ -3,6 +3,7 @@
 mod failures;
 pub(crate) mod member;
 mod redrive;
+mod restored;
 
 use std::io::Write as _;
 

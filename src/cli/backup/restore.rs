@@ -5,11 +5,16 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use ottla_client::remote::Action;
 use ottla_client::{ClientError, Topics};
+use ottla_telemetry::listing::listed;
 
-use crate::output::{optional, print};
+use super::contents::Contents;
+use crate::output::{OutputFormat, optional, print, printable};
 use crate::remote::{Done, calls, problems};
 use crate::waiting::Waiting;
-use crate::{Reporting, value};
+use crate::{Reporting, say, value};
+
+const OLDER_BROKER: &str = "warning: the broker that manages backups runs an older release, which does \
+    not check whether several topics have had this name, and restores no positions of groups";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -18,7 +23,8 @@ pub(crate) struct Options {
     /// The name of the new topic, which must not exist [default: the same name]
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
-    /// The id of the backup, as `ottla backup list` shows it [default: the newest one that has the topic]
+    /// The id of the backup, as `ottla backup list TOPIC` shows it; required if several topics have had
+    /// the name [default: the newest one that has the topic]
     #[arg(long, value_name = "ID")]
     backup: Option<i64>,
     /// Set retention.ms=-1 on the new topic, so that old records do not expire at once
@@ -32,10 +38,9 @@ pub(crate) struct Options {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (mut client, mut waiting) = (
-        options.reporting.connect.client()?,
-        Waiting::new(options.within),
-    );
+    let mut client = options.reporting.connect.client()?;
+    let mut waiting = Waiting::new(options.within);
+    let format = options.reporting.format();
     let name = options.name.unwrap_or_else(|| options.topic.clone());
     let action = Action::Restore {
         topic: options.topic,
@@ -44,6 +49,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
         keep_records: options.keep_records,
     };
     let receipt = calls::act(&mut client, &action, "restore", options.within).await?;
+    if receipt.contents.is_empty() {
+        say(OLDER_BROKER);
+    } else if matches!(format, OutputFormat::Table) {
+        let contents = Contents {
+            backups: &receipt.contents,
+            warnings: &receipt.warnings,
+        };
+        print(&contents, format)?;
+    }
     loop {
         let reason = match calls::status(&mut client).await {
             Ok(status) if !status.restoring.contains(&name) => break,
@@ -71,9 +85,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
             metadata.existing(&name).map(drop)
         })
         .await?;
+    let groups = match receipt.restored_groups.as_slice() {
+        [] => String::new(),
+        names => format!(", with the positions of {}", printable(&listed(names))),
+    };
     let text = format!(
-        "restored the topic {name} from backup {}",
+        "restored the topic {name} from backup {}{groups}",
         optional(receipt.backup)
     );
-    print(&Done { receipt, text }, options.reporting.format())
+    print(&Done { receipt, text }, format)
 }

@@ -7,10 +7,22 @@ use anyhow::{Context as _, Result};
 use ottla_client::remote::{Action, StoredBackup, VerifyReport};
 use serde::Serialize;
 
-use crate::output::{Report, Table, optional, print};
+use super::contents::Contents;
+use crate::output::{Report, Table, optional, print, printable};
 use crate::remote::{Done, calls, problems};
 use crate::value::{age_ms, bytes, cell_bytes, rfc3339, span};
-use crate::{Reporting, value};
+use crate::{Reporting, say, value};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct List {
+    /// Show this topic's id, offsets, groups and damage in each backup
+    topic: Option<String>,
+    /// Show the topic only in this backup; the JSON then has more of its partitions and groups
+    #[arg(long, value_name = "ID", requires = "topic")]
+    backup: Option<i64>,
+    #[command(flatten)]
+    reporting: Reporting,
+}
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Verify {
@@ -39,7 +51,29 @@ struct Listed {
     checking: bool,
 }
 
-pub(super) async fn list(reporting: Reporting) -> Result<()> {
+pub(super) async fn list(options: List) -> Result<()> {
+    match options.topic {
+        Some(topic) => list_topic(topic, options.backup, options.reporting).await,
+        None => list_all(options.reporting).await,
+    }
+}
+
+async fn list_topic(topic: String, backup: Option<i64>, reporting: Reporting) -> Result<()> {
+    let mut client = reporting.connect.client()?;
+    let none = format!("no backup has a topic named {}", printable(&topic));
+    let action = Action::List { topic, backup };
+    let receipt = calls::act(&mut client, &action, "listing", calls::ACTION_WITHIN).await?;
+    if receipt.contents.is_empty() {
+        say(&none);
+    }
+    let contents = Contents {
+        backups: &receipt.contents,
+        warnings: &receipt.warnings,
+    };
+    print(&contents, reporting.format())
+}
+
+async fn list_all(reporting: Reporting) -> Result<()> {
     let status = calls::checked_status(&mut reporting.connect.client()?).await?;
     // Without the store, the list would lack the pins and the backups that the metadata do not record.
     let doubts = if status.url.is_none() || status.checking {

@@ -146,6 +146,7 @@ fn facts(
             tiered,
         } => return history::attach(settings, image, id, *generation, tiered),
         RemoteChange::BeginRestore(topic) => return restore::begin(settings, image, topic, draw),
+        RemoteChange::ThawRestore(topic) => return restore::thaw(image, *topic),
         RemoteChange::FinishRestore {
             topic,
             ends,

@@ -1,10 +1,23 @@
 //! Brings one topic back from a backup into the running cluster (decision 0047).
 //!
+//! 1. The broker in charge chooses the backup, and creates the topic frozen (`begin`).
+//! 2. It gives the groups their positions, and thaws the topic (`bring`).
+//! 3. Each leader copies its partitions (`partition`).
+//! 4. The broker in charge makes the topic writable (`promotion`).
+//!
 //! The metadata hold the whole state of a restore, and each leader continues at the end of its log. A restart or a failover therefore
 //! needs no step of its own.
 
+mod begin;
+mod bring;
 mod choice;
+mod listing;
 mod partition;
+mod places;
+mod positions;
+mod promotion;
+mod readers;
+mod source;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,18 +25,23 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use ottla_platform::collect::CollectTree as _;
-use ottla_remote::{Result, catalog};
+use ottla_remote::Result;
+use ottla_storage::{LeaderEpoch, Offset};
 use tokio::time::sleep;
 
-pub(super) use self::choice::begin;
+pub(super) use self::begin::begin;
+pub(super) use self::bring::{Parcel, accept};
+pub(super) use self::listing::list;
+use self::promotion::{Completion, Facts, Verdict};
+use self::source::Source;
 use super::partition::Partition;
 use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, local};
 use crate::clock;
-use crate::metadata::TopicId;
+use crate::metadata::mirror::MirroredTopic;
 use crate::metadata::remote::RemoteChange;
+use crate::metadata::{PartitionIndex, TopicId};
 use crate::replica::ReplicaKey;
 use crate::task;
 
@@ -33,23 +51,42 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// Each of them holds one chunk in memory.
 const PARTITIONS_AT_ONCE: usize = 8;
 
-/// The leader epoch in which a partition was found complete, and its committed end.
-type End = (i32, i64);
+/// A [`Completion`] in a message between brokers: the partition, its leader epoch and its end.
+type Reported = (i32, (i32, i64));
 
-/// The partitions that this broker has completed, for each topic that is being restored.
 #[derive(Default)]
-pub(super) struct Restores(RefCell<BTreeMap<[u8; 16], BTreeMap<i32, End>>>);
+pub(super) struct Restores {
+    /// The partitions that this broker has completed, for each topic that is being restored.
+    completed: RefCell<BTreeMap<[u8; 16], BTreeMap<PartitionIndex, Completion>>>,
+    /// Held while positions are being stored, so that the command which has begun a restore gets to report them.
+    turn: tokio::sync::Mutex<()>,
+}
 
 impl Restores {
-    pub(super) fn finished(&self, topic: [u8; 16]) -> Vec<(i32, End)> {
-        self.0
-            .borrow()
-            .get(&topic)
-            .cloned()
-            .into_iter()
-            .flatten()
+    pub(super) fn finished(&self, topic: [u8; 16]) -> Vec<Reported> {
+        let completed = self.completed.borrow();
+        let all = completed.get(&topic).into_iter().flat_map(BTreeMap::values);
+        all.map(|it| (it.partition.get(), (it.epoch.get(), it.end.get())))
             .collect()
     }
+
+    fn has_finished(&self, partition: &Partition) -> bool {
+        let key = partition.key();
+        let completed = self.completed.borrow();
+        let found = completed
+            .get(&key.topic.to_bytes())
+            .and_then(|it| it.get(&key.partition));
+        found.is_some_and(|it| it.epoch == partition.epoch)
+    }
+}
+
+fn completion(reported: &Reported) -> Option<Completion> {
+    let &(partition, (epoch, end)) = reported;
+    Some(Completion {
+        partition: PartitionIndex::from_wire(partition)?,
+        epoch: LeaderEpoch::from_wire(epoch)?,
+        end: Offset::from_wire(end)?,
+    })
 }
 
 pub(super) async fn run(agent: Rc<Agent>) {
@@ -58,7 +95,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
         for (topic, _) in agent.image().restoring_topics() {
             agent
                 .restores
-                .0
+                .completed
                 .borrow_mut()
                 .entry(topic.id().to_bytes())
                 .or_insert_with(|| {
@@ -75,23 +112,19 @@ pub(super) async fn run(agent: Rc<Agent>) {
 
 /// Runs until the topic is writable or deleted.
 async fn work_on(agent: Rc<Agent>, id: TopicId) {
-    let source = || {
+    let state = || {
         agent
             .image()
             .restoring_topics()
             .find(|(it, _)| it.id() == id)
-            .map(|(_, it)| (it.complete_at, it.source_id))
+            .map(|(_, it)| it.clone())
     };
     let subject = Subject::Restore(ReplicaKey {
         topic: id,
-        partition: crate::metadata::PartitionIndex::default(),
+        partition: PartitionIndex::default(),
     });
-    while let Some(source) = source() {
-        let worked = async {
-            copy(&agent, id, source).await?;
-            finish(&agent, id).await
-        }
-        .await;
+    while let Some(state) = state() {
+        let worked = Box::pin(advance(&agent, id, &state)).await;
         agent.problems.note(
             subject,
             || format!("the topic {} cannot be restored: ", agent.topic_name(id)),
@@ -105,61 +138,43 @@ async fn work_on(agent: Rc<Agent>, id: TopicId) {
         .await;
     }
     agent.problems.clear(subject);
-    agent.restores.0.borrow_mut().remove(&id.to_bytes());
+    agent.restores.completed.borrow_mut().remove(&id.to_bytes());
+}
+
+async fn advance(agent: &Rc<Agent>, id: TopicId, state: &MirroredTopic) -> Result<()> {
+    if agent.is_in_charge() && agent.image().awaits_positions(id) {
+        bring::resume(agent, id, state).await?;
+    }
+    if !agent.image().awaits_positions(id) {
+        copy(agent, id, state).await?;
+    }
+    finish(agent, id).await
 }
 
 /// Completes the partitions that this broker leads.
-async fn copy(
-    agent: &Rc<Agent>,
-    id: TopicId,
-    (backup_id, source_id): (i64, [u8; 16]),
-) -> Result<()> {
-    let (mut led, finished) = (
-        agent.led(&|it| it.id() == id),
-        BTreeMap::from_iter(agent.restores.finished(id.to_bytes())),
-    );
-    led.retain(|it| {
-        finished
-            .get(&it.key().partition.get())
-            .is_none_or(|(epoch, _)| *epoch != it.epoch.get())
-    });
+async fn copy(agent: &Rc<Agent>, id: TopicId, state: &MirroredTopic) -> Result<()> {
+    let mut led = agent.led(&|it| it.id() == id);
+    led.retain(|it| !agent.restores.has_finished(it));
     if led.is_empty() {
         return Ok(());
     }
-    let (connection, gone) = (agent.connection()?, || {
-        local(format!(
-            "backup {backup_id} is gone: delete the topic, and restore it from another backup"
-        ))
-    });
-    let entries = catalog::entries(&connection.bucket, &agent.image()).await?;
-    let (backup, _) = entries
-        .iter()
-        .find(|it| it.id == backup_id)
-        .ok_or_else(gone)?
-        .read(&connection.bucket)
-        .await?;
-    let logs: BTreeMap<_, _> = backup
-        .logs
-        .into_iter()
-        .filter(|it| it.topic == source_id)
-        .map(|it| (it.partition, it))
-        .collect_tree();
+    let listed = places::of_restore(agent, state.complete_at).await?;
+    let source = Source::with_id(&listed.read().await?, state.source_id)?;
     let copies = stream::iter(led).map(async |partition: Partition| {
-        let index = partition.key().partition.get();
-        let end = partition::restore(
-            agent,
-            &partition,
-            logs.get(&index).ok_or_else(gone)?,
-            backup_id,
-        )
-        .await?;
-        agent
-            .restores
-            .0
-            .borrow_mut()
+        let index = partition.key().partition;
+        let log = source.as_ref().and_then(|it| it.logs.get(&index));
+        let log =
+            log.ok_or_else(|| local(format!("the backup does not have the partition {index}")))?;
+        let completion = Completion {
+            partition: index,
+            epoch: partition.epoch,
+            end: partition::restore(agent, &partition, &listed, log).await?,
+        };
+        let mut completed = agent.restores.completed.borrow_mut();
+        completed
             .entry(id.to_bytes())
             .or_default()
-            .insert(index, (partition.epoch.get(), end));
+            .insert(index, completion);
         Ok(())
     });
     copies
@@ -177,26 +192,36 @@ async fn finish(agent: &Agent, id: TopicId) -> Result<()> {
     let answers = agent
         .ask(&agent.live_brokers(), &Step::Restored(id.to_bytes()))
         .await;
-    let finished = answers
-        .iter()
-        .flatten()
-        .flat_map(|it| parsed::<Vec<(i32, End)>>(it).unwrap_or_default());
-    let finished: BTreeMap<_, _> = finished
-        .map(|(index, end)| ((index, end.0), end))
-        .collect_tree();
-    if let Some(ends) = topic
-        .partitions()
-        .map(|(index, it)| finished.get(&(index.get(), it.leader_epoch.get())).copied())
-        .collect()
-    {
-        agent
-            .record(RemoteChange::FinishRestore {
+    let reports = answers.iter().flatten();
+    let reports = reports.flat_map(|it| parsed::<Vec<Reported>>(it).unwrap_or_default());
+    let facts = Facts {
+        awaits_positions: image.awaits_positions(id),
+        epochs: topic
+            .partitions()
+            .map(|(index, it)| (index, it.leader_epoch))
+            .collect(),
+        completions: reports.filter_map(|it| completion(&it)).collect(),
+    };
+    let name = &**topic.name();
+    match facts.judge() {
+        Verdict::AwaitPositions => {}
+        Verdict::AwaitLeader(index) => {
+            tracing::trace!(
+                topic = name,
+                partition = index.get(),
+                "a restore waits for a leader"
+            );
+        }
+        Verdict::Promote(completions) => {
+            let ends = completions.iter().map(|it| (it.epoch.get(), it.end.get()));
+            let change = RemoteChange::FinishRestore {
                 topic: id.to_bytes(),
-                ends,
+                ends: ends.collect(),
                 now_ms: clock::wall().as_millis(),
-            })
-            .await?;
-        tracing::info!(topic = &**topic.name(), "restored a topic from a backup");
+            };
+            agent.record(change).await?;
+            tracing::info!(topic = name, "restored a topic from a backup");
+        }
     }
     Ok(())
 }

@@ -234,12 +234,15 @@ impl Duties<'_> {
         }
     }
 
-    /// Carries out the operators' next job, and returns whether there was one. A verification runs beside the loop.
+    /// Carries out the operators' next job, and returns whether there was one. Verifications and listings run beside the loop.
     async fn take_order(&self) -> bool {
         let Some((id, work)) = self.agent.scheduler.begin_next() else {
             return false;
         };
-        let is_long = matches!(work, Work::Other(Action::Verify { .. }));
+        let is_long = matches!(
+            work,
+            Work::Other(Action::Verify { .. } | Action::List { .. })
+        );
         let agent = self.agent.clone();
         let job = async move {
             let outcome = carry_out(&agent, work).await;
@@ -439,6 +442,9 @@ async fn back_up(agent: &Agent, work: Work) -> Job {
 }
 
 async fn act(agent: &Agent, action: Action) -> Result<Receipt> {
+    if let Action::List { topic, backup } = &action {
+        return restore::list(agent, topic, *backup).await;
+    }
     if !agent.image().supports(Feature::Stamps) {
         return Err(local(RemoteError::StampsLevel));
     }
@@ -484,5 +490,6 @@ async fn pin(agent: &Agent, id: i64, is_pinned: bool) -> Result<Receipt> {
     Ok(Receipt {
         backup: Some(id),
         warnings,
+        ..Receipt::default()
     })
 }

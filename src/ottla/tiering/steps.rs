@@ -7,7 +7,7 @@ use ottla_remote::Result;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Agent, cut, local, losses, status, sweeps};
+use super::{Agent, cut, local, losses, restore, status, sweeps};
 use crate::metadata::BrokerId;
 
 #[derive(Serialize, Deserialize)]
@@ -32,6 +32,8 @@ pub(super) enum Step {
     Damaged,
     /// Returns the partitions of this topic that the broker has restored.
     Restored([u8; 16]),
+    /// Has the broker's coordinator store the positions of a group in a restored topic. It needs feature level 20.
+    Positions(restore::Parcel),
 }
 
 pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>> {
@@ -63,6 +65,7 @@ pub(super) async fn take(agent: &Rc<Agent>, step: &[u8]) -> Result<Vec<u8>> {
             Ok(Vec::new())
         }
         Step::Restored(topic) => json(&agent.restores.finished(topic)),
+        Step::Positions(parcel) => json(&restore::accept(agent, parcel).await?),
         Step::Order(action) => json(&agent.order(&action).await?),
         Step::Backup(id, step) => json(&cut::take(agent, id, step).await?),
     }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use super::{back_up, flip_bit, lab_with, restored, three_with};
+use super::{assert_has, back_up, flip_bit, lab_with, restored, three_with};
 use crate::lab::problems::Health as _;
 use crate::lab::{assert_says, until};
 use crate::repair::{all_but, consumed, create, damage, fill};
@@ -162,4 +162,47 @@ fn damage_that_the_restore_of_a_topic_meets_is_not_built_on() {
     lab.run("topic delete copy --yes", "");
     back_up(&lab);
     assert_eq!(consumed(&restored(&lab, "").0), [0]);
+}
+
+/// The findings named only directories, so every backup stayed "complete", and could be pinned without a word.
+#[test]
+fn a_backup_with_a_lost_object_is_called_damaged() {
+    let lab = lab_with(&[]);
+    lab.run("produce other", "0\n");
+    let intact = back_up(&lab);
+    let earlier_chunks = chunks(&lab);
+    lab.run("produce t", "0\n");
+    let broken = back_up(&lab);
+    let lost = chunks(&lab)
+        .into_iter()
+        .find(|it| !earlier_chunks.contains(it));
+    fs::remove_file(lost.unwrap()).unwrap();
+
+    assert_has(
+        &lab.try_run(&format!("backup pin {broken}"), "").stderr(),
+        "is damaged",
+    );
+    lab.try_run("backup verify", "").assert_failed(&[&broken]);
+    lab.try_run("backup status", "")
+        .assert_failed(&[&format!("{broken}, is damaged")]);
+    lab.try_run("backup restore t --as copy", "")
+        .assert_failed(&["cannot be used"]);
+    let restored = lab.try_run("backup restore other --as copy", "");
+    assert_has(&restored.stderr(), "damaged elsewhere");
+    restored.succeeded();
+
+    let mended = back_up(&lab);
+    let list = lab.run("backup list", "");
+    for (id, kind) in [
+        (intact, "complete"),
+        (broken, "damaged"),
+        (mended, "complete"),
+    ] {
+        assert_has(list.lines().find(|it| it.starts_with(&id)).unwrap(), kind);
+    }
+    let backups = &lab.json("backup list t")["backups"];
+    assert_eq!(
+        [&backups[0]["restorable"], &backups[1]["restorable"]],
+        [false, true]
+    );
 }

@@ -1,8 +1,10 @@
 //! Creates a topic that comes back from a backup, and makes it writable (decision 0047).
 //!
-//! Such a topic follows the rules of a mirrored one, X1 to X3, and the backup is its source.
+//! Such a topic follows the rules of a mirrored one, X1 to X3, and the backup is its source. It begins frozen, so that groups
+//! wait for their positions.
 
 use ottla_metadata::epochs::{self, RaiseError};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirroredTopic, NO_MIRROR, Phase, Promotion};
 use ottla_metadata::record::Record;
 use ottla_metadata::remote::TopicRestore;
@@ -35,16 +37,34 @@ pub(super) fn begin(
     };
     let created = topics::create_one(settings, image, &new, settings.operation_records_max, draw);
     let (created, mut records) = created.map_err(|error| refused(&error))?;
+    let phase = if image.supports(Feature::Standby) {
+        Phase::Frozen(0)
+    } else {
+        Phase::Following
+    };
     let state = MirroredTopic {
         mirror: NO_MIRROR.to_owned(),
         source_id: topic.source_id,
-        phase: Phase::Following,
+        phase,
         complete_at: topic.backup_ms,
         stops: Vec::new(),
         reversal: None,
     };
     records.push(Record::of_mirrored_topic(created.id, &state));
     Ok(epochs::beginning_in(epoch, records))
+}
+
+pub(super) fn thaw(image: &MetadataImage, id: [u8; 16]) -> Result<Vec<Record>, RemoteError> {
+    let found = image
+        .restoring_topics()
+        .find(|(topic, _)| topic.id().to_bytes() == id && image.awaits_positions(topic.id()));
+    let (topic, state) = found.ok_or(RemoteError::Outdated)?;
+    let (_, changes) = epochs::raise_topic(topic, 0).map_err(|error| refused(&error))?;
+    let state = MirroredTopic {
+        phase: Phase::Following,
+        ..MirroredTopic::clone(state)
+    };
+    Ok([vec![Record::of_mirrored_topic(topic.id(), &state)], changes].concat())
 }
 
 pub(super) fn finish(

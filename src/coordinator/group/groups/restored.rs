@@ -65,7 +65,7 @@ impl Groups {
         // This broker's metadata may be behind.
         let topic = cx.image.topics().by_id(restore.topic);
         let topic = topic.ok_or(GroupError::NotAvailable)?;
-        // The caller releases the readers after this answer, so the answer must not rest on a commit that may still be lost.
+        // The caller thaws the topic after this answer, so the answer must not rest on a commit that may still be lost.
         if self.is_committing_in(&restore.group, topic.name()) {
             return Err(GroupError::NotAvailable);
         }

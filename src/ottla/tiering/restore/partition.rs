@@ -8,10 +8,11 @@ use ottla_storage::batch::{BatchBuilder, Batches, EndTxnMarker, ProducerStamp};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{Excerpt, Offset};
 
+use super::places::Listed;
 use crate::clock;
 use crate::replica::mirrored::{NotTaken, Step};
 use crate::tiering::partition::{Partition, offset};
-use crate::tiering::{Agent, local, losses, rounds, transfers};
+use crate::tiering::{Agent, local, rounds};
 
 /// The leader appends about this much and then waits for its followers, which would otherwise fall out of the ISR.
 const APPEND_BYTES: usize = 1 << 20;
@@ -25,26 +26,24 @@ const CHUNKS_PER_UPLOAD: usize = 32;
 pub(super) async fn restore(
     agent: &Agent,
     partition: &Partition,
+    backup: &Listed,
     source: &LogBackup,
-    moment_ms: i64,
-) -> Result<i64> {
-    let (connection, end) = (agent.connection()?, || {
-        partition.view().map(|it| it.log.log_end())
-    });
+) -> Result<Offset> {
+    let end = || partition.view().map(|it| it.log.log_end());
     let start = offset(source.tier.unwrap_or(source.copy).start)?;
     if partition.open().await?.log.log_end() < start {
         take(partition, Step::StartAt(start)).await?;
     }
     for (directory, log) in source.logs() {
         while end()?.get() < log.end {
-            let chunks = connection
-                .bucket
+            let chunks = backup
+                .place
+                .bucket()
                 .chunks(directory, &log, (end()?.get(), i64::MIN), CHUNKS_PER_UPLOAD)
                 .await?;
             let before = end()?;
             for chunk in chunks {
-                transfers::pace(&agent.transfers.download_rate, chunk.object.size).await;
-                let bytes = losses::read_chunk(agent, directory, &chunk).await?;
+                let bytes = backup.place.read_chunk(agent, directory, &chunk).await?;
                 // The log may take only a part of a piece, so each piece begins at the log's end.
                 while let piece = piece_from(Excerpt::records(&bytes).unwrap_or_default(), end()?)
                     && !piece.is_empty()
@@ -65,8 +64,8 @@ pub(super) async fn restore(
             }
         }
     }
-    abort_open_transactions(partition, WallMillis::from_millis(moment_ms)).await?;
-    Ok(committed(partition).await?.get())
+    abort_open_transactions(partition, WallMillis::from_millis(backup.entry.id)).await?;
+    committed(partition).await
 }
 
 /// The next batches to append to a log that ends at `end`.

@@ -1,0 +1,101 @@
+//! Decides where a group continues in a restored topic. Pure.
+//!
+//! A consumer whose offset lies outside the log applies `auto.offset.reset`, and may skip every record. Each position therefore moves
+//! into the offsets that the backup has. The group's coordinator decides whether the group needs it (`coordinator/group/readers.rs`).
+
+use std::collections::BTreeMap;
+
+use ottla_storage::Offset;
+
+use crate::coordinator::group::names::GroupId;
+use crate::coordinator::group::readers::{Position, Positions};
+use crate::metadata::PartitionIndex;
+
+/// The groups that have a position in one topic.
+pub(super) type Groups = BTreeMap<GroupId, Positions>;
+
+/// The offsets `start..end` that a backup has of a partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bounds {
+    pub(super) start: Offset,
+    pub(super) end: Offset,
+}
+
+impl Bounds {
+    fn fit(self, position: &Position) -> Position {
+        match position {
+            Position::Committed(offset, metadata) => {
+                Position::Committed((*offset).max(self.start).min(self.end), metadata.clone())
+            }
+            // The leader moves a queue's start up to the log's, and counts the jobs in between as expired.
+            Position::Shared(progress) => Position::Shared(progress.copied_up_to(self.end.get())),
+        }
+    }
+
+    /// The number of offsets that a group at this position has not finished.
+    pub(super) fn lag(self, position: &Position) -> i64 {
+        match position {
+            Position::Committed(offset, _) => self.end.get() - offset.get(),
+            Position::Shared(progress) => progress.lag(self.start.get(), self.end.get()),
+        }
+    }
+}
+
+/// The positions to bring into a topic that has these partitions.
+pub(super) fn to_bring(mut groups: Groups, bounds: &BTreeMap<PartitionIndex, Bounds>) -> Groups {
+    for positions in groups.values_mut() {
+        positions.retain(|index, position| {
+            let Some(bounds) = bounds.get(index) else {
+                return false;
+            };
+            *position = bounds.fit(position);
+            true
+        });
+    }
+    groups.retain(|_, positions| !positions.is_empty());
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinator::share::{Fate, Progress, Span};
+
+    #[test]
+    fn a_position_moves_into_the_restored_log_and_keeps_its_finished_jobs() {
+        let at = |offset: u32| Position::Committed(offset.into(), "note".into());
+        let queue = |start, finished_until| {
+            let span = |end, fate| Span {
+                end,
+                fate,
+                failures: 0,
+            };
+            Position::Shared(Progress {
+                spans: vec![
+                    span(start + 1, Fate::Delayed),
+                    span(finished_until, Fate::Finished),
+                ],
+                ..Progress::at(start)
+            })
+        };
+        let index = |raw| PartitionIndex::from_wire(raw).unwrap();
+        let bounds = Bounds {
+            start: 10.into(),
+            end: 100.into(),
+        };
+        for (partition, position, expected) in [
+            (0, at(60), Some((at(60), 40))),
+            (0, at(3), Some((at(10), 90))),
+            (0, at(100), Some((at(100), 0))),
+            (0, at(101), Some((at(100), 0))),
+            (1, at(60), None),
+            (0, queue(20, 90), Some((queue(20, 90), 11))),
+            (0, queue(20, 120), Some((queue(20, 100), 1))),
+        ] {
+            let groups = Groups::from([("g".into(), [(index(partition), position)].into())]);
+            let brought = to_bring(groups, &[(index(0), bounds)].into());
+            let found = brought.get("g").map(|it| &it[&index(partition)]);
+            assert_eq!(found.map(|it| (it.clone(), bounds.lag(it))), expected);
+        }
+    }
+}
