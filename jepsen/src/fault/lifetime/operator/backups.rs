@@ -94,12 +94,15 @@ impl Operator<'_> {
             return Ok(false);
         }
         self.start_load();
-        self.insist(
+        let receipt = self.insist(
             self.active,
             &format!("backup restore {topic} --backup {id}"),
         )?;
+        // Earlier releases and feature levels restore no positions.
+        let has_groups = receipt["restored_groups"].is_array();
         self.ledger().rewind(&period, |fact| {
-            fact.topic() == Some(topic) && !matches!(fact, Fact::Committed(..) | Fact::Finished(..))
+            let is_position = matches!(fact, Fact::Committed(..) | Fact::Finished(..));
+            fact.topic() == Some(topic) && (has_groups || !is_position)
         });
         self.use_new_topic(topic);
         Ok(true)
