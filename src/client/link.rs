@@ -53,6 +53,13 @@ impl Link {
         &self.address
     }
 
+    /// Whether the next call would use the connection of the last one.
+    pub async fn is_connected(&self) -> bool {
+        let slot = self.connection.lock().await;
+        slot.as_ref()
+            .is_some_and(|connection| !connection.is_broken())
+    }
+
     /// Sends a request in the highest version that both sides know and waits for its answer.
     pub async fn call<R: Call>(&self, request: &R) -> Result<Answer<R>, ClientError> {
         self.call_waiting(request, Duration::ZERO).await

@@ -15,10 +15,11 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::contradiction::{self, Contradiction};
 use super::feed::{self, Feed};
-use super::lane::{Lane, Route};
+use super::lane::{Assignment, Lane, Route};
 use super::local::topics_of;
-use super::progress::WAYS_OUT;
+use super::progress::{Fork, Rules};
 use super::settings::tombstones_last;
 use super::source::Source;
 use super::task;
@@ -26,7 +27,7 @@ use super::topics::is_same_topic;
 use crate::broker::{Broker, apply};
 use crate::clock;
 use crate::metadata::MetadataImage;
-use crate::metadata::mirror::Mirror;
+use crate::metadata::mirror::{Mirror, MirrorState};
 use crate::replica::{Replica, ReplicaKey};
 use crate::throttle::Throttle;
 use crate::wire::error_code::ErrorCode;
@@ -63,7 +64,9 @@ impl Copier {
         name: &str,
         mirror: &Mirror,
     ) {
-        let (mut old, mut new) = (self.lanes.take(), BTreeMap::new());
+        let mut old = self.lanes.take();
+        let mut new = BTreeMap::new();
+        let halt: Option<Arc<str>> = contradiction::halt(image, name).map(Arc::from);
         for (topic, _) in topics_of(image, name).into_values() {
             let Some(state) = image
                 .mirrors()
@@ -87,11 +90,23 @@ impl Copier {
                     .is_some()
                     .then(|| old.remove(&replica.key()))
                     .flatten();
+                let assignment = || Assignment {
+                    topic: state.clone(),
+                    leader_epoch: partition.leader_epoch,
+                    is_paused: mirror.state == MirrorState::Paused,
+                    halt: halt.clone(),
+                };
                 let lane = known
-                    .unwrap_or_else(|| Rc::new(Lane::new(broker.clone(), replica, state.clone())));
+                    .unwrap_or_else(|| Rc::new(Lane::new(broker.clone(), replica, assignment())));
                 let config = config
                     .get_or_insert_with(|| apply::topic_config(broker.here(), image, topic.id()));
-                lane.follow(mirror, state, config, partition.leader_epoch);
+                let rules = Rules {
+                    tombstones_last: config.cleanup.compact.then_some(config.delete_retention),
+                    allows_missed_deletes: mirror.options.allow_missed_deletes,
+                    is_standby: image.mirrors().is_standby(name),
+                    fork: state.reversal.as_ref().and_then(|it| Fork::of(it, index)),
+                };
+                lane.follow(assignment(), rules, config);
                 if lane.route().is_none() {
                     self.unrouted.notify_one();
                 }
@@ -165,14 +180,15 @@ impl Router {
             .collect_tree();
         let described = source.settings(&Vec::from_iter(starting)).await?;
         let mut source = source.clone();
-        let (mut used, mut resting) = (BTreeSet::new(), Vec::new());
+        let mut used = BTreeSet::new();
+        let mut resting = Vec::new();
         for lane in self.copier.lanes() {
             let Some(topic) = metadata.topics.get(&**lane.replica.topic()) else {
                 continue;
             };
             match described.get(&**lane.replica.topic()) {
                 Some(answer) => {
-                    let mut progress = lane.progress.borrow_mut();
+                    let progress = &mut lane.state().progress;
                     if let Ok(settings) = answer {
                         progress.source_tombstones_last = tombstones_last(settings);
                     }
@@ -181,21 +197,25 @@ impl Router {
                 None if lane.is_active() && lane.route().is_none() => continue,
                 None => {}
             }
-            let is_other = !topic.error.is_error() && !is_same_topic(&lane.state.borrow(), topic);
-            match (lane.is_active(), is_other) {
-                (true, true) => lane.stop(format!("the source has deleted the topic and created a new one of the same name: {WAYS_OUT}")),
-                (true, false) => match self.route(&source, &metadata, &lane) {
+            let is_other =
+                !topic.error.is_error() && !is_same_topic(&lane.state().assignment.topic, topic);
+            if is_other {
+                if lane.state().is_due() {
+                    lane.contradict(Contradiction::Recreated, "");
+                }
+            } else if lane.is_active() {
+                match self.route(&source, &metadata, &lane) {
                     Ok(address) => used.extend([address]),
                     Err(reason) => lane.wait(reason),
-                },
-                (false, false) => resting.push(lane),
-                (false, true) => {}
+                }
+            } else {
+                resting.push(lane);
             }
         }
         self.feeds.retain(|address, _| used.contains(address));
         // No fetch tells the lag of a paused partition.
-        let (at, names): (_, Vec<_>) =
-            (clock::wall(), resting.iter().map(|it| it.name()).collect());
+        let at = clock::wall();
+        let names: Vec<_> = resting.iter().map(|it| it.name()).collect();
         let (ends, _) = source.offsets(&names, At::Latest).await;
         let (starts, _) = source.offsets(&names, At::Earliest).await;
         for lane in resting {
@@ -215,7 +235,7 @@ impl Router {
         lane: &Lane,
     ) -> Result<&'m HostPort, String> {
         let (topic, address, leader_epoch) = leader_of(metadata, &lane.replica)?;
-        if leader_epoch >= lane.leader_epoch.get() {
+        if leader_epoch >= lane.leader_epoch() {
             return Err("the source's leader epoch has jumped, and the next sync raises the local one above it".to_owned());
         }
         let (feed, _) = self.feeds.entry(address.clone()).or_insert_with(|| {

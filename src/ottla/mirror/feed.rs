@@ -3,6 +3,9 @@
 //! - A round costs what has changed: an idle partition stays in the session, and is not looked at.
 //! - Every fetch names the source's leader epoch and the last epoch of the local log. So only the leader answers, and it tells if
 //!   the two logs have diverged.
+//! - After each new connection, a lane believes nothing that the source sends until the last batches have been compared too.
+
+mod compare;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,10 +23,11 @@ use ottla_storage::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+use super::contradiction::Contradiction;
 use super::copier::{Copier, refusal};
 use super::fetch_size::FetchSize;
-use super::lane::{Lane, Route};
-use super::progress::WAYS_OUT;
+use super::lane::{Lane, Route, Stage};
+
 use super::reread::SourceLog;
 use super::source::{Source, explained};
 use crate::clock;
@@ -54,6 +58,8 @@ pub(super) struct Feed {
     pub(super) answered_at: Cell<WallMillis>,
     /// The same for the last answer that was nearly empty, so that no partition was left out for lack of room.
     pub(super) had_room_at: Cell<WallMillis>,
+    /// Until when a throttle, a quota or a full answer has last held partitions back.
+    pub(super) busy_until: Cell<WallMillis>,
 }
 
 impl Feed {
@@ -63,6 +69,7 @@ impl Feed {
             wake: Notify::new(),
             answered_at: Cell::new(WallMillis::NONE),
             had_room_at: Cell::new(WallMillis::NONE),
+            busy_until: Cell::new(WallMillis::NONE),
         }
     }
 
@@ -89,6 +96,7 @@ pub(super) async fn run(
         feed,
         source,
         link,
+        was_connected: false,
         size: FetchSize::new(rate),
         behind: BTreeSet::new(),
         session: Session::default(),
@@ -121,6 +129,8 @@ struct Task {
     feed: Rc<Feed>,
     source: Source,
     link: Link,
+    /// Whether the link has answered since its connection was last found closed.
+    was_connected: bool,
     size: FetchSize,
     /// The partitions whose log ends before the source's.
     behind: BTreeSet<ReplicaKey>,
@@ -138,14 +148,29 @@ impl Task {
     }
 
     async fn round(&mut self) -> Result<()> {
+        self.notice_closed_link().await;
+        let mut comparing = Vec::new();
         for key in self.feed.changed.take() {
-            if self.own(key).is_some_and(|(lane, _)| lane.is_behind()) {
+            let lane = self.own(key).map(|(lane, _)| lane);
+            if lane
+                .as_ref()
+                .is_some_and(|it| it.stage() == Stage::Comparing)
+            {
+                comparing.push(key);
+                self.session.want(key, None);
+                continue;
+            }
+            let has_agreed = lane.as_ref().is_some_and(|it| it.state().has_agreed());
+            if has_agreed && lane.is_some_and(|it| it.is_behind()) {
                 self.behind.insert(key);
             } else {
                 self.behind.remove(&key);
             }
             let position = self.prepare(key).await;
             self.session.want(key, position);
+        }
+        if !comparing.is_empty() {
+            self.compare(&comparing).await?;
         }
         let is_settled = self.feed.changed.borrow().is_empty();
         let wait = if is_settled {
@@ -157,11 +182,27 @@ impl Task {
         if self.session.is_empty() {
             let _ = timeout(wait, self.feed.wake.notified()).await;
         } else if let Some(pause) = self.copier.throttle.closed_for(clock::mono()) {
+            self.feed
+                .busy_until
+                .set(clock::wall().saturating_add(pause));
             sleep(pause).await;
         } else {
             self.fetch(wait).await?;
         }
         Ok(())
+    }
+
+    /// A link reconnects without an error if its connection has closed between two requests, and the source may have restarted since.
+    async fn notice_closed_link(&mut self) {
+        if !self.was_connected || self.link.is_connected().await {
+            return;
+        }
+        self.was_connected = false;
+        for lane in self.copier.lanes() {
+            if let Some((_, route)) = self.own(lane.replica.key()) {
+                lane.set_route(Some(route));
+            }
+        }
     }
 
     /// Does what a partition needs before its next fetch, and returns from where to fetch it.
@@ -170,30 +211,43 @@ impl Task {
             self.copier.unrouted.notify_one();
             return None;
         };
-        let led = lane
+        let ready = lane
             .led()
-            .filter(|(_, log)| !lane.awaits_followers(log) && !lane.awaits_store(log));
-        let verdict = led
-            .as_ref()
-            .map(|(_, log)| lane.progress.borrow().before_fetch(log));
-        let log = match led.zip(verdict) {
-            Some(((_, log), Ok(None))) if log.last_epoch > Some(route.leader_epoch) => {
-                lane.wait(format!(
-                    "the source's leader epoch is older than the records here; if this persists, \
-                     only this copy has them: {WAYS_OUT}"
-                ));
-                return None;
-            }
-            Some(((_, log), Ok(None))) => log,
-            unready => {
-                lane.set_watched(false);
-                self.feed.look_again(key);
-                let ((_, log), verdict) = unready?;
-                lane.obey(&log, verdict).await;
-                return None;
-            }
+            .filter(|(_, log)| !lane.state().awaits_followers(log));
+        let Some((led, log)) = ready.filter(|(_, log)| !lane.awaits_store(log)) else {
+            lane.set_watched(false);
+            self.feed.look_again(key);
+            return None;
         };
-        let source_start = lane.progress.borrow().source_start;
+        let verdict = lane.state().progress.before_fetch(&log);
+        if verdict != Ok(None) {
+            lane.set_watched(false);
+            self.feed.look_again(key);
+            lane.obey(&log, verdict).await;
+            return None;
+        }
+        let is_older = log.last_epoch > Some(route.leader_epoch);
+        if lane.state().stays_older(clock::mono(), is_older) {
+            lane.contradict(Contradiction::OlderEpoch, ", so only this copy has them");
+            return None;
+        }
+        if is_older {
+            lane.wait(format!(
+                "{}, so the partition stops if that persists",
+                Contradiction::OlderEpoch.opening()
+            ));
+            return None;
+        }
+        if lane.stage() == Stage::Connecting {
+            let has_no_batch = led.log.log_start() == log.end;
+            if has_no_batch && !lane.is_halted() {
+                lane.agree();
+            } else {
+                // The source would hold a fetch for which it has no records.
+                self.feed.look_again(key);
+            }
+        }
+        let source_start = lane.state().progress.source_start;
         if source_start > log.start {
             // The log start follows once the high watermark has passed it.
             lane.record_start(&log, source_start.min(log.high_watermark));
@@ -213,7 +267,7 @@ impl Task {
             // The local topic was deleted and is copied again. The source would forget the new partition together with the old one.
             self.session.reset();
         }
-        if !lane.is_watched() {
+        if lane.stage() != Stage::Watched {
             // This makes the next fetch name the partition even at its old position.
             self.session.want(key, None);
         }
@@ -227,13 +281,16 @@ impl Task {
     }
 
     async fn fetch(&mut self, wait: Duration) -> Result<()> {
-        let (ask, sent_at, began) = (self.session.ask(), clock::wall(), clock::uptime());
+        let ask = self.session.ask();
+        let sent_at = clock::wall();
+        let began = clock::uptime();
         let request = self.request(&ask, wait);
         let answer = self
             .link
             .call_waiting(&request, wait + TRANSFER_WITHIN)
             .await
             .map_err(explained)?;
+        self.was_connected = true;
         let response = answer.decode()?;
         match response.error_code {
             ErrorCode::None => self.session.answered(&ask, response.session_id),
@@ -246,7 +303,9 @@ impl Task {
             code => bail!("the source rejected the fetch request: {}", Said(code)),
         }
         let mut silent: BTreeSet<_> = ask.named.iter().map(|(key, _)| *key).collect_tree();
-        let (mut out_of_range, mut fed, mut pause) = (Vec::new(), BTreeSet::new(), Duration::ZERO);
+        let mut out_of_range = Vec::new();
+        let mut fed = BTreeSet::new();
+        let mut pause = Duration::ZERO;
         for topic in &response.responses {
             let known = self
                 .names
@@ -289,13 +348,19 @@ impl Task {
             };
             if !throttle.is_zero() {
                 self.feed.look_again(key);
-            } else if lane.progress.borrow().source_end().is_some() {
+            } else if !lane.state().has_agreed() {
+                lane.state().epochs_agree();
+                self.feed.look_again(key);
+            } else if lane.state().progress.source_end().is_some() {
                 lane.set_watched(true);
             } else {
                 // The session has told the offsets in an answer that was of no use, and only a new one repeats them.
                 self.session.reset();
                 pause = pause.max(NOT_READY_PAUSE);
             }
+        }
+        if !throttle.is_zero() || !self.size.had_room(answer.frame().len()) {
+            self.feed.busy_until.set(clock::wall());
         }
         if throttle.is_zero() {
             self.feed.answered_at.set(sent_at);
@@ -363,13 +428,18 @@ impl Task {
             return None;
         };
         let mut size = 0;
+        let has_agreed = lane.state().has_agreed();
         let verdict = match said(frame, data) {
+            Answer::Records { .. } if !has_agreed => {
+                lane.state().epochs_agree();
+                return None;
+            }
             Answer::Records { records, state } => {
                 size = records.len();
                 self.copier.bytes.update(|bytes| bytes + size as u64);
                 self.copier.throttle.passed(clock::mono(), size as u64);
                 lane.set_watched(true);
-                let mut progress = lane.progress.borrow_mut();
+                let progress = &mut lane.state().progress;
                 progress.source_start = progress.source_start.max(state.log_start);
                 progress.saw_start(Offset::from_wire(data.log_start_offset), &log);
                 progress.saw(sent_at, state.high_watermark, &log);
@@ -378,7 +448,7 @@ impl Task {
             Answer::Diverged { epoch, end } => {
                 lane.set_watched(false);
                 let own_end = led.log.end_offset_for(epoch).map_or(log.end, |own| own.end);
-                lane.progress.borrow().on_divergence(&log, own_end.min(end))
+                lane.state().progress.on_divergence(&log, own_end.min(end))
             }
             Answer::OutOfRange { .. } => Ok(None),
         };
@@ -418,13 +488,26 @@ impl Task {
             match (led, start.zip(end)) {
                 // Kafka also gives this answer while it cannot find a tiered segment.
                 (Some((_, log)), Some((start, end))) if !(start..end).contains(&log.end) => {
-                    let verdict = lane.progress.borrow_mut().on_out_of_range(&log, start);
+                    let verdict = lane.state().progress.on_out_of_range(&log, start);
                     lane.obey(&log, verdict).await;
                 }
                 _ => lane.wait(refusal(ErrorCode::OffsetOutOfRange)),
             }
         }
         asked
+    }
+
+    /// The records for a lane that is connecting would be thrown away.
+    fn partition_bytes(&self, key: ReplicaKey) -> i32 {
+        let is_connecting = self
+            .copier
+            .lane(key)
+            .is_some_and(|it| it.stage() == Stage::Connecting);
+        if is_connecting {
+            1
+        } else {
+            self.size.partition(self.behind.len())
+        }
     }
 
     fn request(&self, ask: &Ask, wait: Duration) -> FetchRequest<'static> {
@@ -444,7 +527,7 @@ impl Task {
                     current_leader_epoch: position.leader_epoch.get(),
                     fetch_offset: position.offset.get(),
                     last_fetched_epoch: LeaderEpoch::to_wire(position.last_epoch),
-                    partition_max_bytes: self.size.partition(self.behind.len()),
+                    partition_max_bytes: self.partition_bytes(*key),
                     ..FetchPartition::default()
                 });
                 Some(FetchTopic {

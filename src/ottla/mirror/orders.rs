@@ -3,10 +3,11 @@
 use anyhow::{Result, anyhow, bail, ensure};
 use ottla_client::mirror::{Order, Receipt};
 
+use super::contradiction::NEW_SOURCE;
 use super::create::{self, Direction, Wish};
 use super::freeze::NotYet;
 use super::local::{Local, edited, find, topics_of};
-use super::origin::{self, NEW_SOURCE};
+use super::origin;
 use super::reversal::Plan;
 use super::selection::{Selection, obstacle_to_standby};
 use super::sync::Syncer;

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{Receipt, from_json};
 use ottla_client::{ClientError, Metadata, Topic};
 
-use super::contradiction::{self, Contradiction};
+use super::contradiction::{self, Contradiction, NEW_SOURCE};
 use super::create::receipt;
 use super::history;
 use super::local::{Local, edited, effects, find, topics_of};
@@ -25,10 +25,6 @@ use crate::metadata::mirror::{
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
-
-pub(super) const NEW_SOURCE: &str = "the source was recovered, restored or created anew, so the \
-    mirror has stopped: keep this copy with `ottla mirror promote --force`, or follow the source \
-    with `ottla mirror resume --accept-source`";
 
 /// `None` if the source is Kafka or an older ottla, or if the mirror's user may not describe the cluster.
 pub(super) async fn incarnation(source: &mut Source) -> Result<Option<String>> {

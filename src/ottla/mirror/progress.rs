@@ -12,6 +12,9 @@ use ottla_storage::batch::{BatchHeader, Batches};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, Offset};
 
+use super::contradiction::Contradiction;
+use crate::metadata::PartitionIndex;
+use crate::metadata::mirror::Reversal;
 use crate::replica::mirrored::Step;
 
 /// What an operator can do about a partition whose history differs from the source's.
@@ -48,12 +51,27 @@ pub(super) struct Fork {
     pub(super) first_epoch: i32,
 }
 
+impl Fork {
+    /// `None` for a partition that was added after the promotion. It began in leader epoch 0, so the source's records in it would be
+    /// taken for this cluster's old ones, and be cut again and again.
+    pub(super) fn of(reversal: &Reversal, index: PartitionIndex) -> Option<Self> {
+        let end_in = |ends: &[i64]| Offset::from_wire(*ends.get(index.position())?);
+        let shared_end = end_in(&reversal.shared_ends);
+        Some(Self {
+            shared_end: shared_end?,
+            own_end: end_in(&reversal.own_ends),
+            first_epoch: reversal.first_epoch,
+        })
+    }
+}
+
 /// What the metadata say about the partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Rules {
     /// `delete.retention.ms`, if the topic is compacted.
     pub(super) tombstones_last: Option<Duration>,
     pub(super) allows_missed_deletes: bool,
+    pub(super) is_standby: bool,
     pub(super) fork: Option<Fork>,
 }
 
@@ -141,8 +159,32 @@ impl Progress {
         all
     }
 
+    /// The end of the committed records that are the source's, without those that a reversal is about to cut.
+    pub(super) fn copied_end(&self, log: &Log) -> Offset {
+        match self.fork_ahead(log) {
+            Some(fork) => fork.shared_end.min(log.high_watermark),
+            None => log.high_watermark,
+        }
+    }
+
+    /// Whether the log no longer needs its reversal.
+    pub(super) fn is_past_fork(&self, log: &Log) -> bool {
+        let Some(fork) = self.fork_ahead(log) else {
+            return true;
+        };
+        // The store may have an unrecorded upload of the records that were cut. Only the reversal keeps it from being adopted, until the
+        // log has other records in their place.
+        let may_be_uploaded = log.remote_end.is_some() && fork.own_end > Some(fork.shared_end);
+        log.end <= fork.shared_end && !may_be_uploaded
+    }
+
+    pub(super) fn is_compacted(&self) -> bool {
+        self.rules.tombstones_last.is_some() || self.source_tombstones_last.is_some()
+    }
+
     fn reached(&mut self, log: &Log) {
-        let is_reached = |it: &Sighting| it.end <= log.high_watermark;
+        let copied_end = self.copied_end(log);
+        let is_reached = |it: &Sighting| it.end <= copied_end;
         let reached = [
             self.goal.take_if(|it| is_reached(it)),
             self.latest.filter(is_reached),
@@ -213,7 +255,9 @@ impl Progress {
         records: Bytes,
         source_epoch: LeaderEpoch,
     ) -> Verdict {
-        let (mut next, is_late, mut may_lack_deletes) = (log.end, self.is_late(now), false);
+        let is_late = self.is_late(now);
+        let mut next = log.end;
+        let mut may_lack_deletes = false;
         for batch in Batches::new(&records) {
             let header = match batch {
                 Ok(batch) => *batch.header(),
@@ -247,19 +291,18 @@ impl Progress {
             // This only drops the epochs in which this cluster led without writing.
             return Ok(Some(Step::SetAside(log.end)));
         }
-        Err(format!(
-            "the source has truncated its log at offset {shared_end}, and this copy has records up to offset {} that it lost: {WAYS_OUT}",
+        let details = format!(
+            " at offset {shared_end}, and this copy has records up to offset {} that it lost",
             log.end
-        ))
+        );
+        Err(Contradiction::Truncated.reason(&details, self.rules.is_standby))
     }
 
     /// The source's log, which begins at `start`, does not contain the end of this one.
     pub(super) fn on_out_of_range(&mut self, log: &Log, start: Offset) -> Verdict {
         if start <= log.end {
-            return Err(format!(
-                "the source has truncated its log, and no longer has the records before offset {}: {WAYS_OUT}",
-                log.end
-            ));
+            let details = format!(", and no longer has the records before offset {}", log.end);
+            return Err(Contradiction::Truncated.reason(&details, self.rules.is_standby));
         }
         self.source_start = start;
         self.saw_start(Some(start), log);

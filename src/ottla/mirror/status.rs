@@ -68,6 +68,9 @@ pub(crate) struct PartitionReport {
     pub(super) leader_epoch: i32,
     /// Whether every in-sync replica has exactly the leader's log.
     pub(super) is_settled: bool,
+    /// Whether the in-sync replicas no longer need the topic's reversal.
+    #[serde(default)]
+    pub(super) is_past_reversal: bool,
     /// A reason to stop that the metadata do not have yet.
     pub(super) new_stop: Option<String>,
     pub(super) safe_since: Option<i64>,

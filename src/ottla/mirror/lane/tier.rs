@@ -74,7 +74,7 @@ impl Lane {
         let is_needed = log.remote_end.is_some() && start > log.start;
         if is_needed {
             let call =
-                |answer| Call::StartAt(self.replica.key(), self.leader_epoch.get(), start, answer);
+                |answer| Call::StartAt(self.replica.key(), self.leader_epoch(), start, answer);
             self.tier.borrow_mut().start.send(&self.broker.remote, call);
         }
         is_needed
@@ -95,16 +95,16 @@ impl Lane {
     }
 
     /// A copy that has caught up is never held back, just as the producers of a tiered topic are not.
-    fn is_ahead_of_uploads(&self, tier: &Tier, log: &Log) -> bool {
+    pub(super) fn is_ahead_of_uploads(&self, tier: &Tier, log: &Log) -> bool {
         log.remote_end.is_some()
             && tier.appended_bytes >= tier.portion_bytes
-            && self.progress.borrow().is_catching_up(clock::wall(), log)
+            && self.state().progress.is_catching_up(clock::wall(), log)
     }
 
     /// T4: whether the store may have records that the metadata do not know, so that nobody may write.
     pub(super) fn doubts_remote_log(&self) -> bool {
-        let (image, ReplicaKey { topic, partition }) =
-            (self.broker.metadata.load(), self.replica.key());
+        let image = self.broker.metadata.load();
+        let ReplicaKey { topic, partition } = self.replica.key();
         self.replica.is_tiered()
             && (image.may_have_forgotten_uploads(topic, partition)
                 || image.remote().is_overtaken(topic, partition))

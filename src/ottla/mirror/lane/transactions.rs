@@ -28,12 +28,12 @@ impl Lane {
         log: &Log,
         records: &[u8],
     ) -> bool {
-        let leader_epoch = self.leader_epoch.get();
+        let leader_epoch = self.leader_epoch();
         match self.lost_marker(source, log, records).await {
-            // The topic may have been frozen or paused during the search.
-            _ if self.leader_epoch.get() != leader_epoch || !self.is_active() => {}
+            // The topic may have been frozen, paused or halted during the search.
+            _ if self.leader_epoch() != leader_epoch || !self.state().has_agreed() => {}
             Ok(None) => {
-                let witnesses = &mut self.progress.borrow_mut().witnesses;
+                let witnesses = &mut self.state().progress.witnesses;
                 witnesses.note(source.leader_epoch, sent_at, records);
                 return true;
             }
@@ -63,7 +63,7 @@ impl Lane {
                 continue;
             };
             let (start, is_late, source_end) = {
-                let progress = self.progress.borrow();
+                let progress = &self.state().progress;
                 let seen_at =
                     progress
                         .witnesses
@@ -72,7 +72,9 @@ impl Lane {
                 if !is_late && seen_at >= progress.source_asked_at {
                     continue;
                 }
-                let source_end = progress.source_end().unwrap_or_default();
+                let source_end = progress
+                    .source_end()
+                    .context("the source has not reported its end offset yet")?;
                 (first.max(progress.source_start), is_late, source_end)
             };
             // The last batch is the most likely one to have survived.
@@ -82,7 +84,7 @@ impl Lane {
             let is_own = |it: &BatchHeader| it.producer_id() == Some(id);
             // The only trace of a purge can lie far ahead, behind the producer's next commit.
             let shows_purge =
-                |it: &BatchHeader| self.progress.borrow().has_expired_since_safe(it, now);
+                |it: &BatchHeader| self.state().progress.has_expired_since_safe(it, now);
             if !has_batch(source, last..last.next().min(log.end), is_own).await?
                 && !has_batch(source, start..last, is_own).await?
                 && (is_late || has_batch(source, log.end..source_end, shows_purge).await?)

@@ -188,3 +188,46 @@ fn only_offsets_that_the_source_was_seen_to_have_are_missing() {
     progress.saw_start(Some(offset(35)), &from(20));
     assert_eq!(missing(&progress, 20), [(35, 40)]);
 }
+
+/// The records of an added partition have low leader epochs, and were cut off and copied again without end.
+#[test]
+fn x6_a_reversal_cuts_only_the_partitions_that_existed_at_the_promotion() {
+    let reversal = Reversal {
+        shared_ends: vec![10],
+        first_epoch: 100,
+        own_ends: vec![15, 0],
+    };
+    for (position, expected) in [(0, Some(Step::SetAside(offset(10)))), (1, None), (2, None)] {
+        let mut progress = Progress::default();
+        progress.rules.fork = Fork::of(&reversal, PartitionIndex::from_position(position).unwrap());
+        assert_eq!(progress.before_fetch(&log(15)), Ok(expected), "{position}");
+    }
+}
+
+#[test]
+fn a_log_needs_its_reversal_until_the_cut_and_a_tiered_one_until_the_next_record() {
+    let mut progress = Progress::default();
+    progress.rules.fork = Some(Fork {
+        shared_end: offset(10),
+        own_end: Some(offset(15)),
+        first_epoch: 100,
+    });
+    let continued = Log {
+        last_epoch: LeaderEpoch::from_wire(100),
+        ..log(11)
+    };
+    let tiered = |log| Log {
+        remote_end: Some(offset(5)),
+        ..log
+    };
+    let table = [
+        (log(15), false),
+        (log(10), true),
+        (continued, true),
+        (tiered(log(10)), false),
+        (tiered(continued), true),
+    ];
+    for (log, expected) in table {
+        assert_eq!(progress.is_past_fork(&log), expected, "{log:?}");
+    }
+}

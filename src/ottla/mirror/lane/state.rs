@@ -1,0 +1,341 @@
+//! Everything that a lane knows, and the status that follows from it. Pure.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::mirror::{OffsetRange, PartitionState, PartitionStatus};
+use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_storage::{LeaderEpoch, Offset};
+
+use crate::metadata::PartitionIndex;
+use crate::metadata::mirror::{MirroredTopic, Phase};
+use crate::mirror::progress::{Log, Progress, Rules};
+
+/// With this many bytes above the high watermark, the next fetch waits. Otherwise the followers would fall out of the ISR.
+const UNREPLICATED_BYTES_MAX: usize = 1 << 20;
+/// After this long without an advance, the status names the wait for the followers or for the source's records.
+const STANDSTILL_MS_MAX: i64 = 10_000;
+/// The same if no cause is known. It is longer than the slowest fetch.
+const UNEXPLAINED_MS_MAX: i64 = 40_000;
+/// The same for a partition that waits for its turn under a throttle, on a busy link or behind its uploads.
+const HELD_BACK_MS_MAX: i64 = 600_000;
+/// A source answers twice a second. After this long without an answer, a lag of 0 is no longer believed.
+const SILENCE_MS_MAX: u64 = 3000;
+/// A wait that lasts this long is a problem. A failover of Kafka takes about half of it.
+const STALLED_AFTER: Duration = Duration::from_secs(20);
+
+const CONNECTING: &str = "the mirror is connecting to the source";
+const PROMOTING: &str = "if no `ottla mirror promote` is running, it was interrupted: run it again, or run `ottla mirror resume`";
+const DAMAGED: &str = "the local log is damaged: if `ottla log repair` shows no progress, delete the local topic to copy it again";
+const UNCONFIRMED: &str =
+    "the local replicas have not confirmed the last records: run `ottla cluster health`";
+const NOT_SENT: &str = "the source has further records but does not send them: if they are tiered, check its object store";
+const NOT_ADVANCING: &str = "the copy lags and does not advance: check the mirror's throttle and the source's quotas, and run \
+    `ottla cluster health`";
+const SILENT: &str = "the source has not confirmed its end offset for a few seconds";
+
+/// What the metadata say about the lane.
+pub(in crate::mirror) struct Assignment {
+    pub(in crate::mirror) topic: Arc<MirroredTopic>,
+    /// The local leader epoch that belongs to `topic`.
+    pub(in crate::mirror) leader_epoch: LeaderEpoch,
+    pub(in crate::mirror) is_paused: bool,
+    /// Why nothing may follow the mirror's source.
+    pub(in crate::mirror) halt: Option<Arc<str>>,
+}
+
+/// How far the lane has got since it last connected to the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::mirror) enum Stage {
+    /// The next fetch only asks whether the source's leader epochs agree with the local log.
+    Connecting,
+    /// They agree, and the last batches are compared next.
+    Comparing,
+    /// The source continues the local log.
+    Fetching,
+    /// The source would also have told the feed of a new high watermark.
+    Watched,
+    /// The mirror is halted, and this partition has found no contradiction of its own.
+    Halted,
+}
+
+/// What a status needs to know besides the state.
+#[derive(Clone, Debug)]
+pub(super) struct Observed {
+    pub(super) now: WallMillis,
+    pub(super) mono: MonoMillis,
+    /// `None` until the log is open.
+    pub(super) log: Option<Log>,
+    pub(super) is_damaged: bool,
+    pub(super) store_fault: Option<String>,
+    /// When the feed last got an answer that had room for this partition.
+    pub(super) had_room_at: Option<WallMillis>,
+    /// Until when a throttle, other partitions or the uploads have held this partition back.
+    pub(super) held_back_until: Option<WallMillis>,
+    pub(super) missing: Vec<OffsetRange>,
+}
+
+pub(in crate::mirror) struct State {
+    index: PartitionIndex,
+    pub(in crate::mirror) assignment: Assignment,
+    pub(in crate::mirror) progress: Progress,
+    pub(super) stage: Stage,
+    pub(super) wait: Option<String>,
+    /// The reason to stop, until the metadata have it.
+    pub(super) stop: Option<String>,
+    /// Why the last step could not be written.
+    pub(super) disk_fault: Option<String>,
+    /// The first and the last offset that the source last deleted before they were copied.
+    pub(super) missed: Option<(Offset, Offset)>,
+    unreplicated_bytes: usize,
+    began_at: WallMillis,
+    appended_at: WallMillis,
+    /// The highest end that the copy has had. Records that are copied for a second time are no advance.
+    furthest: Option<Offset>,
+    /// When the copy last advanced, or had no reason to.
+    advanced_at: WallMillis,
+    /// Since when every report has found the partition waiting, without an advance in between.
+    waiting_since: Option<MonoMillis>,
+    /// Since when the source's leader epoch has been older than the local records.
+    older_since: Option<MonoMillis>,
+}
+
+impl State {
+    pub(super) fn new(now: WallMillis, index: PartitionIndex, assignment: Assignment) -> Self {
+        Self {
+            index,
+            assignment,
+            progress: Progress::default(),
+            stage: Stage::Connecting,
+            wait: None,
+            stop: None,
+            disk_fault: None,
+            missed: None,
+            unreplicated_bytes: 0,
+            began_at: now,
+            appended_at: now,
+            furthest: None,
+            advanced_at: now,
+            waiting_since: None,
+            older_since: None,
+        }
+    }
+
+    /// Takes over what the metadata say. Returns whether the lane has to give up its route.
+    pub(super) fn follow(&mut self, assignment: Assignment, rules: Rules) -> bool {
+        let progress = &mut self.progress;
+        let is_stop_stored = assignment.topic.stop_of(self.index.get()).is_some();
+        if is_stop_stored || rules.allows_missed_deletes != progress.rules.allows_missed_deletes {
+            self.stop = None;
+        }
+        if rules.tombstones_last != progress.rules.tombstones_last {
+            progress.source_tombstones_last = None;
+        }
+        progress.rules = rules;
+        let complete_at = WallMillis::from_millis(assignment.topic.complete_at);
+        progress.safe_since = progress.safe_since.max(Some(complete_at));
+
+        let is_new_epoch = assignment.leader_epoch != self.assignment.leader_epoch;
+        let has_halt_changed = assignment.halt.is_some() != self.is_halted();
+        self.assignment = assignment;
+        if is_new_epoch || has_halt_changed {
+            self.stage = Stage::Connecting;
+            return true;
+        }
+        !self.is_active()
+    }
+
+    pub(super) fn is_halted(&self) -> bool {
+        self.assignment.halt.is_some()
+    }
+
+    fn own_stop(&self) -> Option<&str> {
+        let stored = self.assignment.topic.stop_of(self.index.get());
+        stored.or(self.stop.as_deref())
+    }
+
+    /// Whether the lane would copy if the mirror were not halted.
+    pub(in crate::mirror) fn is_due(&self) -> bool {
+        self.assignment.topic.phase == Phase::Following
+            && self.own_stop().is_none()
+            && !self.assignment.is_paused
+    }
+
+    /// Whether the lane needs a route. In a halted mirror, it needs one only to look for a contradiction of its own.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_due() && self.stage != Stage::Halted
+    }
+
+    /// Whether the source is known to continue the local log.
+    pub(in crate::mirror) fn has_agreed(&self) -> bool {
+        matches!(self.stage, Stage::Fetching | Stage::Watched)
+    }
+
+    /// Whatever the lane connects to next may have another history.
+    pub(super) fn disconnect(&mut self) {
+        if self.stage != Stage::Halted {
+            self.stage = Stage::Connecting;
+        }
+    }
+
+    /// The source has answered a fetch at the end of the local log without an objection.
+    pub(in crate::mirror) fn epochs_agree(&mut self) {
+        if self.stage == Stage::Connecting {
+            self.stage = Stage::Comparing;
+        }
+    }
+
+    /// Nothing shows that the source contradicts the local log.
+    pub(super) fn agree(&mut self) {
+        self.stage = if self.is_halted() {
+            Stage::Halted
+        } else {
+            Stage::Fetching
+        };
+    }
+
+    pub(super) fn set_watched(&mut self, is_watched: bool) {
+        if !self.has_agreed() {
+            return;
+        }
+        if is_watched {
+            self.stage = Stage::Watched;
+            self.wait = None;
+        } else {
+            self.stage = Stage::Fetching;
+        }
+    }
+
+    /// Notes whether the source's leader epoch is older than the local records. Returns whether that has lasted for too long to come
+    /// from stale metadata at the source.
+    pub(in crate::mirror) fn stays_older(&mut self, now: MonoMillis, is_older: bool) -> bool {
+        self.older_since = is_older.then(|| self.older_since.unwrap_or(now));
+        self.older_since
+            .is_some_and(|since| now.since(since) >= STALLED_AFTER)
+    }
+
+    pub(in crate::mirror) fn awaits_followers(&self, log: &Log) -> bool {
+        log.high_watermark < log.end && self.unreplicated_bytes >= UNREPLICATED_BYTES_MAX
+    }
+
+    /// `log` is the log as it was before the append.
+    pub(super) fn appended(&mut self, now: WallMillis, log: &Log, bytes: usize) {
+        if log.high_watermark == log.end {
+            self.unreplicated_bytes = 0;
+        }
+        self.unreplicated_bytes += bytes;
+        self.appended_at = now;
+    }
+
+    /// Moves the times on from which [`Self::status`] measures a standstill and a wait.
+    pub(super) fn observe(&mut self, seen: &Observed) {
+        let copied_end = seen.log.map(|log| self.progress.copied_end(&log));
+        let has_advanced = copied_end > self.furthest;
+        if has_advanced {
+            self.furthest = copied_end;
+            self.waiting_since = None;
+        }
+        let should_advance = self.is_due() && !self.is_halted() && self.lag(seen) > Some(0);
+        if has_advanced || !should_advance {
+            self.advanced_at = seen.now;
+        }
+        let (state, _) = self.condition(seen);
+        let is_waiting = matches!(state, PartitionState::Waiting | PartitionState::Promoting);
+        self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(seen.mono));
+    }
+
+    pub(super) fn status(&self, seen: &Observed) -> PartitionStatus {
+        let (state, reason) = self.condition(seen);
+        let lag = self.lag(seen);
+        let keeps_up = lag == Some(0) && state == PartitionState::Mirroring;
+        PartitionStatus {
+            partition: self.index.get(),
+            state,
+            reason: reason.map(str::to_owned),
+            stalled: self
+                .waiting_since
+                .is_some_and(|it| seen.mono.since(it) >= STALLED_AFTER),
+            start_offset: seen.log.map(|it| it.start.get()),
+            end_offset: seen.log.map(|it| it.high_watermark.get()),
+            source_start_offset: self.progress.seen_start().map(Offset::get),
+            missing: seen.missing.clone(),
+            source_end_offset: self.progress.source_end().map(Offset::get),
+            lag,
+            lag_ms: Some(if keeps_up { 0 } else { self.age_ms(seen.now) }),
+        }
+    }
+
+    fn lag(&self, seen: &Observed) -> Option<u64> {
+        let copied_end = self.progress.copied_end(&seen.log?);
+        Some(self.progress.source_end()?.since(copied_end).unwrap_or(0))
+    }
+
+    /// How long ago the source last had nothing that is missing here.
+    fn age_ms(&self, now: WallMillis) -> u64 {
+        let complete_at = self.progress.complete_at.unwrap_or(self.began_at);
+        now.millis_since(complete_at).max(0).unsigned_abs()
+    }
+
+    fn condition<'a>(&'a self, seen: &'a Observed) -> (PartitionState, Option<&'a str>) {
+        if self.assignment.topic.phase != Phase::Following {
+            return (PartitionState::Promoting, Some(PROMOTING));
+        }
+        if let Some(reason) = self.own_stop().or(self.assignment.halt.as_deref()) {
+            return (PartitionState::Stopped, Some(reason));
+        }
+        if self.assignment.is_paused {
+            return (PartitionState::Paused, None);
+        }
+        match self.obstacle(seen) {
+            Some(reason) => (PartitionState::Waiting, Some(reason)),
+            None => (PartitionState::Mirroring, None),
+        }
+    }
+
+    /// Why the copy does not advance.
+    fn obstacle<'a>(&'a self, seen: &'a Observed) -> Option<&'a str> {
+        let Some(log) = seen.log else {
+            return Some("the local log is not open yet");
+        };
+        if seen.is_damaged {
+            return Some(DAMAGED);
+        }
+        if log.high_watermark < log.end
+            && seen.now.millis_since(self.appended_at) > STANDSTILL_MS_MAX
+        {
+            return Some(UNCONFIRMED);
+        }
+        if let Some(reason) = seen.store_fault.as_deref().or(self.wait.as_deref()) {
+            return Some(reason);
+        }
+        if !self.has_agreed() {
+            return Some(CONNECTING);
+        }
+        match self.lag(seen)? {
+            0 => (self.age_ms(seen.now) > SILENCE_MS_MAX).then_some(SILENT),
+            _ => self.standstill(seen),
+        }
+    }
+
+    /// Why a copy that lags counts as standing still, if it does.
+    fn standstill(&self, seen: &Observed) -> Option<&'static str> {
+        let was_left_out = seen
+            .had_room_at
+            .is_some_and(|at| at.millis_since(self.advanced_at) > STANDSTILL_MS_MAX);
+        if self.stage == Stage::Watched && was_left_out {
+            return Some(NOT_SENT);
+        }
+        let was_held_back = seen
+            .held_back_until
+            .is_some_and(|until| seen.now.millis_since(until) <= UNEXPLAINED_MS_MAX);
+        let limit = if was_held_back {
+            HELD_BACK_MS_MAX
+        } else {
+            UNEXPLAINED_MS_MAX
+        };
+        (seen.now.millis_since(self.advanced_at) > limit).then_some(NOT_ADVANCING)
+    }
+}
+
+#[cfg(test)]
+mod tests;
