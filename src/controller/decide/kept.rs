@@ -164,6 +164,15 @@ fn restore(
         let change = change.ok_or_else(|| KeptTopicError::NoReplica(index.get()))?;
         records.push(Record::PartitionChange(change));
     }
+    if let Some(state) = image.mirrors().topic(id)
+        && !state.stops.is_empty()
+        && **kept.name() != *name
+    {
+        // Under another name, the topic is no copy of the source's topic, and its stops would halt the whole mirror.
+        let mut state = (**state).clone();
+        state.stops.clear();
+        records.push(Record::of_mirrored_topic(id, &state));
+    }
     let mut restored = image.clone();
     // Facts that don't apply would be a bug here; the driver checks the whole once more.
     let _ = restored.apply_records(&records);
