@@ -1,18 +1,23 @@
 //! Finds out where this cluster's logs and those of a promoted copy part.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use ottla_client::{At, Client, ClientError, Isolation, Topics};
+use ottla_client::{At, Client, ClientError, Isolation, Metadata, Topics};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
+use ottla_storage::batch::BatchHeader;
 
+use super::last_batch::{Reply, differ};
 use super::partition::{Offsets, TopicPartition};
-use super::verify::epoch_at;
+use super::probe::{self, PROBES_MAX, Probe, Replies};
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+
+/// The size that a batch is expected not to exceed. Each larger one takes a request of its own.
+const BATCH_BYTES: usize = 1 << 20;
 
 pub(super) type Epochs = BTreeMap<TopicPartition, i32>;
 
@@ -24,11 +29,7 @@ pub(super) async fn offsets(
 ) -> Result<Offsets, ClientError> {
     let found = existing_offsets(client, partitions, at).await?;
     match partitions.iter().find(|it| !found.contains_key(*it)) {
-        Some(silent) => Err(ClientError::Partition {
-            topic: silent.topic.clone(),
-            partition: silent.index.get(),
-            code: ErrorCode::OffsetNotAvailable,
-        }),
+        Some(silent) => Err(refused(silent, ErrorCode::OffsetNotAvailable)),
         None => Ok(found),
     }
 }
@@ -51,14 +52,13 @@ pub(super) async fn existing_offsets(
 }
 
 /// Lowers each of the `shared` ends to where the leader epochs of the two logs differ, as a follower does. `epochs` has the last epoch
-/// that each pair may share. Returns the partitions for which the other log no longer lists an epoch that this one knows.
+/// that each pair may share.
 pub(super) async fn compare_epochs(
     own: &mut Client,
     other: &mut Client,
     mut epochs: Epochs,
     shared: &mut Offsets,
-) -> Result<Vec<TopicPartition>, ClientError> {
-    let mut undecided = Vec::new();
+) -> Result<(), ClientError> {
     while !epochs.is_empty() {
         let there = epoch_ends(other, &epochs).await?;
         let here = epoch_ends(
@@ -76,39 +76,167 @@ pub(super) async fn compare_epochs(
             // A log that has lost all earlier epochs answers with the asked one, which this cluster may never have reached.
             *end = there.1.min(*end);
             let Some(here) = here.get(key) else {
-                undecided.push(key.clone());
+                // A tiered log lists only the epochs of its local part, so the batches have to tell.
                 return false;
             };
             *end = here.1.min(*end);
             here.0 < there.0.min(std::mem::replace(asked, here.0))
         });
     }
-    Ok(undecided)
+    Ok(())
 }
 
-/// The first of these offsets whose batch has different leader epochs in the two logs, or the end of the range. A tiered log lists
-/// only the epochs of its local part, so the earlier ones have to be read from its batches.
+/// Lowers each of the `shared` ends to where the batches of the two logs differ. Both logs have the offsets from `starts` on.
 pub(super) async fn compare_batches(
+    own: &mut Client,
+    other: &mut Client,
+    starts: &Offsets,
+    shared: &mut Offsets,
+) -> Result<(), ClientError> {
+    let mut common = BTreeMap::new();
+    for (key, start) in starts {
+        if let Some(end) = shared.get(key).filter(|end| start < *end) {
+            common.insert(key, *start..end.saturating_sub(1));
+        }
+    }
+    // Logs that agree at an offset also agree before it, so the usual case needs only the last one.
+    let lasts: Offsets = common
+        .iter()
+        .map(|(key, range)| ((*key).clone(), range.end))
+        .collect_tree();
+    let forked = differing(own, other, &lasts).await?;
+    for (key, range) in common {
+        if forked.contains(key) {
+            shared.insert(key.clone(), first_difference(own, other, key, range).await?);
+        }
+    }
+    Ok(())
+}
+
+/// The first of these offsets at which the two logs differ, or the end of the range.
+async fn first_difference(
     own: &mut Client,
     other: &mut Client,
     key: &TopicPartition,
     mut open: Range<Offset>,
 ) -> Result<Offset, ClientError> {
-    // Logs that agree at an offset also agree before it, so the usual case needs one probe.
-    let mut probe = open.end.saturating_sub(1);
     while !open.is_empty() {
-        let (here, there) =
-            tokio::try_join!(epoch_at(own, key, probe), epoch_at(other, key, probe))?;
-        if here.zip(there).is_some_and(|(here, there)| here != there) {
-            open.end = probe;
-        } else {
-            open.start = probe.next();
-        }
-        probe = open
+        let middle = open
             .start
             .saturating_add(open.end.get().abs_diff(open.start.get()) / 2);
+        let offsets = std::iter::once((key.clone(), middle)).collect_tree();
+        if differing(own, other, &offsets).await?.is_empty() {
+            open.start = middle.next();
+        } else {
+            open.end = middle;
+        }
     }
     Ok(open.end)
+}
+
+/// The partitions whose two logs differ at these offsets.
+async fn differing(
+    own: &mut Client,
+    other: &mut Client,
+    offsets: &Offsets,
+) -> Result<BTreeSet<TopicPartition>, ClientError> {
+    let here = batches_at(own, offsets, &|_| BATCH_BYTES).await?;
+    let there = batches_at(other, offsets, &|key| {
+        here.get(key).map_or(BATCH_BYTES, BatchHeader::size)
+    })
+    .await?;
+    let mut found = BTreeSet::new();
+    for (key, offset) in offsets {
+        let both = here.get(key).zip(there.get(key));
+        if both.is_some_and(|(here, there)| differ(*offset, here, there)) {
+            found.insert(key.clone());
+        }
+    }
+    Ok(found)
+}
+
+/// The first batch that reaches each offset. A partition is left out if its offset has been deleted meanwhile.
+async fn batches_at(
+    client: &mut Client,
+    offsets: &Offsets,
+    size_of: &dyn Fn(&TopicPartition) -> usize,
+) -> Result<BTreeMap<TopicPartition, BatchHeader>, ClientError> {
+    let mut open = offsets.clone();
+    let mut batches = BTreeMap::new();
+    while let Some(first) = open.keys().next() {
+        let mut names: Vec<_> = open
+            .keys()
+            .take(PROBES_MAX)
+            .map(|it| it.topic.clone())
+            .collect();
+        names.dedup();
+        let topics = Topics::Named {
+            names: &names,
+            may_create: false,
+        };
+        let replies = client
+            .ask_brokers(topics, async |client, metadata| {
+                let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
+                for (key, offset) in open.iter().take(PROBES_MAX) {
+                    by_leader
+                        .entry(leader_of(metadata, key)?)
+                        .or_default()
+                        .push(Probe {
+                            key: key.clone(),
+                            topic_id: metadata.existing(&key.topic)?.id,
+                            leader_epoch: None,
+                            offset: *offset,
+                            bytes_max: size_of(key),
+                        });
+                }
+                let mut replies = Replies::new();
+                for (leader, probes) in by_leader {
+                    let link = client.broker(leader)?;
+                    replies.extend(probe::ask(&link, &probes).await?);
+                }
+                replies.retain(|key, it| {
+                    open.contains_key(key) && !matches!(it, Reply::Nothing { .. })
+                });
+                for (key, reply) in &replies {
+                    if let Reply::Refused(code) = reply
+                        && *code != ErrorCode::OffsetOutOfRange
+                    {
+                        return Err(refused(key, *code));
+                    }
+                }
+                if replies.is_empty() {
+                    // The leaders may still be reading the batches from tiered storage.
+                    return Err(refused(first, ErrorCode::OffsetNotAvailable));
+                }
+                Ok(replies)
+            })
+            .await?;
+        for (key, reply) in replies {
+            open.remove(&key);
+            if let Reply::Batch(header) = reply {
+                batches.insert(key, header);
+            }
+        }
+    }
+    Ok(batches)
+}
+
+fn leader_of(metadata: &Metadata, key: &TopicPartition) -> Result<i32, ClientError> {
+    let partition = metadata
+        .existing(&key.topic)?
+        .partitions
+        .get(&key.index.get());
+    partition
+        .and_then(|it| it.leader)
+        .ok_or_else(|| refused(key, ErrorCode::LeaderNotAvailable))
+}
+
+fn refused(key: &TopicPartition, code: ErrorCode) -> ClientError {
+    ClientError::Partition {
+        topic: key.topic.clone(),
+        partition: key.index.get(),
+        code,
+    }
 }
 
 /// The last epoch that each log has up to the given one, and its end. A log that cannot tell is left out.
@@ -116,31 +244,17 @@ async fn epoch_ends(
     client: &mut Client,
     epochs: &Epochs,
 ) -> Result<BTreeMap<TopicPartition, (i32, Offset)>, ClientError> {
-    let refused = |topic: &str, partition, code| ClientError::Partition {
-        topic: topic.to_owned(),
-        partition,
-        code,
-    };
     client
         .ask_brokers(Topics::All, async |client, metadata| {
             let mut by_leader = BTreeMap::<i32, BTreeMap<&str, Vec<_>>>::new();
             for (key, epoch) in epochs {
-                let topic = key.topic.as_str();
-                let partition = key.index.get();
-                let leader = metadata
-                    .existing(topic)?
-                    .partitions
-                    .get(&partition)
-                    .and_then(|it| it.leader);
-                let leader = leader
-                    .ok_or_else(|| refused(topic, partition, ErrorCode::LeaderNotAvailable))?;
                 by_leader
-                    .entry(leader)
+                    .entry(leader_of(metadata, key)?)
                     .or_default()
-                    .entry(topic)
+                    .entry(&key.topic)
                     .or_default()
                     .push(OffsetForLeaderPartition {
-                        partition,
+                        partition: key.index.get(),
                         leader_epoch: *epoch,
                         current_leader_epoch: -1,
                     });
@@ -162,12 +276,14 @@ async fn epoch_ends(
                     .await?;
                 for topic in answer.decode()?.topics {
                     for it in topic.partitions {
+                        let Some(key) = TopicPartition::from_wire(&topic.topic, it.partition)
+                        else {
+                            continue;
+                        };
                         if it.error_code.is_error() {
-                            return Err(refused(&topic.topic, it.partition, it.error_code));
+                            return Err(refused(&key, it.error_code));
                         }
-                        if let Some(key) = TopicPartition::from_wire(&topic.topic, it.partition)
-                            && let Some(end) = Offset::from_wire(it.end_offset)
-                        {
+                        if let Some(end) = Offset::from_wire(it.end_offset) {
                             ends.insert(key, (it.leader_epoch, end));
                         }
                     }

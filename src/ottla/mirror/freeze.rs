@@ -42,8 +42,10 @@ pub(super) fn ending(
     topic: &TopicImage,
     must_be_settled: bool,
 ) -> Result<Promotion, NotYet> {
-    let (mut end_offsets, mut aborted, mut highest_id, mut first_epoch) =
-        (Vec::new(), Vec::new(), image.next_producer_id(), i32::MAX);
+    let mut end_offsets = Vec::new();
+    let mut aborted = Vec::new();
+    let mut highest_id = image.next_producer_id();
+    let mut first_epoch = i32::MAX;
     for (index, report) in gathered.about(topic) {
         let report = report.filter(|it| it.is_settled || !must_be_settled);
         let known = report.and_then(|it| {

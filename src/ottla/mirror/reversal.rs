@@ -3,30 +3,32 @@
 //! X6: a reversal destroys no record that only this cluster has. A log is cut in place only if that makes it a complete copy. Any other
 //! topic is deleted, kept restorable and copied again.
 
+mod facts;
+mod judge;
+
+pub(super) use judge::Obstacle;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use ottla_client::mirror::{KeptTopic, OffsetRange, SincePromotion, TopicReceipt, TopicStatus};
-use ottla_client::{At, Metadata, Topic};
+use ottla_client::{Metadata, Topic};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 
-use super::fork::{self, Epochs};
-use super::local::{Local, find, topics_of};
-use super::partition::{ADDED_LATER, Offsets, TopicPartition, offset, promoted_end};
-use super::settings::{Described, Setting, tombstones_last, value};
+use super::local::{Local, edited, find, topics_of};
+use super::partition::{Offsets, TopicPartition};
+use super::settings::Described;
 use super::source::explained;
-use super::starts::retained_below;
-use super::status::set_aside;
+use super::status::{Gathered, set_aside};
 use super::sync::Syncer;
 use super::topics::is_same_topic;
-use super::{freeze, groups, origin};
-use crate::broker::apply::topic_config;
-use crate::clock;
-use crate::config::{TopicConfig, topic_keys};
+use super::{freeze, groups, history};
 use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{MirroredTopic, Phase, Promotion, Reversal};
-use crate::metadata::{MetadataImage, PartitionIndex, TopicId, TopicImage};
+use crate::metadata::mirror::{MirrorChange, MirroredTopic, Phase, Reversal};
+use crate::metadata::{MetadataImage, TopicId, TopicImage};
+use facts::{Pair, Survey};
+use judge::{Aftermath, Counterpart, Fate, Pairing, Tail};
 
 /// The phase of a topic between the start of its reversal and the cut.
 pub(super) const REVERSING: Phase = Phase::Frozen(0);
@@ -43,54 +45,6 @@ pub(super) struct Plan {
     pub(super) since: SincePromotion,
 }
 
-/// Why a topic is not cut in place.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Obstacle {
-    #[error("the source has deleted it since the promotion")]
-    Deleted,
-    #[error("this cluster has created it anew, and the source has the earlier topic")]
-    Recreated,
-    #[error("the source lacks records from before this cluster's own promotion")]
-    Unfinished,
-    #[error("one of the clusters was recovered or restored")]
-    NewHistory,
-    #[error("the two logs differ before the promotion")]
-    Diverged,
-    #[error("the source has earlier records, which this cluster has deleted")]
-    LacksStart,
-    #[error("the two clusters have compacted it with different settings")]
-    OtherCompaction,
-    #[error("records that the source lacks or has aborted are already in tiered storage")]
-    Uploaded,
-    #[error("records that the source lacks may have replaced older values by compaction")]
-    Compacted,
-    #[error("the source may have removed tombstones that this cluster has not seen")]
-    MissedDeletes,
-    #[error("the source has deleted records that this cluster's retention.ms keeps")]
-    Trimmed,
-}
-
-/// A local topic and its promoted copy.
-struct Pair<'a> {
-    own: &'a TopicImage,
-    source: &'a Topic,
-    settings: &'a [Setting],
-    promotion: Promotion,
-    /// Whether the copy is of an earlier local topic of that name.
-    is_recreated: bool,
-}
-
-/// What the leaders of both clusters say about the partitions.
-struct Logs {
-    starts: Offsets,
-    ends: Offsets,
-    source_starts: Offsets,
-    source_ends: Offsets,
-    /// The partitions in which only the source, or only this cluster, has unexpired records at the start.
-    early_there: BTreeSet<TopicPartition>,
-    early_here: BTreeSet<TopicPartition>,
-}
-
 impl Plan {
     /// With `before_promotion`, it assumes a planned promotion of the topics that the source still mirrors.
     pub(super) async fn make(
@@ -99,63 +53,63 @@ impl Plan {
         described: &Described,
         before_promotion: bool,
     ) -> Result<Self> {
-        let (local, image, mut plan) = (sync.local, sync.local.image(), Self::default());
+        let local = sync.local;
+        let image = local.image();
+        let mut plan = Self::default();
         let copies = plan.read_copies(sync).await?;
-        let (mut pairs, mut alone) = (Vec::new(), Vec::new());
-        for own in image.topics().iter().filter(|it| {
-            sync.selection.has_topic(it.name()) && image.mirrors().writer_of(it.id()).is_none()
-        }) {
-            let (name, id) = (&**own.name(), own.id().to_string());
+        let mut pairs = Vec::new();
+        let mut alone = Vec::new();
+        for own in image.topics().iter() {
+            let name = &**own.name();
+            let id = own.id().to_string();
+            let writer = image.mirrors().writer_of(own.id());
+            // A standby also replaces a read-only topic that no mirror writes any more.
+            let is_orphan = writer.is_some_and(|it| image.mirrors().find(it).is_none());
+            let is_concerned = writer.is_none() || (sync.is_standby && is_orphan);
+            if !sync.selection.has_topic(name) || !is_concerned {
+                continue;
+            }
             let source = metadata.topics.get(name);
-            let is_deleted = plan.since.deleted_topics.contains(&id);
+            let source_id = source.map(|it| TopicId::new(it.id).to_string());
             let copy = copies
                 .get(name)
-                .zip(source)
-                .filter(|(copy, source)| copy.id == TopicId::new(source.id).to_string());
-            match copy {
-                Some((copy, source)) => {
-                    check(&image, own, source, copy)?;
-                    let settings = described
-                        .get(name)
-                        .and_then(|it| it.as_deref().ok())
-                        .unwrap_or_default();
-                    match copy.promotion.clone() {
-                        Some(promotion) => pairs.push(Pair {
-                            own,
-                            source,
-                            settings,
-                            promotion,
-                            is_recreated: copy.source_id != id,
-                        }),
-                        None if before_promotion => {
-                            plan.states.insert(
-                                name.to_owned(),
-                                first_state(
-                                    sync.name,
-                                    source,
-                                    0,
-                                    Reversal {
-                                        shared_ends: Vec::new(),
-                                        first_epoch: 0,
-                                        own_ends: Vec::new(),
-                                    },
-                                ),
-                            );
-                        }
-                        None => bail!(
-                            "topic {name}: the source still mirrors it: run `ottla mirror promote` there first"
-                        ),
-                    }
+                .filter(|it| !is_orphan && Some(&it.id) == source_id.as_ref());
+            let pairing = Pairing {
+                is_standby: sync.is_standby,
+                before_promotion,
+                partitions: own.partition_count(),
+                counterpart: counterpart(source, copy),
+                is_deleted_there: plan.since.deleted_topics.contains(&id),
+                promoted_here_in: source.and_then(|it| promoted_here_in(&image, own, it, copy)),
+            };
+            match pairing
+                .fate()
+                .map_err(|refusal| anyhow!("topic {name}: {refusal}"))?
+            {
+                Fate::Alone => alone.push(name),
+                Fate::Keep(obstacle) => plan.keep(&image, own, obstacle)?,
+                Fate::Pair => {
+                    let (source, copy) = source.zip(copy).context("a pair has no copy")?;
+                    let Some(promotion) = &copy.promotion else {
+                        // The planned promotion will leave nothing to cut.
+                        let reversal = Reversal {
+                            shared_ends: Vec::new(),
+                            first_epoch: 0,
+                            own_ends: Vec::new(),
+                        };
+                        plan.states
+                            .insert(name.to_owned(), first_state(sync.name, source, 0, reversal));
+                        continue;
+                    };
+                    let settings = described.get(name).and_then(|it| it.as_deref().ok());
+                    pairs.push(Pair {
+                        own,
+                        source,
+                        settings: settings.unwrap_or_default(),
+                        promotion,
+                        is_recreated: copy.source_id != id,
+                    });
                 }
-                None if is_deleted => {
-                    plan.keep(&image, own, Obstacle::Deleted)?;
-                }
-                None if source.is_none() => alone.push(name),
-                None => bail!(
-                    "topic {name}: the source has no mirror that copied the local topic, so the \
-                     two may have nothing in common: delete the one that you do not need, or leave \
-                     the name out with --exclude of `mirror create` or `mirror alter`"
-                ),
             }
         }
         if !alone.is_empty() {
@@ -165,10 +119,11 @@ impl Plan {
                 alone.join(", ")
             ));
         }
-        let logs = plan.read_logs(sync, &pairs).await?;
+        let survey = Survey::read(sync, &pairs).await?;
         for pair in &pairs {
-            plan.add(sync, pair, &logs)?;
+            plan.add(sync, pair, &survey)?;
         }
+        plan.shared_ends = survey.shared_ends;
         groups::rewind(local, &cuts(&plan.states), true).await?;
         Ok(plan)
     }
@@ -187,7 +142,8 @@ impl Plan {
             .context(
                 "--reverse needs an ottla cluster as the source, and Describe on that cluster",
             )?;
-        let (image, mut copies) = (sync.local.image(), BTreeMap::new());
+        let image = sync.local.image();
+        let mut copies = BTreeMap::new();
         for mirror in mirrors {
             if mirror.source_cluster_id == sync.local.broker.cluster_id(&image) {
                 let since = mirror.since_promotion;
@@ -204,133 +160,45 @@ impl Plan {
         Ok(copies)
     }
 
-    async fn read_logs(&mut self, sync: &mut Syncer<'_>, pairs: &[Pair<'_>]) -> Result<Logs> {
-        const LEADERS: &str = "cannot read this cluster's partitions, which must all have leaders";
-        let (local, image, mut client) = (sync.local, sync.local.image(), sync.local.client());
-        let epochs: Epochs = pairs
-            .iter()
-            .flat_map(|it| {
-                TopicPartition::all_of(it.own).map(|key| (key, it.promotion.first_epoch - 1))
-            })
-            .collect_tree();
-        let partitions: Vec<_> = epochs.keys().cloned().collect();
-        let starts = fork::offsets(&mut client, &partitions, At::Earliest)
-            .await
-            .context(LEADERS)?;
-        let ends = fork::offsets(&mut client, &partitions, At::Latest)
-            .await
-            .context(LEADERS)?;
-        let source_starts = fork::offsets(&mut sync.source.client, &partitions, At::Earliest)
-            .await
-            .map_err(explained)?;
-        let source_ends = fork::offsets(&mut sync.source.client, &partitions, At::Latest)
-            .await
-            .map_err(explained)?;
-        for pair in pairs {
-            for key in TopicPartition::all_of(pair.own) {
-                let end = pair
-                    .promoted_end(key.index)?
-                    .min(key.offset_in(&source_ends)?)
-                    .min(key.offset_in(&ends)?);
-                self.shared_ends.insert(key, end);
-            }
-        }
-        let undecided = fork::compare_epochs(
-            &mut client,
-            &mut sync.source.client,
-            epochs,
-            &mut self.shared_ends,
-        )
-        .await
-        .context("cannot compare the leader epochs of the two clusters")?;
-        for key in undecided {
-            let common = key.offset_in(&starts)?.max(key.offset_in(&source_starts)?)
-                ..key.offset_in(&self.shared_ends)?;
-            let end = fork::compare_batches(&mut client, &mut sync.source.client, &key, common)
-                .await
-                .context("cannot compare the records in tiered storage; repair the store, or delete the local topic to copy it again")?;
-            self.shared_ends.insert(key, end);
-        }
-        let later = |one: &Offsets, other: &Offsets| -> Offsets {
-            one.iter()
-                .filter(|(key, start)| other.get(*key).is_some_and(|it| *start > it))
-                .map(|(key, start)| (key.clone(), *start))
-                .collect_tree()
-        };
-        let early_there = sync
-            .retained_at_source(&later(&starts, &source_starts))
-            .await?;
-        let retention = |name: &str| {
-            let own = image
-                .topics()
-                .by_name(name)
-                .filter(|it| config(local, &image, it).cleanup.delete)?;
-            own_setting(local, &image, own, topic_keys::RETENTION_MS.key.name)?
-                .parse()
-                .ok()
-                .map(std::time::Duration::from_millis)
-        };
-        let early_here = retained_below(&mut client, &later(&source_starts, &starts), &retention)
-            .await
-            .context(LEADERS)?;
-        Ok(Logs {
-            starts,
-            ends,
-            source_starts,
-            source_ends,
-            early_there,
-            early_here,
-        })
-    }
-
-    fn add(&mut self, sync: &mut Syncer<'_>, pair: &Pair<'_>, logs: &Logs) -> Result<()> {
-        let Pair {
-            own,
-            source,
-            promotion,
-            ..
-        } = pair;
-        let (image, name, mut receipt) =
-            (sync.local.image(), own.name().to_string(), receipt_of(own));
-        for key in TopicPartition::all_of(own) {
-            let shared = key.offset_in(&self.shared_ends)?;
-            let end = key.offset_in(&logs.ends)?;
+    fn add(&mut self, sync: &mut Syncer<'_>, pair: &Pair<'_>, survey: &Survey) -> Result<()> {
+        let Pair { own, promotion, .. } = *pair;
+        let image = sync.local.image();
+        let name = own.name().to_string();
+        let facts = survey.facts(sync.local, pair)?;
+        let mut receipt = receipt_of(own);
+        for ((index, _), logs) in own.partitions().zip(&facts.partitions) {
             let range = |start: Offset, end: Offset| {
                 (start < end).then_some(OffsetRange {
-                    partition: key.index.get(),
+                    partition: index.get(),
                     start: start.get(),
                     end: end.get(),
                 })
             };
-            let open = promotion
-                .aborted
-                .iter()
-                .filter(|it| it.partition == key.index.get() && end > shared)
-                .map(|it| it.first_offset)
-                .min()
-                .map(offset)
-                .transpose()?;
-            receipt.set_aside.extend(range(shared, end));
+            let extra = range(logs.shared_end, logs.tail.end);
+            // Only a transaction whose marker is among the extra records can have been committed here.
+            let first_aborted = logs.tail.first_aborted.filter(|_| extra.is_some());
+            receipt.set_aside.extend(extra);
             receipt
                 .aborted
-                .extend(open.and_then(|first| range(first, shared)));
-            receipt.trimmed.extend(range(
-                key.offset_in(&logs.starts)?,
-                key.offset_in(&logs.source_starts)?.min(shared),
-            ));
+                .extend(first_aborted.and_then(|first| range(first, logs.shared_end)));
+            receipt
+                .trimmed
+                .extend(range(logs.start, logs.source_start.min(logs.shared_end)));
         }
         self.receipts.insert(name.clone(), receipt);
         let reversal = Reversal {
             shared_ends: promotion.end_offsets.clone(),
             first_epoch: promotion.first_epoch,
-            own_ends: TopicPartition::all_of(own)
-                .map(|key| key.offset_in(&logs.ends).map(Offset::get))
-                .collect::<Result<_>>()?,
+            own_ends: facts
+                .partitions
+                .iter()
+                .map(|it| it.tail.end.get())
+                .collect(),
         };
-        let state = first_state(sync.name, source, promotion.at_ms, reversal);
-        match pair.obstacle(sync.local, logs, &self.shared_ends, &state)? {
-            Some(obstacle @ (Obstacle::Compacted | Obstacle::MissedDeletes))
-                if !image.supports(Feature::Failover) =>
+        let state = first_state(sync.name, pair.source, promotion.at_ms, reversal);
+        match facts.obstacle() {
+            Some(obstacle)
+                if obstacle.is_guarded_by_a_stop() && !image.supports(Feature::Failover) =>
             {
                 sync.status.notes.push(format!(
                     "topic {name} may stop, because {obstacle}: save what you need, and delete the \
@@ -400,7 +268,8 @@ impl Plan {
         } else {
             BTreeMap::new()
         };
-        let (mut states, mut replaced) = (BTreeMap::new(), BTreeSet::new());
+        let mut states = BTreeMap::new();
+        let mut replaced = BTreeSet::new();
         for (topic, (own, state)) in topics_of(&image, name)
             .into_iter()
             .filter(|(_, (_, it))| it.phase == REVERSING)
@@ -410,10 +279,24 @@ impl Plan {
                 .or_insert_with(|| receipt_of(own))
                 .set_aside = set_aside(state);
             let promotion = copies.get(topic).and_then(|it| it.promotion.as_ref());
-            let lacks_start = TopicPartition::all_of(own)
-                .any(|key| early_there.contains(&key))
-                .then_some(Obstacle::LacksStart);
-            match lacks_start.or_else(|| obstacle_to_cut(local, own, state, promotion)) {
+            let aborted = promotion.map_or(&[][..], |it| &it.aborted);
+            let reversal = state
+                .reversal
+                .as_ref()
+                .with_context(|| format!("the topic {topic} has no stored reversal"))?;
+            let mut tails = Vec::new();
+            for key in TopicPartition::all_of(own) {
+                let end = facts::stored_end(&reversal.own_ends, key.index)?;
+                tails.push(Tail {
+                    promoted_end: facts::stored_end(&reversal.shared_ends, key.index)?,
+                    end: end.with_context(|| format!("no leader has reported the end of {key}"))?,
+                    first_aborted: facts::first_aborted(aborted, key.index)?,
+                    uploaded_end: facts::uploaded_end(&image, own, key.index)?,
+                    lacks_start: early_there.contains(&key),
+                });
+            }
+            match judge::obstacle_to_cut(&tails, facts::config(local, &image, own).cleanup.compact)
+            {
                 Some(obstacle) if image.supports(Feature::Failover) => {
                     self.keep(&image, own, obstacle)?;
                     replaced.insert(own.id());
@@ -430,138 +313,66 @@ impl Plan {
     }
 }
 
-impl Pair<'_> {
-    fn promoted_end(&self, index: PartitionIndex) -> Result<Offset> {
-        if self.is_recreated {
-            return Ok(ADDED_LATER);
+/// Removes the reversals that are over from the states of the mirror's topics.
+pub(super) async fn forget_finished(local: &Local, name: &str, gathered: &Gathered) -> Result<()> {
+    let forget =
+        |topic: &TopicImage, state: &mut MirroredTopic| {
+            if state.reversal.is_none() {
+                return;
+            }
+            let partitions = topic.partitions().zip(gathered.about(topic)).map(
+                |((_, partition), (_, report))| Aftermath {
+                    is_cut: report.is_some_and(|it| it.is_past_reversal),
+                    replicas: partition.replicas.len(),
+                    in_sync: partition.isr.len(),
+                },
+            );
+            if judge::is_over(&state.phase, &partitions.collect::<Vec<_>>()) {
+                state.reversal = None;
+            }
+        };
+    let mut decide = |image: &MetadataImage| {
+        let change = edited(image, name, &forget);
+        // Without a stored history, only these states show that the mirror is a reversal.
+        if change.states.is_empty() || !image.supports(Feature::Failover) {
+            return Ok(MirrorChange::default());
         }
-        promoted_end(&self.promotion.end_offsets, index)
-    }
-
-    fn obstacle(
-        &self,
-        local: &Local,
-        logs: &Logs,
-        shared: &Offsets,
-        state: &MirroredTopic,
-    ) -> Result<Option<Obstacle>> {
-        let Self {
-            own,
-            source,
-            settings,
-            promotion,
-            is_recreated,
-        } = self;
-        let image = local.image();
-
-        let (compacts, tombstones_last) = (
-            config(local, &image, own).cleanup.compact,
-            tombstones_last(settings),
-        );
-        let differs = |key| value(settings, key) != own_setting(local, &image, own, key).as_ref();
-        // During an outage, the source may have had a shorter `delete.retention.ms` than it has now.
-        let is_late = tombstones_last.is_some_and(|it| {
-            promotion.forced || clock::wall().saturating_sub(it).as_millis() > promotion.at_ms
-        });
-        let has_passed = own
-            .partitions()
-            .any(|(_, it)| it.leader_epoch.get() >= promotion.first_epoch);
-        let copied_ends = image
-            .mirrors()
-            .topic(own.id())
-            .and_then(|it| it.promotion())
-            .map_or(&[][..], |it| &it.end_offsets);
-        let mut is_unfinished = false;
-        let mut has_diverged = false;
-        let mut is_trimmed = false;
-        let mut has_news = false;
-        for key in TopicPartition::all_of(own) {
-            let shared = key.offset_in(shared)?;
-            is_unfinished |= shared < promoted_end(copied_ends, key.index)?;
-            has_diverged |= shared
-                < self
-                    .promoted_end(key.index)?
-                    .min(key.offset_in(&logs.ends)?);
-            is_trimmed |= logs.early_here.contains(&key) && key.offset_in(&logs.starts)? < shared;
-            has_news |= key.offset_in(&logs.source_ends)? > shared;
-        }
-        Ok([
-            is_recreated.then_some(Obstacle::Recreated),
-            is_unfinished.then_some(Obstacle::Unfinished),
-            (has_passed || origin::has_jumped(source, promotion.first_epoch))
-                .then_some(Obstacle::NewHistory),
-            has_diverged.then_some(Obstacle::Diverged),
-            TopicPartition::all_of(own)
-                .any(|key| logs.early_there.contains(&key))
-                .then_some(Obstacle::LacksStart),
-            (compacts != tombstones_last.is_some()
-                || (compacts
-                    && (differs(topic_keys::MIN_COMPACTION_LAG_MS.key.name)
-                        || differs(topic_keys::DELETE_RETENTION_MS.key.name))))
-            .then_some(Obstacle::OtherCompaction),
-            is_trimmed.then_some(Obstacle::Trimmed),
-            obstacle_to_cut(local, own, state, Some(promotion)),
-            (is_late && has_news).then_some(Obstacle::MissedDeletes),
-        ]
-        .into_iter()
-        .flatten()
-        .next())
-    }
-}
-
-/// Clients and uploads can cause these obstacles until the topic is frozen.
-fn obstacle_to_cut(
-    local: &Local,
-    own: &TopicImage,
-    state: &MirroredTopic,
-    promotion: Option<&Promotion>,
-) -> Option<Obstacle> {
-    let (image, extra) = (local.image(), set_aside(state));
-    // An upload also records the outcomes of its transactions.
-    let aborted = promotion
-        .iter()
-        .flat_map(|it| &it.aborted)
-        .map(|it| (it.partition, it.first_offset));
-    let is_uploaded = |(partition, offset)| {
-        PartitionIndex::from_wire(partition)
-            .and_then(|index| image.remote().log(own.id(), index))
-            .is_some_and(|it| it.end > offset)
+        Ok(MirrorChange {
+            addition: history::stored(image, name, history::of(image, name)),
+            ..change
+        })
     };
-    if extra
-        .iter()
-        .map(|it| (it.partition, it.start))
-        .chain(aborted)
-        .any(is_uploaded)
-    {
-        return Some(Obstacle::Uploaded);
-    }
-    (!extra.is_empty() && config(local, &image, own).cleanup.compact).then_some(Obstacle::Compacted)
+    local.update(name, &mut decide).await
 }
 
-fn check(
+fn counterpart(source: Option<&Topic>, copy: Option<&TopicStatus>) -> Counterpart {
+    let Some(source) = source else {
+        return Counterpart::Nothing;
+    };
+    let Some(copy) = copy else {
+        return Counterpart::Unrelated;
+    };
+    let partitions = source.partitions.len();
+    match &copy.promotion {
+        Some(promotion) => Counterpart::Promoted {
+            partitions,
+            first_epoch: promotion.first_epoch,
+        },
+        None => Counterpart::Following { partitions },
+    }
+}
+
+/// A topic from a backup has a promotion too, but with unrelated epochs.
+fn promoted_here_in(
     image: &MetadataImage,
     own: &TopicImage,
     source: &Topic,
-    copy: &TopicStatus,
-) -> Result<()> {
-    let name = own.name();
-    // Epochs tell the order only if one topic is a copy of the other. A topic from a backup has a promotion with unrelated epochs.
-    let promotions = image
-        .mirrors()
-        .topic(own.id())
-        .filter(|it| is_same_topic(it, source) || copy.source_id == own.id().to_string())
-        .and_then(|it| it.promotion())
-        .zip(copy.promotion.as_ref());
-    ensure!(
-        promotions.is_none_or(|(here, there)| here.first_epoch < there.first_epoch),
-        "topic {name}: it was promoted here after it was promoted at the source, so this is the active cluster: reverse the other one"
-    );
-    ensure!(
-        own.partition_count() <= source.partitions.len(),
-        "topic {name}: it has {} partitions here, so increase the source's partition count to match first",
-        own.partition_count()
-    );
-    Ok(())
+    copy: Option<&TopicStatus>,
+) -> Option<i32> {
+    let state = image.mirrors().topic(own.id())?;
+    let is_original = copy.is_some_and(|it| it.source_id == own.id().to_string());
+    let is_related = is_original || is_same_topic(state, source);
+    is_related.then_some(state.promotion()?.first_epoch)
 }
 
 fn first_state(
@@ -586,23 +397,6 @@ fn receipt_of(own: &TopicImage) -> TopicReceipt {
         partitions: own.partition_count(),
         ..TopicReceipt::default()
     }
-}
-
-fn config(local: &Local, image: &MetadataImage, own: &TopicImage) -> TopicConfig {
-    topic_config(local.broker.here(), image, own.id())
-}
-
-fn own_setting(
-    local: &Local,
-    image: &MetadataImage,
-    own: &TopicImage,
-    key: &str,
-) -> Option<String> {
-    local
-        .broker
-        .config_layers(image, image.topic_overrides(own.id()))
-        .topic_value(topic_keys::find(key)?)
-        .0
 }
 
 /// Where the partitions are cut that have records of their own.

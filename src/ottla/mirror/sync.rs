@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::access::{Access, Here};
 use super::groups::{self, Groups, Memory};
 use super::local::{Local, Refused, find, topics_of};
-use super::reversal::Plan;
+use super::reversal::{self, Plan};
 use super::selection::{Selection, is_chosen};
 use super::source::{Source, explained};
 use super::standby::check_resumable;
@@ -210,6 +210,7 @@ impl<'a> Syncer<'a> {
         gathered.add_disk_faults(&mut self.status);
         self.store_missed(&gathered).await?;
         self.store_progress(&gathered).await?;
+        reversal::forget_finished(local, self.name, &gathered).await?;
         self.note(aborts::finish(local, self.name, ABORTS_OVERDUE).await);
         let state = find(&local.image(), self.name)?.state;
         let mut metadata = match self.source.metadata(None).await {

@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result, ensure};
 use ottla_client::mirror::{Compared, Holder, Receipt};
 use ottla_client::{At, Client, ClientError, Isolation, Topics};
 use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
 use ottla_storage::batch::{Batches, EndTxnMarker};
-use ottla_storage::{LeaderEpoch, Offset};
 use siphasher::sip::SipHasher13;
 use tokio::time::Instant;
 
@@ -113,10 +113,8 @@ pub(super) async fn records(
         compared.source_end = there.stable_end.min(limit);
         let (here, there) =
             tokio::task::spawn_blocking(move || (here.digest(from), there.digest(from))).await?;
-        let ((here, own_next), (there, source_next)) = (
-            here.context(HERE)?,
-            there.context("cannot read the source")?,
-        );
+        let (here, own_next) = here.context(HERE)?;
+        let (there, source_next) = there.context("cannot read the source")?;
         compared.next = own_next.min(source_next).min(limit).max(from);
         compare(&here, &there, is_compacted, &mut compared);
         compared.is_at_end = compared.next >= end || compared.next == from;
@@ -153,7 +151,8 @@ fn compare(here: &Digests, there: &Digests, is_compacted: bool, compared: &mut C
         .chain(there.range(..compared.next))
         .collect_tree();
     for (offset, record) in both {
-        let (own, other) = (here.get(offset), there.get(offset));
+        let own = here.get(offset);
+        let other = there.get(offset);
         let holder = match (own, other) {
             (None, _) => Holder::Source,
             (_, None) => Holder::Copy,
@@ -183,13 +182,15 @@ pub(super) struct Fetched {
 impl Fetched {
     /// The records from an offset on, and the offset after the last batch that was read.
     fn digest(mut self, from: i64) -> Result<(Digests, i64)> {
-        let (mut digests, mut next) = (Digests::new(), from);
+        let mut digests = Digests::new();
+        let mut next = from;
         for batch in Batches::new(&self.bytes) {
             let batch = match batch {
                 Err(error) if error.is_truncation() => break,
                 batch => batch?,
             };
-            let (header, base) = (batch.header(), batch.header().base_offset().get());
+            let header = batch.header();
+            let base = header.base_offset();
             ensure!(
                 batch.is_crc_valid(),
                 "the batch at offset {base} has a wrong checksum"
@@ -237,22 +238,6 @@ impl Fetched {
         }
         Ok((digests, next))
     }
-}
-
-/// The leader epoch of the batch that holds an offset, or `None` if the offset is outside the log.
-pub(super) async fn epoch_at(
-    client: &mut Client,
-    key: &TopicPartition,
-    offset: Offset,
-) -> Result<Option<LeaderEpoch>, ClientError> {
-    let fetched = fetch(client, key, offset, Isolation::ReadUncommitted).await?;
-    Ok(fetched.and_then(|it| {
-        Batches::new(&it.bytes)
-            .next()?
-            .ok()?
-            .header()
-            .leader_epoch()
-    }))
 }
 
 /// `None` if the offset is outside the log.
