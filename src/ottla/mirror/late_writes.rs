@@ -1,6 +1,8 @@
 //! Finds the records that a source has accepted after a promotion. This broker remembers them, because such a source is often shut
 //! down, and cannot be asked again.
 
+mod judge;
+
 use std::collections::BTreeMap;
 
 use anyhow::Result;
@@ -13,13 +15,14 @@ use super::BrokerReport;
 use super::local::{find, topics_of};
 use super::partition::TopicPartition;
 use super::source::partitions_of;
-use super::status::beyond;
+
 use super::sync::Syncer;
 use super::topics::is_same_topic;
-use crate::metadata::epochs::MIRROR_LEAD;
-use crate::metadata::mirror::MirrorState;
+
+use crate::metadata::mirror::{MirrorState, MirroredTopic};
 use crate::metadata::{MetadataImage, PartitionIndex};
 use crate::telemetry::listing::listed;
+use judge::Relation;
 
 pub(super) const FILE: &str = "late-writes.json";
 
@@ -72,19 +75,18 @@ impl Syncer<'_> {
     /// Reports the records in topics that the source has created, or created anew, since the promotion.
     pub(super) async fn find_late_topics(&mut self, metadata: &Metadata) -> Result<()> {
         let image = self.local.image();
-        let (mirror, own) = (find(&image, self.name)?, topics_of(&image, self.name));
+        let mirror = find(&image, self.name)?;
+        let own = topics_of(&image, self.name);
         let late = metadata
             .topics
             .iter()
             .filter(|(name, topic)| match own.get(name.as_str()) {
-                Some((_, state)) => state.promotion().is_some_and(|it| {
-                    !is_same_topic(state, topic) && !is_reversed(topic, it.first_epoch)
-                }),
+                Some((_, state)) => relation(state, topic) == Some(Relation::Successor),
                 None => {
                     mirror.state == MirrorState::Promoted
                         && self.selection.has_topic(name)
                         && mirror.promoted.binary_search(name).is_err()
-                        && !is_reversed(topic, MIRROR_LEAD)
+                        && judge::is_written_by_clients(lowest_epoch(topic))
                 }
             });
         let late: Vec<_> = late.map(|(name, _)| name.clone()).collect();
@@ -115,15 +117,20 @@ impl Syncer<'_> {
     ) {
         let image = self.local.image();
         let mut reversed = Vec::new();
-        let promoted = topics_of(&image, self.name)
-            .into_iter()
-            .filter_map(|(name, (_, state))| {
-                let (promotion, topic) = (state.promotion()?, metadata.topics.get(name)?);
-                let is_reversed = is_reversed(topic, promotion.first_epoch);
-                reversed.extend(is_reversed.then_some(name));
-                (is_same_topic(state, topic) && !is_reversed).then(|| (name.to_owned(), promotion))
-            });
-        let promoted: BTreeMap<_, _> = promoted.collect_tree();
+        let mut promoted = BTreeMap::new();
+        for (name, (_, state)) in topics_of(&image, self.name) {
+            match metadata
+                .topics
+                .get(name)
+                .and_then(|topic| relation(state, topic))
+            {
+                Some(Relation::Original) => {
+                    promoted.extend(state.promotion().map(|it| (name.to_owned(), it)));
+                }
+                Some(Relation::Reversed) => reversed.push(name),
+                Some(Relation::Successor) | None => {}
+            }
+        }
         if !reversed.is_empty() {
             self.status.notes.push(format!(
                 "late writes are no longer reported for {}, because the source has been reversed \
@@ -133,18 +140,19 @@ impl Syncer<'_> {
         }
         found.retain(|name, _| promoted.contains_key(name));
         let names: Vec<_> = promoted.keys().cloned().collect();
-        let (ends, _) = self
-            .source
-            .offsets(&partitions_of(metadata, &names), At::Latest)
-            .await;
+        let partitions = partitions_of(metadata, &names);
+        let (ends, _) = self.source.offsets(&partitions, At::Latest).await;
+        let silent = listed(partitions.iter().filter(|it| !ends.contains_key(*it)));
+        if !silent.is_empty() {
+            self.status.notes.push(format!("the mirror cannot check {silent} for late writes, because no leader at the source answers"));
+        }
         for (name, promotion) in promoted {
             let ends = ends
                 .range(TopicPartition::new(&name, PartitionIndex::ZERO)..)
                 .take_while(|(key, _)| key.topic == name);
-            let late = beyond(
-                &promotion.end_offsets,
-                ends.map(|(key, end)| (key.index.get(), end.get())),
-            );
+            let ends = ends.map(|(key, end)| (key.index, *end)).collect_tree();
+            let known = found.get(&name).map_or(&[][..], Vec::as_slice);
+            let late = judge::ranges(&promotion.end_offsets, &ends, known);
             if !late.is_empty() {
                 found.insert(name, late);
             }
@@ -152,10 +160,16 @@ impl Syncer<'_> {
     }
 }
 
-/// After a reversal the source copies this cluster's records, in leader epochs that it would not reach by itself.
-fn is_reversed(topic: &Topic, first_epoch: i32) -> bool {
-    topic
-        .partitions
-        .values()
-        .all(|it| it.leader_epoch >= first_epoch)
+/// `None` unless the local topic is promoted.
+fn relation(state: &MirroredTopic, source: &Topic) -> Option<Relation> {
+    let first_epoch = state.promotion()?.first_epoch;
+    Some(judge::relation(
+        is_same_topic(state, source),
+        lowest_epoch(source),
+        first_epoch,
+    ))
+}
+
+fn lowest_epoch(topic: &Topic) -> Option<i32> {
+    topic.partitions.values().map(|it| it.leader_epoch).min()
 }

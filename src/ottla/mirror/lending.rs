@@ -2,17 +2,20 @@
 //!
 //! X4: the source lends a batch only if it has the same topic id, and the local log has the batch's leader epoch at its offset.
 
+mod piece;
+
 use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
-use ottla_storage::{LogView, Offset};
+use ottla_storage::Offset;
 use tokio::task::spawn_blocking;
 
+use super::contradiction::halt;
 use super::copier::leader_of;
 use super::local::find;
-use super::progress::markers::headers;
+
 use super::reread::SourceLog;
 use super::source::Source;
 use super::topics::is_same_topic;
@@ -23,6 +26,7 @@ use crate::replica::repair::Lent;
 use crate::replica::view::View;
 use crate::replica::{Replica, ReplicaKey};
 use crate::task;
+use piece::{Piece, Surroundings};
 
 /// Each piece becomes a segment of its own.
 const PIECE_BYTES_MAX: i32 = 8 << 20;
@@ -52,16 +56,17 @@ async fn lend(broker: &Broker, key: ReplicaKey, hole: Range<Offset>) -> Result<O
         View::Followed(followed) => followed.log.clone(),
         View::Closed | View::Refused(_) => bail!("the local log is not open"),
     };
-    let Some(piece) = Piece::of(&records, &hole, &log) else {
+    let Some(piece) = Piece::of(&records, &hole, &|offset| log.epoch_at(offset)) else {
         return Ok(None);
     };
     let config = partition_config(broker.here(), &broker.metadata.image(), key);
     if config.cleanup.compact || broker.replicas.cleaned_to(&replica) > log.log_start() {
-        // The two cleaners do not wait for each other, as those of replicas do (R10). The source's may have removed a tombstone or a
-        // marker for an earlier local record, and the local one may have removed one for a record in the hole.
-        let may_miss = piece.has_gaps && hole.start > log.log_start();
+        let around = Surroundings {
+            has_earlier_records: hole.start > log.log_start(),
+            has_later_gaps: spawn_blocking(move || log.has_gaps(hole.end..log.log_end())).await??,
+        };
         ensure!(
-            !may_miss && !spawn_blocking(move || log.has_gaps(hole.end..log.log_end())).await??,
+            !piece.may_revive_keys(around),
             "the topic was compacted, so a repair could bring deleted keys back: delete the local topic to copy it again"
         );
     }
@@ -73,7 +78,9 @@ async fn lend(broker: &Broker, key: ReplicaKey, hole: Range<Offset>) -> Result<O
 
 /// The source's batches from `offset` on, or `None` if it has replaced the topic.
 async fn fetch(broker: &Broker, replica: &Replica, offset: Offset) -> Result<Option<Bytes>> {
-    let (image, key, name) = (broker.metadata.image(), replica.key(), replica.topic());
+    let image = broker.metadata.image();
+    let key = replica.key();
+    let name = replica.topic();
     let state = image
         .mirrors()
         .topic(key.topic)
@@ -91,7 +98,7 @@ async fn fetch(broker: &Broker, replica: &Replica, offset: Offset) -> Result<Opt
         return Ok(None);
     }
     ensure!(
-        state.stop_of(key.partition.get()).is_none(),
+        state.stop_of(key.partition.get()).is_none() && halt(&image, &state.mirror).is_none(),
         "the mirror has stopped copying the partition: see `ottla mirror status`"
     );
     let link = &source.client.own_link(address.clone());
@@ -102,38 +109,4 @@ async fn fetch(broker: &Broker, replica: &Replica, offset: Offset) -> Result<Opt
         leader_epoch,
     };
     log.read(offset, PIECE_BYTES_MAX).await.map(Some)
-}
-
-/// The part of the source's answer that belongs into a hole.
-struct Piece {
-    bytes: usize,
-    end: Offset,
-    has_gaps: bool,
-}
-
-impl Piece {
-    /// Returns `None` if the first batch is from another history.
-    fn of(records: &[u8], hole: &Range<Offset>, log: &LogView) -> Option<Self> {
-        let mut piece = Self {
-            bytes: 0,
-            end: hole.start,
-            has_gaps: false,
-        };
-        for header in headers(records) {
-            let first = header.base_offset().max(hole.start);
-            if piece.end == hole.end || header.leader_epoch() != log.epoch_at(first) {
-                break;
-            }
-            piece.has_gaps |=
-                first > piece.end || header.record_count() <= header.last_offset_delta();
-            if header.next_offset() <= hole.end {
-                piece.bytes += header.size();
-            } else if first < hole.end && header.record_count() > 0 {
-                // The same history has no batch that crosses the end of the hole.
-                break;
-            }
-            piece.end = header.next_offset().min(hole.end);
-        }
-        (piece.end > hole.start).then_some(piece)
-    }
 }

@@ -1,5 +1,7 @@
 //! Deals with copies that start later than their source. A log grows only at its end, so such a topic has to be copied again.
 
+mod judge;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,7 +12,6 @@ use ottla_storage::Offset;
 use tokio::time::Instant;
 
 use super::complete::{missing_start, named};
-use super::fork;
 use super::groups::Groups;
 use super::local::topics_of;
 use super::partition::{Offsets, TopicPartition};
@@ -19,16 +20,14 @@ use super::settings::{Described, value};
 use super::source::explained;
 use super::status::Gathered;
 use super::sync::Syncer;
-use super::topics::is_same_topic;
+use super::{contradiction, fork};
+
 use crate::clock;
 use crate::config::topic_keys;
 use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Addition, MirrorChange, Phase};
 use crate::metadata::{MetadataImage, TopicId};
-
-/// A new leader at the source can show records again that the old one had deleted, until its next check of the retention. Kafka checks
-/// every five minutes by default.
-const COPY_AGAIN_AFTER: Duration = Duration::from_mins(10);
+use judge::Verdict;
 
 /// The partitions in which a cluster has records below `ends` that are still within their topic's `retention.ms`. Each cluster deletes
 /// whole segments of its own, so the starts of two logs may differ by expired records.
@@ -76,7 +75,8 @@ impl Syncer<'_> {
     /// Notes the partitions that lack only expired records, and copies a topic again once it has lacked others for ten minutes.
     pub(super) async fn starts(&mut self, gathered: &Gathered) -> Result<()> {
         let image = self.local.image();
-        let (topics, mut starts) = (topics_of(&image, self.name), Offsets::new());
+        let topics = topics_of(&image, self.name);
+        let mut starts = Offsets::new();
         for (name, (topic, _)) in &topics {
             starts.extend(gathered.about(topic).filter_map(|(index, report)| {
                 Some((
@@ -98,26 +98,25 @@ impl Syncer<'_> {
                 named(expired.iter())
             ));
         }
-        let lacking = retained
+        let is_halted = contradiction::halt(&image, self.name).is_some();
+        let before = std::mem::take(&mut self.lacks_start_since);
+        let mut due = BTreeSet::new();
+        for (topic, state) in retained
             .iter()
             .filter_map(|it| topics.get(it.topic.as_str()))
-            .filter(|(_, it)| it.phase == Phase::Following && it.stops.is_empty());
-        self.lacks_start_since = lacking
-            .map(|(it, _)| {
-                (
-                    it.id(),
-                    self.lacks_start_since
-                        .get(&it.id())
-                        .copied()
-                        .unwrap_or_else(Instant::now),
-                )
-            })
-            .collect_tree();
-        let due = self
-            .lacks_start_since
-            .iter()
-            .filter(|(_, since)| since.elapsed() >= COPY_AGAIN_AFTER);
-        let due = due.map(|(id, _)| *id).collect_tree();
+        {
+            let since = before
+                .get(&topic.id())
+                .copied()
+                .unwrap_or_else(Instant::now);
+            let verdict = judge::of_missing_start(state, is_halted, since.elapsed());
+            if verdict != Verdict::Leave {
+                self.lacks_start_since.insert(topic.id(), since);
+            }
+            if verdict == Verdict::CopyAgain {
+                due.insert(topic.id());
+            }
+        }
         self.copy_again(&due, &Phase::Following).await
     }
 
@@ -149,24 +148,17 @@ impl Syncer<'_> {
             .iter()
             .filter_map(|id| Some(image.topics().by_id(*id)?.name().to_string()))
             .collect();
-        let (metadata, described) = (
-            self.source.metadata(Some(&names)).await?,
-            self.source.settings(&names).await?,
-        );
-        let (local, name) = (self.local, self.name);
-        let (groups, mut plan) = (
-            Groups::read_local(&mut local.client(), &|_| true).await?,
-            Plan::default(),
-        );
+        let metadata = self.source.metadata(Some(&names)).await?;
+        let described = self.source.settings(&names).await?;
+        let local = self.local;
+        let name = self.name;
+        let groups = Groups::read_local(&mut local.client(), &|_| true).await?;
+        let mut plan = Plan::default();
         let mut decide = |image: &MetadataImage| {
             let mut due = topics_of(image, self.name);
             due.retain(|name, (topic, state)| {
-                ids.contains(&topic.id())
-                    && state.phase == *phase
-                    && metadata
-                        .topics
-                        .get(*name)
-                        .is_some_and(|it| is_same_topic(state, it))
+                let source_id = metadata.topics.get(*name).map(|it| *it.id.as_bytes());
+                ids.contains(&topic.id()) && judge::may_replace(state, phase, source_id)
             });
             let mut shared_ends = Offsets::new();
             for (name, (topic, state)) in &due {
