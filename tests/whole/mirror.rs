@@ -17,7 +17,7 @@ use ottla::wire::records::Records;
 use serde_json::Value;
 
 use crate::lab::secured::AUTHORIZER;
-use crate::lab::{Lab, until_answer};
+use crate::lab::{Lab, copy_directory, until_answer};
 
 const SMALL: [&str; 2] = [
     "offsets.topic.num.partitions=1",
@@ -52,6 +52,21 @@ fn mirror_of(source: &Lab) -> Lab {
     target.run(&create(source, ""), "");
     target.run("mirror status m --wait --within 1m", "");
     target
+}
+
+/// Copies the disk of the stopped node, and starts it again.
+fn take_snapshot(lab: &mut Lab) {
+    lab.stop(1);
+    copy_directory(&lab.data(1), &lab.path("snapshot"));
+    lab.start_all();
+}
+
+/// The node starts in the same leader epochs as it did after [`take_snapshot`].
+fn roll_back(lab: &mut Lab) {
+    lab.kill(1);
+    lab.wipe(1);
+    copy_directory(&lab.path("snapshot"), &lab.data(1));
+    lab.start_all();
 }
 
 /// The status of `m`, whether it is healthy or not.

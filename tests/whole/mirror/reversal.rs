@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{
     allows, assert_has, await_partition, await_records, commit, committed, create, guarded,
-    mirror_of, node, run_all, source, status, verified,
+    mirror_of, node, roll_back, run_all, source, status, take_snapshot, verified,
 };
 use crate::backups::{back_up, lab_with};
 use crate::lab::records::{batch, produce};
@@ -405,4 +405,52 @@ fn a_drill_between_sites_with_different_defaults_pins_no_setting() {
         let line = described.lines().find(|it| it.starts_with("retention.ms "));
         assert_has(line.unwrap(), &[" 360000000 ", origin]);
     }
+}
+
+/// The reversal stayed in the topic's state, and cut the records of the new partition off again and again.
+#[test]
+fn a_reversal_leaves_no_state_and_added_partitions_are_copied() {
+    let east = source();
+    let west = mirror_of(&east);
+    west.run("mirror promote m --force --yes", "");
+    east.run("produce t", "extra\n");
+    west.run("topic alter t --partitions 2", "");
+    west.run("produce t -p 1", "early\n");
+    let receipt = east.json(&create(&west, "--reverse --yes"));
+    assert!(topic(&receipt, "t")["kept"].is_null(), "{receipt}");
+    until_answer(
+        || status(&east),
+        |it| it["topics"][0]["set_aside"] == json!([]),
+    );
+
+    west.run("topic alter t --partitions 3", "");
+    west.run("produce t -p 2", "late\n");
+    until_answer(
+        || status(&east),
+        |it| it["topics"][0]["partitions"][2]["end_offset"] == 1,
+    );
+    verified(&east);
+    let mut copied: Vec<_> = records(&east, "t").lines().map(str::to_owned).collect();
+    copied.sort();
+    assert_eq!(copied, ["a", "b", "early", "late"]);
+}
+
+/// Equal leader epochs made the reversal take different records for shared ones.
+#[test]
+fn a_reversal_keeps_a_topic_whose_last_shared_batch_differs() {
+    let mut east = source();
+    take_snapshot(&mut east);
+    east.run("produce t", "west\n");
+    east.run("produce t", "west\n");
+    let west = mirror_of(&east);
+    west.run("mirror promote m --force --yes", "");
+    roll_back(&mut east);
+    east.run("produce t", "east\neast\n");
+
+    let receipt = east.json(&create(&west, "--reverse --yes"));
+    assert_eq!(
+        topic(&receipt, "t")["set_aside"],
+        json!([{"partition": 0, "start": 2, "end": 4}])
+    );
+    await_records(&east, "a\nb\nwest\nwest\n");
 }

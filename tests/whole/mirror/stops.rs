@@ -2,10 +2,13 @@
 
 use rustix::process::Signal;
 
-use super::{await_partition, await_records, mirror_of, node, read, source};
+use super::{
+    assert_has, await_partition, await_records, mirror_of, node, read, roll_back, source, status,
+    take_snapshot,
+};
 use crate::lab::problems::Health as _;
 use crate::lab::run::signal;
-use crate::lab::{Lab, copy_directory, until};
+use crate::lab::{Lab, copy_directory, until, until_answer};
 
 #[track_caller]
 fn assert_stops(lab: &Lab, words: &str) {
@@ -93,4 +96,59 @@ fn compaction_past_a_paused_mirror_stops_it() {
     target.run("mirror alter m --allow-missed-deletes", "");
     target.until_cured("mirror-stopped");
     await_partition(&target, "lag", 0);
+}
+
+/// The sync notices that the source's metadata have gone back. Once that is accepted, only the records can show the fork.
+fn accept_source(lab: &Lab) {
+    until_answer(
+        || status(lab).to_string(),
+        |it| it.contains("--accept-source"),
+    );
+    lab.run("mirror resume m --accept-source --yes", "");
+    until_answer(
+        || status(lab)["topics"].to_string(),
+        |it| !it.contains("--accept-source"),
+    );
+}
+
+/// The source used its leader epoch for a second time, so the mirror joined the two histories and called the copy complete.
+#[test]
+fn a_source_with_other_records_halts_the_mirror_until_the_topic_is_deleted() {
+    let mut source = source();
+    source.run("topic create u -p 1", "");
+    source.run("produce u", "1\n");
+    let target = mirror_of(&source);
+    take_snapshot(&mut source);
+    source.run("produce t", "undone\n");
+    await_records(&target, "a\nb\nundone\n");
+    target.run("mirror pause m", "");
+    await_partition(&target, "state", "paused");
+    roll_back(&mut source);
+    source.run("produce t", "c\nd\n");
+    accept_source(&target);
+    assert_stops(&target, "other records than this copy at offset 2");
+
+    let other = || status(&target)["topics"][1]["partitions"][0].clone();
+    let halted = until_answer(other, |it| it["state"] == "stopped");
+    assert_has(&halted["reason"].to_string(), &["the copy of t-0"]);
+    source.run("produce u", "2\n");
+    until_answer(other, |it| it["lag"] == 1 && it["end_offset"] == 1);
+    target.run("topic delete t --yes", "");
+    await_records(&target, "a\nb\nc\nd\n");
+    until_answer(other, |it| it["end_offset"] == 2);
+}
+
+/// The partition waited for ever, with the advice that copying would continue by itself.
+#[test]
+fn a_source_whose_leader_epoch_stays_older_stops_the_copy() {
+    let mut source = source();
+    take_snapshot(&mut source);
+    source.stop_and_restart(1);
+    source.run("produce t", "undone\n");
+    let target = mirror_of(&source);
+    roll_back(&mut source);
+    accept_source(&target);
+    assert_stops(&target, "leader epoch is older");
+    target.run("topic delete t --yes", "");
+    await_records(&target, "a\nb\n");
 }
