@@ -235,7 +235,8 @@ impl Report for Switch<'_> {
             Some(outcome) => outcome.write_table(out),
             None => writeln!(
                 out,
-                "mirror {} already exists; `ottla mirror status` and `ottla topic deleted` there show what its reversal has set aside",
+                "mirror {} already exists; its reversal has put records into *.aside files or into the topics that \
+                 `ottla topic deleted` lists there, if it has removed any",
                 printable(self.reverse_mirror)
             ),
         }
