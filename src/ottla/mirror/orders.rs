@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow, bail, ensure};
 use ottla_client::mirror::{Order, Receipt};
 
-use super::contradiction::NEW_SOURCE;
+use super::contradiction::{Contradiction, NEW_SOURCE};
 use super::create::{self, Direction, Wish};
 use super::freeze::NotYet;
 use super::local::{Local, edited, find, topics_of};
@@ -277,7 +277,9 @@ async fn alter(
         let change = edited(image, name, &|_, state| {
             if options.allow_missed_deletes && !old.options.allow_missed_deletes {
                 // A partition that has another reason stops again.
-                state.stops.retain(|it| it.reason == NEW_SOURCE);
+                state
+                    .stops
+                    .retain(|it| Contradiction::of(&it.reason).is_some());
             }
         });
         let mut mirror = altered(old)?;
