@@ -146,7 +146,8 @@ pub(super) async fn create(
             direction == Direction::ReverseLater,
         )
         .await?;
-        own_groups = Some(Groups::read_local(&mut local.client(), &|_| true).await?);
+        // A standby keeps no offset of its own, so it has none to yield or to carry over.
+        own_groups = Some(Groups::read_local(&mut local.client(), &|_| !is_standby).await?);
         schemas::note_reversal(&mut sync, &metadata).await;
     }
     schemas::note_if_left_out(&mut sync, &metadata);

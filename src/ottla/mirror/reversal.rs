@@ -124,7 +124,10 @@ impl Plan {
             plan.add(sync, pair, &survey)?;
         }
         plan.shared_ends = survey.shared_ends;
-        groups::rewind(local, &cuts(&plan.states), true).await?;
+        // Members are no obstacle for a standby, whose coordinators remove them.
+        if !sync.is_standby {
+            groups::rewind(local, &cuts(&plan.states), true).await?;
+        }
         Ok(plan)
     }
 
