@@ -1,9 +1,10 @@
 //! How the handlers reach the part of the node that runs mirrors. That part needs a Kafka client, so it lies above this crate.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_metadata::MetadataImage;
+use ottla_metadata::{MetadataImage, TopicId};
 use ottla_wire::error_code::ErrorCode;
 use tokio::sync::oneshot;
 
@@ -25,8 +26,8 @@ pub enum Asked {
     Inventory {
         /// The image to describe.
         image: Arc<MetadataImage>,
-        /// How many of its topics the caller may not describe.
-        hidden_topics: usize,
+        /// Those of its topics that the caller may not describe.
+        hidden_topics: BTreeSet<TopicId>,
         /// Why the caller does not get the users' credentials.
         export_refusal: Option<String>,
     },

@@ -28,7 +28,7 @@ pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
 /// The mirror of a topic that has none. While such a topic is read-only, its leaders copy it from a backup (decision 0047).
 pub const NO_MIRROR: &str = "";
 
-/// The mirror of a copy that its mirror has deleted. No mirror can have this name, so a restored copy does not follow a source again.
+/// The mirror of a copy that a standby has deleted or given up. No mirror can have this name, so a restored copy does not follow a source again.
 pub const FORMER_MIRROR: &str = "(former mirror)";
 
 /// A deleted topic has this setting only if a mirror has deleted it, or if it was a standby's copy. It is then not purged early

@@ -356,7 +356,7 @@ impl Agent {
                 hidden_topics,
                 export_refusal,
             } => serde_json::to_vec(
-                &site::inventory(&self.local, &image, hidden_topics, export_refusal).await,
+                &site::inventory(&self.local, &image, &hidden_topics, export_refusal).await,
             )?,
             Asked::Users => serde_json::to_vec(&users::Export::of(self.local.image().users()))?,
             Asked::Describe { name, scope } => {
@@ -367,6 +367,7 @@ impl Agent {
                         &status::of_cluster(&self.local, name.as_deref()).await?,
                     )?,
                     Scope::Incarnation => serde_json::to_vec(&self.local.incarnation)?,
+                    Scope::Position => serde_json::to_vec(&site::position(&self.local.image()))?,
                     scope => serde_json::to_vec(&self.reports(name.as_deref(), scope).await)?,
                 }
             }

@@ -1,9 +1,11 @@
 //! `DescribeMirrors`: the status of mirrors, or this broker's part of it. Other clusters' mirrors also use it to ask about this cluster.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use ottla_metadata::mirror::{INVENTORY_SCOPE, USERS_SCOPE};
-use ottla_metadata::{MetadataImage, is_internal};
+use ottla_metadata::{MetadataImage, TopicId};
+use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
@@ -47,13 +49,12 @@ fn asked(cx: &Context, request: DescribeMirrorsRequest<'_>) -> Result<Asked, Str
     }
 }
 
-fn hidden_topics(cx: &Context, image: &MetadataImage) -> usize {
-    let names = image.topics().iter().map(|it| it.name());
-    names
-        .filter(|name| {
-            !is_internal(name) && !permits(cx, Operation::Describe, Resource::Topic(name))
-        })
-        .count()
+fn hidden_topics(cx: &Context, image: &MetadataImage) -> BTreeSet<TopicId> {
+    let hidden = image
+        .topics()
+        .iter()
+        .filter(|it| !permits(cx, Operation::Describe, Resource::Topic(it.name())));
+    hidden.map(|it| it.id()).collect_tree()
 }
 
 /// What decides whether a caller gets the users' credentials (A3).

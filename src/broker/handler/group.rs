@@ -10,6 +10,7 @@ use ottla_coordinator::group::names::{GroupId, InstanceId};
 use ottla_coordinator::group::request::{Client, Identity, Question};
 use ottla_metadata::PartitionIndex;
 use ottla_security::shortened;
+use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::ToErrorCode;
@@ -58,6 +59,10 @@ pub(super) fn check(cx: &Context, operation: Operation, group: &str) -> Result<(
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
     match read_only::refusal(cx) {
+        // Java's producer takes any unexpected code here for fatal, and could then not abort its transaction.
+        Some(_) if matches!(cx.api, ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit) => {
+            Err(ErrorCode::GroupAuthorizationFailed)
+        }
         Some(_) => Err(ErrorCode::PolicyViolation),
         None => Ok(()),
     }

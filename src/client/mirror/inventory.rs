@@ -1,8 +1,8 @@
 //! What an ottla cluster tells a mirror about itself, besides the answers to Kafka's requests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ottla_metadata::mirror::{INVENTORY_SCOPE, SourcePosition};
+use ottla_metadata::mirror::{INVENTORY_SCOPE, PasswordPair, SourcePosition};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
 use serde::{Deserialize, Serialize};
@@ -18,15 +18,17 @@ pub struct Inventory {
     pub position: SourcePosition,
     /// Whether an operator or a switch has made the cluster read-only.
     pub is_read_only: bool,
-    /// The mirror through which the cluster is itself a standby.
-    pub standby: Option<String>,
-    /// The ids of all topics.
-    pub topics: BTreeSet<String>,
+    /// The id of the cluster whose standby this one is.
+    pub standby_of: Option<String>,
+    /// All topics by id, each with its name if the asking principal may describe it.
+    pub topics: BTreeMap<String, Option<String>>,
     /// How many topics the asking principal may not describe, apart from those of the coordinators.
     pub hidden_topics: usize,
     pub has_registry: bool,
     /// A hash of each user's salts. Every client that begins a login learns the salt, so this reveals nothing.
     pub users: BTreeMap<String, u64>,
+    /// What the cluster's promoted mirrors remember about passwords, by the ids of their sources.
+    pub passwords: BTreeMap<String, Vec<PasswordPair>>,
     /// The first administrator.
     pub administrator: Option<String>,
     /// The principal that may read the credentials.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_config::{DELETED_TOPIC_RETENTION, Layers, agreement};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::Deletion;
+use ottla_metadata::mirror::FORMER_MIRROR;
 use ottla_metadata::record::{DeferredMarker, PartitionChange, Record};
 use ottla_metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, is_internal,
@@ -165,13 +166,17 @@ fn restore(
         records.push(Record::PartitionChange(change));
     }
     if let Some(state) = image.mirrors().topic(id)
-        && !state.stops.is_empty()
         && **kept.name() != *name
     {
         // Under another name, the topic is no copy of the source's topic, and its stops would halt the whole mirror.
-        let mut state = (**state).clone();
-        state.stops.clear();
-        records.push(Record::of_mirrored_topic(id, &state));
+        let mut renamed = (**state).clone();
+        renamed.stops.clear();
+        if renamed.is_read_only() && image.mirrors().is_standby(&renamed.mirror) {
+            FORMER_MIRROR.clone_into(&mut renamed.mirror);
+        }
+        if renamed != **state {
+            records.push(Record::of_mirrored_topic(id, &renamed));
+        }
     }
     let mut restored = image.clone();
     // Facts that don't apply would be a bug here; the driver checks the whole once more.

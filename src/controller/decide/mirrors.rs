@@ -190,7 +190,7 @@ impl Plan<'_> {
             .topic(topic.id())
             .filter(|it| it.is_read_only());
         let release = copy
-            .filter(|_| self.image.supports(Feature::Standby))
+            .filter(|it| self.image.mirrors().is_standby(&it.mirror))
             .map(|state| {
                 let released = MirroredTopic {
                     mirror: FORMER_MIRROR.to_owned(),

@@ -78,7 +78,17 @@ pub struct BrokerStart {
 }
 
 /// Hashes of a user's salts in both clusters, from the last time at which neither password was known to be newer.
-#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Debug,
+    PartialEq,
+    Eq,
+    Archive,
+    Serialize,
+    Deserialize,
+    serde::Serialize,
+    serde::Deserialize,
+)]
 pub struct PasswordPair {
     pub user: String,
     pub there: u64,

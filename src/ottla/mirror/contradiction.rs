@@ -62,7 +62,7 @@ impl Contradiction {
 }
 
 /// A standby cannot promote a single topic.
-const fn ways_out(is_standby: bool) -> &'static str {
+pub(super) const fn ways_out(is_standby: bool) -> &'static str {
     if is_standby {
         STANDBY_WAYS_OUT
     } else {

@@ -296,9 +296,7 @@ pub(super) fn refusal(code: ErrorCode) -> String {
                 .to_owned()
         }
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
-            "the source does not know the topic: if it was deleted there, delete it here too, or \
-             keep this copy with `ottla mirror promote --force --topic`"
-                .to_owned()
+            "the source does not know the topic, and may have deleted it".to_owned()
         }
         code => format!("the source answered: {}", Said(code)),
     }

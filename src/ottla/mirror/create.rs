@@ -101,6 +101,10 @@ pub(super) async fn create(
     }
     let mut sync = Syncer::ordinary(local, name, &mirror)?;
     let metadata = meet(&mut sync, &mut mirror, is_standby).await?;
+    if is_standby && !is_reversal {
+        sync.check_direction()?;
+    }
+    sync.begin_with_passwords(is_reversal);
     if !is_reversal {
         check_named(&mirror.options.topics, &metadata)?;
     }

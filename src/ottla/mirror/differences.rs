@@ -68,11 +68,7 @@ impl Syncer<'_> {
             there.remove(user);
             here.remove(user);
         }
-        let compared = users::compare(
-            &there,
-            &here,
-            &history::standing(&image, self.name).passwords,
-        );
+        let compared = users::compare(&there, &here, &self.remembered_passwords());
         self.status.differences.extend(compared.differences);
         if let Some(inventory) = self
             .inventory
@@ -95,9 +91,33 @@ impl Syncer<'_> {
         self.remember_passwords(&compared.pairs).await
     }
 
+    /// A reversal goes on with what the promoted mirror knew, so that a switch does not make two different passwords look equal.
+    pub(super) fn begin_with_passwords(&mut self, is_reversal: bool) {
+        let image = self.local.image();
+        let own_id = self.local.broker.cluster_id(&image);
+        let inventory = self.inventory.as_ref().filter(|_| is_reversal);
+        let known = inventory
+            .and_then(|it| it.passwords.get(own_id))
+            .into_iter()
+            .flatten();
+        let swapped = known.map(|it| PasswordPair {
+            user: it.user.clone(),
+            there: it.here,
+            here: it.there,
+        });
+        self.first_passwords = Some(swapped.collect());
+    }
+
+    pub(super) fn remembered_passwords(&self) -> Vec<PasswordPair> {
+        match &self.first_passwords {
+            Some(pairs) => pairs.clone(),
+            None => history::standing(&self.local.image(), self.name).passwords,
+        }
+    }
+
     async fn remember_passwords(&self, pairs: &[PasswordPair]) -> Result<()> {
         // A new mirror names the differences before it is stored.
-        if self.local.image().mirrors().find(self.name).is_none() {
+        if self.first_passwords.is_some() {
             return Ok(());
         }
         self.local

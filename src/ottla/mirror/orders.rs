@@ -211,6 +211,7 @@ fn copy_again(image: &MetadataImage, name: &str, topics: &[String]) -> Result<Mi
         mirror.state != MirrorState::Promoted,
         "the mirror {name} is promoted as a whole: create another mirror for these topics"
     );
+    standby::check_resumable(image, name)?;
     let selection = Selection::of(&mirror.options)?;
     for topic in topics {
         ensure!(

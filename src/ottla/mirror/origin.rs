@@ -181,12 +181,20 @@ impl Syncer<'_> {
 
     /// Fails if the answers since [`Self::check_origin`] may have come from a new source.
     pub(super) async fn confirm_origin(&mut self) -> Result<()> {
-        if self.incarnation.is_some() {
-            ensure!(
-                incarnation(&mut self.source).await? == self.incarnation,
-                "the source has changed during the comparison, which has to be repeated"
-            );
-        }
+        let is_same = match &self.inventory {
+            Some(inventory) => {
+                position::judge(&inventory.position, &self.source.position().await?)
+                    == Continuity::Continues
+            }
+            None => {
+                self.incarnation.is_none()
+                    || incarnation(&mut self.source).await? == self.incarnation
+            }
+        };
+        ensure!(
+            is_same,
+            "the source has changed during the comparison, which has to be repeated"
+        );
         Ok(())
     }
 }

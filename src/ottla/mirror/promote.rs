@@ -156,6 +156,13 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
             )
             .await;
     }
+    let image = local.image();
+    let ends_standby = !attempt.is_whole && image.mirrors().standby() == Some(name);
+    // The first promoted topic makes the whole cluster writable, so the source must not count as active any more.
+    ensure!(
+        !ends_standby || dry_run || find(&image, name)?.state == MirrorState::Paused,
+        "a standby is promoted as a whole: leave out --topic. If a topic cannot be promoted yet, fail over with --except"
+    );
     let mut known = status::of_cluster(local, Some(name))
         .await?
         .pop()
@@ -178,6 +185,9 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
         differences: known.sync.differences,
         ..SyncStatus::default()
     };
+    if ends_standby {
+        status.notes.push("this ends the standby: clients can then change the whole cluster, apart from the other topics".to_owned());
+    }
     if !known.options.copy_groups {
         status
             .notes

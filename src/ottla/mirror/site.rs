@@ -1,5 +1,7 @@
 //! This cluster as the source of mirrors: what it tells them, and the orders that prepare it for a standby (decision 0052).
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -8,13 +10,15 @@ use ottla_client::{RETRY_BACKOFF, Topics};
 use ottla_platform::collect::CollectTree as _;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::history;
 use super::local::Local;
+use super::status::Scope;
 use super::users::{self, Export};
 use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{
-    BrokerStart, INVENTORY_SCOPE, MirrorChange, NO_MIRROR, ReadOnly, Site, SourcePosition,
+    BrokerStart, MirrorChange, MirrorState, NO_MIRROR, ReadOnly, Site, SourcePosition,
 };
-use crate::metadata::{ImageVersion, MetadataImage};
+use crate::metadata::{ImageVersion, MetadataImage, TopicId, TopicImage, is_internal};
 use crate::security::principal;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 
@@ -25,7 +29,7 @@ const APPLY_WITHIN: Duration = Duration::from_secs(30);
 pub(super) async fn inventory(
     local: &Local,
     image: &MetadataImage,
-    hidden_topics: usize,
+    hidden_topics: &BTreeSet<TopicId>,
     export_refusal: Option<String>,
 ) -> Inventory {
     if image.mirrors().site().incarnation.is_none() && image.supports(Feature::Standby) {
@@ -37,27 +41,40 @@ pub(super) async fn inventory(
         // The next request tries again.
         let _ = timeout(DRAW_WITHIN, edit(local, &draw)).await;
     }
-    let starts = image.brokers().iter().map(|it| BrokerStart {
-        broker: it.id.get(),
-        version: it.registered_at.0,
-        process: it.incarnation.0.into_bytes(),
+    let topics = image.topics().iter().map(|it| {
+        let is_visible = !hidden_topics.contains(&it.id());
+        (
+            it.id().to_string(),
+            is_visible.then(|| it.name().to_string()),
+        )
+    });
+    let is_missed = |topic: &&Arc<TopicImage>| {
+        hidden_topics.contains(&topic.id()) && !is_internal(topic.name())
+    };
+    let mirrors = image.mirrors();
+    let promoted = mirrors
+        .iter()
+        .filter(|(_, it)| it.state == MirrorState::Promoted);
+    let passwords = promoted.map(|(name, it)| {
+        (
+            it.source_cluster.clone(),
+            history::standing(image, name).passwords,
+        )
     });
     let site = image.mirrors().site();
     Inventory {
         level: image.feature_level(),
         position: SourcePosition {
             incarnation: local.image().mirrors().site().incarnation,
-            version: image.version().0,
-            starts: starts.collect(),
+            ..position(image)
         },
         is_read_only: site.is_read_only,
-        standby: image.mirrors().standby().map(str::to_owned),
-        topics: image
-            .topics()
-            .iter()
-            .map(|it| it.id().to_string())
-            .collect_tree(),
-        hidden_topics,
+        standby_of: mirrors
+            .standby()
+            .and_then(|name| Some(mirrors.find(name)?.source_cluster.clone())),
+        topics: topics.collect_tree(),
+        hidden_topics: image.topics().iter().filter(is_missed).count(),
+        passwords: passwords.collect_tree(),
         has_registry: local.has_registry(image),
         users: users::salts(image.users()),
         administrator: image.users().administrator().map(str::to_owned),
@@ -66,6 +83,19 @@ pub(super) async fn inventory(
             Some(reason) => Err(reason),
             None => Ok(Export::of(image.users()).digest()),
         },
+    }
+}
+
+pub(super) fn position(image: &MetadataImage) -> SourcePosition {
+    let starts = image.brokers().iter().map(|it| BrokerStart {
+        broker: it.id.get(),
+        version: it.registered_at.0,
+        process: it.incarnation.0.into_bytes(),
+    });
+    SourcePosition {
+        incarnation: image.mirrors().site().incarnation,
+        version: image.version().0,
+        starts: starts.collect(),
     }
 }
 
@@ -149,14 +179,14 @@ async fn applied_everywhere(local: &Local) -> Result<()> {
 async fn oldest_version(local: &Local) -> Result<u64> {
     let request = DescribeMirrorsRequest {
         name: None,
-        scope: INVENTORY_SCOPE,
+        scope: Scope::Position as i8,
     };
     let mut client = local.client();
     let mut oldest = u64::MAX;
     for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
         let answer = client.broker(id)?.call(&request).await?;
-        let inventory: Inventory = from_json(&answer.decode()?.mirrors)?;
-        oldest = oldest.min(inventory.position.version);
+        let position: SourcePosition = from_json(&answer.decode()?.mirrors)?;
+        oldest = oldest.min(position.version);
     }
     Ok(oldest)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use ottla_client::mirror::{Inventory, login};
+use ottla_client::mirror::{Inventory, from_json, login};
 use ottla_client::{
     At, Client, ClientError, Isolation, Metadata, Said, Topics, all_acls_request, read_acls,
 };
@@ -15,12 +15,13 @@ use ottla_storage::Offset;
 use super::access::{Access, Quota};
 use super::partition::{Offsets, TopicPartition};
 use super::settings::{Described, Setting, in_topic_unit};
+use super::status::Scope;
 use super::users::Export;
 use crate::broker::Broker;
 use crate::config::ConfigSource;
 use crate::metadata::acl::{Acl, Operation};
 use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{Mirror, MirrorOptions, USERS_SCOPE};
+use crate::metadata::mirror::{Mirror, MirrorOptions, SourcePosition, USERS_SCOPE};
 use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
@@ -156,6 +157,18 @@ impl Source {
             return Ok(None);
         }
         self.client.inventory().await.map_err(explained)
+    }
+
+    /// Only a source that has an inventory tells this.
+    pub(super) async fn position(&mut self) -> Result<SourcePosition> {
+        let request = DescribeMirrorsRequest {
+            name: None,
+            scope: Scope::Position as i8,
+        };
+        let answer = self.client.call_known(&request).await.map_err(explained)?;
+        let response = answer.decode()?;
+        answer.check(response.error_code).map_err(explained)?;
+        Ok(from_json(&response.mirrors)?)
     }
 
     /// `None` if the source does not tell them.

@@ -57,7 +57,7 @@ impl Syncer<'_> {
             let inventory = self.inventory.as_ref().context(NO_INVENTORY)?;
             metadata
                 .topics
-                .retain(|_, it| rules::has_topic(inventory, it.id));
+                .retain(|name, it| rules::has_topic(inventory, it.id, name));
         }
         Ok(())
     }
@@ -66,10 +66,29 @@ impl Syncer<'_> {
     pub(super) fn check_standby(&self, mirror: &Mirror) -> Result<()> {
         let obstacle = obstacle_to_standby(&mirror.options)
             .or_else(|| rules::obstacle(&self.local.image(), self.name, self.inventory.as_ref()));
-        match obstacle {
-            Some(obstacle) => bail!(obstacle),
-            None => Ok(()),
+        if let Some(obstacle) = obstacle {
+            bail!(obstacle);
         }
+        ensure!(
+            self.local.broker.config.broker.delete_topics,
+            "a standby follows the source's deletions, which stay restorable: set delete.topic.enable=true in this cluster"
+        );
+        Ok(())
+    }
+
+    /// Two clusters that are each other's standby would both be read-only, and delete each other's topics.
+    pub(super) fn check_direction(&self) -> Result<()> {
+        let image = self.local.image();
+        let own_id = self.local.broker.cluster_id(&image);
+        let followed = self
+            .inventory
+            .as_ref()
+            .and_then(|it| it.standby_of.as_deref());
+        ensure!(
+            followed != Some(own_id),
+            "the source is the standby of this cluster: run `ottla mirror switch` against it to change the direction"
+        );
+        Ok(())
     }
 
     /// Adds the users to the ACLs and quotas. Every export is audited, so it asks for one only after a change.
@@ -193,8 +212,9 @@ impl Syncer<'_> {
     pub(super) fn fresh_standing(&self) -> Standing {
         Standing {
             is_standby: self.is_standby,
+            is_contradicted: false,
             position: self.inventory.as_ref().map(|it| it.position.clone()),
-            ..Standing::default()
+            passwords: self.remembered_passwords(),
         }
     }
 }
@@ -250,6 +270,7 @@ pub(super) async fn convert(local: &Local, name: &str, dry_run: bool) -> Result<
     let mut metadata = sync.source.metadata(None).await?;
     sync.check_origin(&mut metadata).await?;
     sync.check_standby(mirror)?;
+    sync.check_direction()?;
     sync.become_standby();
     let access = sync.source.access(&mirror.options).await?;
     let original = sync.read_original(access).await?;

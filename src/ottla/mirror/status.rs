@@ -32,6 +32,8 @@ pub(super) enum Scope {
     Producers = 2,
     /// The id of the cluster's incarnation, for which another cluster's mirror asks.
     Incarnation = 3,
+    /// How far the metadata have got. The values in between ask for the inventory and for the users.
+    Position = 6,
 }
 
 impl Scope {
@@ -41,6 +43,7 @@ impl Scope {
             Self::Broker,
             Self::Producers,
             Self::Incarnation,
+            Self::Position,
         ]
         .into_iter()
         .find(|it| *it as i8 == code)

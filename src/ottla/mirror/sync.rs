@@ -29,7 +29,9 @@ use crate::broker::apply::topic_config;
 use crate::clock;
 use crate::metadata::acl::{Acl, Permission, ResourceType};
 use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{Mirror, MirrorChange, MirrorState, Phase, SourceTopic, Stop};
+use crate::metadata::mirror::{
+    Mirror, MirrorChange, MirrorState, PasswordPair, Phase, SourceTopic, Stop,
+};
 use crate::metadata::{MetadataImage, TopicId};
 
 /// The first pause after a round with a problem, or with offsets beyond the first copy of the records. It doubles up to the sync interval.
@@ -144,6 +146,8 @@ pub(super) struct Syncer<'a> {
     pub(super) inventory: Option<Inventory>,
     /// The digests of the source's users and of the local ones, when they last differed in nothing that a standby copies.
     pub(super) settled_users: Option<(u64, u64)>,
+    /// What a mirror that is not stored yet knows about the passwords.
+    pub(super) first_passwords: Option<Vec<PasswordPair>>,
     /// Whether the last round has already waited in vain for the lanes.
     has_awaited_lanes: bool,
     pub(super) lacks_start_since: BTreeMap<TopicId, Instant>,
@@ -179,6 +183,7 @@ impl<'a> Syncer<'a> {
             is_standby: false,
             inventory: None,
             settled_users: None,
+            first_passwords: None,
             has_awaited_lanes: false,
             lacks_start_since: BTreeMap::new(),
             memory: Memory::default(),

@@ -6,8 +6,8 @@ use ottla_client::mirror::SyncStatus;
 use ottla_client::{Metadata, Topic};
 use ottla_storage::time::WallMillis;
 
+use super::contradiction::ways_out;
 use super::local::topics_of;
-use super::progress::WAYS_OUT;
 use super::reversal::Plan;
 use super::selection::{Selection, is_chosen};
 use super::settings::{Described, Target, tombstones_last};
@@ -80,7 +80,12 @@ pub(super) fn compare_sets(
             && !source.topics.contains_key(**name)
     });
     let gone: Vec<_> = gone.map(|(name, _)| *name).collect();
-    if !gone.is_empty() {
+    if !gone.is_empty() && image.mirrors().is_standby(name) {
+        status.problems.push(format!(
+            "the source has just deleted the topic {}, or hides it from the mirror's user",
+            gone.join(", ")
+        ));
+    } else if !gone.is_empty() {
         status.problems.push(format!(
             "the source has deleted the topic {}, or hides it from the mirror's user: delete it \
              here too, or keep this copy with `ottla mirror promote --force --topic`",
@@ -223,7 +228,8 @@ impl Comparison<'_> {
                 let is_current = state.phase == Phase::Following && is_same_topic(state, found);
                 if is_current && found.partitions.len() < local.partition_count() {
                     return Err(format!(
-                        "the source has fewer partitions than this copy: {WAYS_OUT}"
+                        "the source has fewer partitions than this copy: {}",
+                        ways_out(self.image.mirrors().is_standby(self.mirror))
                     ));
                 }
                 let is_standby = self.image.mirrors().is_standby(self.mirror);

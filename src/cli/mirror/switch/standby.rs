@@ -39,7 +39,11 @@ pub(super) async fn run(mut pair: Pair<'_>) -> Result<()> {
         )?;
     }
     switch.dry_run = false;
-    let mut reached = done;
+    // An earlier run may have ended before every broker knew, and only the order waits for them.
+    let mut reached = Done {
+        is_source_read_only: false,
+        ..done
+    };
     let Err(error) = take_steps(&mut pair, &mut switch, &mut reached).await else {
         return pair.print(&switch);
     };

@@ -22,6 +22,9 @@ pub(super) fn begin(
     if is_internal(&topic.name) {
         return Err(refused(&"only the coordinators write to an internal topic"));
     }
+    if let Some(reason) = image.read_only() {
+        return Err(refused(&reason));
+    }
     let epoch =
         epochs::above_source(topic.leader_epoch).ok_or_else(|| refused(&RaiseError::Exhausted))?;
     let new = NewTopic {

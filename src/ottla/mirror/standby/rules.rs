@@ -86,16 +86,22 @@ pub(in crate::mirror) fn absent_topics(
 ) -> BTreeMap<String, TopicId> {
     let absent = topics_of(image, name)
         .into_iter()
-        .filter(|(_, (_, state))| {
-            state.phase == Phase::Following && !has_topic(source, Uuid::from_bytes(state.source_id))
+        .filter(|(name, (_, state))| {
+            state.phase == Phase::Following
+                && !has_topic(source, Uuid::from_bytes(state.source_id), name)
         });
     absent
         .map(|(name, (topic, _))| (name.to_owned(), topic.id()))
         .collect_tree()
 }
 
-pub(in crate::mirror) fn has_topic(source: &Inventory, id: Uuid) -> bool {
-    source.topics.contains(&TopicId::new(id).to_string())
+/// A topic that was deleted and restored under another name keeps its id, and is still another topic.
+pub(in crate::mirror) fn has_topic(source: &Inventory, id: Uuid, name: &str) -> bool {
+    match source.topics.get(&TopicId::new(id).to_string()) {
+        Some(Some(there)) => there == name,
+        Some(None) => true,
+        None => false,
+    }
 }
 
 /// The facts that give this cluster exactly the source's ACLs. They may take several entries of the quorum's log, so those that

@@ -18,15 +18,19 @@ fn position(version: u64) -> SourcePosition {
     }
 }
 
-fn inventory(version: u64, topics: &[u8]) -> Inventory {
-    let ids = topics
-        .iter()
-        .map(|it| TopicId::new(Uuid::from_bytes([*it; 16])).to_string());
+fn inventory(version: u64, topics: &[(u8, Option<&str>)]) -> Inventory {
+    let ids = topics.iter().map(|(id, name)| {
+        (
+            TopicId::new(Uuid::from_bytes([*id; 16])).to_string(),
+            name.map(str::to_owned),
+        )
+    });
     Inventory {
         level: FEATURE_MAX,
         position: position(version),
         is_read_only: false,
-        standby: None,
+        standby_of: None,
+        passwords: BTreeMap::new(),
         topics: ids.collect(),
         hidden_topics: 0,
         has_registry: true,
@@ -104,8 +108,13 @@ fn with_topics() -> MetadataImage {
 #[test]
 fn a_copy_is_deleted_only_if_a_current_inventory_lacks_its_topic() {
     for (version, topics, expected) in [
-        (50, &[1, 2][..], &[][..]),
-        (50, &[1], &["gone"]),
+        (50, &[(1, Some("kept")), (2, Some("gone"))][..], &[][..]),
+        (50, &[(1, Some("kept"))], &["gone"]),
+        (
+            50,
+            &[(1, None), (2, Some("restored-as-another"))],
+            &["gone"],
+        ),
         (60, &[], &["gone", "kept"]),
         (49, &[], &[]),
     ] {
