@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::pending::{self, Choice, Cover, Goals, Log, Logs, Present, Waiting};
 use super::position::Group;
-use super::{Groups, Occasion, followed, is_exact};
+use super::{Groups, Occasion, is_exact};
 use crate::metadata::mirror::{MirroredTopic, Phase};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::mirror::complete::named;
@@ -148,7 +148,7 @@ pub(in crate::mirror) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> 
         gathered = local.gather(Some(sync.name), Scope::Broker).await?;
         logs = logs_of(sync, &gathered, &latest);
     }
-    let present = present(sync, latest.cover(&logs)).await?;
+    let present = present(sync, &latest, &logs).await?;
     ensure!(
         local.broker.has_controller(),
         "this broker has lost contact with the controller"
@@ -248,13 +248,13 @@ fn take_turn(sync: &mut Syncer<'_>, latest: &Rc<Reading>, logs: Logs, present: P
     is_confirmed
 }
 
-async fn present(sync: &Syncer<'_>, latest: Cover) -> Result<Present> {
+async fn present(sync: &Syncer<'_>, latest: &Reading, logs: &Logs) -> Result<Present> {
     // Only offsets that would have to wait need this request.
-    if latest == Cover::Behind {
+    if latest.cover(logs) == Cover::Behind {
         let here = Groups::read_local(&mut sync.local.client(), &|_| true).await?;
-        let image = sync.local.image();
-        if here.of_topics(&followed(&image, sync.name)).is_empty() {
-            return Ok(Present::Nothing);
+        let mut groups = latest.groups.0.iter();
+        if groups.any(|(name, there)| pending::awaits_first_offset(there, here.0.get(name), logs)) {
+            return Ok(Present::Lacking);
         }
     }
     Ok(match sync.memory.is_confirmed {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_storage::Offset;
 
+use super::position::Group;
 use crate::mirror::partition::TopicPartition;
 
 /// Offsets wait this long for partitions that do not advance. It is longer than a failover takes.
@@ -82,10 +83,23 @@ pub(super) fn has_advanced(lacking: &[&TopicPartition], before: &Logs, now: &Log
         })
 }
 
+/// Whether the source's group `there` has a position in a copied partition where the local group could get its first one.
+pub(super) fn awaits_first_offset(there: &Group, here: Option<&Group>, logs: &Logs) -> bool {
+    // Nothing can be stored for such a group, so it would keep all other groups from ever waiting.
+    if here.is_some_and(|it| it.has_members || it.offsets.is_none()) {
+        return false;
+    }
+    there.positions().any(|(key, _)| {
+        let is_copied = matches!(logs.get(key), Some(Log::At(_)));
+        is_copied && here.and_then(|it| it.position(key)).is_none()
+    })
+}
+
 /// The offsets that this cluster has in the mirror's topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Present {
-    Nothing,
+    /// A group has none in a partition in which it has one at the source.
+    Lacking,
     Unconfirmed,
     Confirmed,
 }
@@ -115,7 +129,7 @@ pub(super) fn choose(latest: Cover, waiting: Option<Waiting>, present: Present) 
         return Choice::Waiting { is_confirmed: true };
     }
     // A consumer without any offset would reset its position, and might skip every record.
-    if latest == Cover::Final || present == Present::Nothing {
+    if latest == Cover::Final || present == Present::Lacking {
         return Choice::Latest {
             is_confirmed: false,
         };
@@ -137,6 +151,7 @@ pub(super) fn choose(latest: Cover, waiting: Option<Waiting>, present: Present) 
 mod tests {
     use super::*;
     use crate::metadata::PartitionIndex;
+    use crate::mirror::groups::position::{Kind, Later, Position};
 
     fn key() -> TopicPartition {
         TopicPartition::new("t", PartitionIndex::ZERO)
@@ -175,10 +190,44 @@ mod tests {
         }
     }
 
+    /// A new group got no offset while its topic's copy lagged, if any other group had one.
+    #[test]
+    fn a_group_awaits_its_first_offset_in_each_copied_partition() {
+        let position = Position {
+            offset: Offset::ZERO,
+            metadata: String::new(),
+            is_from_consumer: false,
+            later: Later::Unread,
+        };
+        let group = |topic: Option<&str>, has_members| Group {
+            kind: Kind::Consumer,
+            is_classic: false,
+            has_members,
+            has_had_members: false,
+            offsets: topic.map(|topic| {
+                let key = TopicPartition::new(topic, PartitionIndex::ZERO);
+                [(key, Ok(Some(position.clone())))].into()
+            }),
+        };
+        let there = group(Some("t"), true);
+        for (here, log, expected) in [
+            (None, at(0), true),
+            (Some(group(Some("other"), false)), at(0), true),
+            (Some(group(Some("t"), false)), at(0), false),
+            (Some(group(Some("other"), true)), at(0), false),
+            (Some(group(None, false)), at(0), false),
+            (None, Some(Log::Stopped), false),
+            (None, None, false),
+        ] {
+            let actual = awaits_first_offset(&there, here.as_ref(), &logs(log));
+            assert_eq!(actual, expected, "{here:?} {log:?}");
+        }
+    }
+
     #[test]
     fn offsets_wait_for_a_copy_that_advances_and_for_no_other() {
         use Cover::{Behind, Final, Whole};
-        use Present::{Confirmed, Nothing, Unconfirmed};
+        use Present::{Confirmed, Lacking, Unconfirmed};
         let waits = |cover, age, stalled_for| {
             Some(Waiting {
                 cover,
@@ -196,7 +245,8 @@ mod tests {
             (Behind, waits(Behind, 30, 30), Confirmed, earlier(false)),
             (Behind, waits(Final, 10, 0), Confirmed, earlier(false)),
             (Final, None, Confirmed, latest(false)),
-            (Behind, None, Nothing, latest(false)),
+            (Behind, None, Lacking, latest(false)),
+            (Behind, waits(Behind, 10, 0), Lacking, latest(false)),
             (Behind, waits(Behind, 299, 0), Unconfirmed, Choice::Neither),
             (Behind, waits(Behind, 300, 0), Unconfirmed, earlier(false)),
         ] {
