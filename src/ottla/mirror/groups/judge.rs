@@ -261,8 +261,10 @@ pub(super) fn rewound(
 }
 
 /// What a reversal stores so that the sync treats an offset as a copy. It never moves one forward, because the reversal may still fail.
-pub(super) fn yielded(own: &Position, there: &Position) -> Position {
-    own.moved_to(own.offset.min(there.offset))
+///
+/// A queue keeps its finished jobs, because the sync replaces its progress in any case.
+pub(super) fn yielded(kind: Kind, own: &Position, there: &Position) -> Option<Position> {
+    (kind == Kind::Consumer).then(|| own.moved_to(own.offset.min(there.offset)))
 }
 
 /// What a reversal stores in a topic that it copies again. The sync stores the offsets that the source has.
@@ -270,10 +272,11 @@ pub(super) fn carried(
     own: &Position,
     there: Option<&Position>,
     shared_end: Offset,
+    stores_progress: bool,
 ) -> Option<Position> {
     there
         .is_none()
-        .then(|| own.moved_to(own.offset.min(shared_end)))
+        .then(|| own.within(&(Offset::ZERO..=shared_end), stores_progress))
 }
 
 #[cfg(test)]

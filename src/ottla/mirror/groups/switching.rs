@@ -130,7 +130,7 @@ impl Groups {
         self.move_all(local, &|name, key, own| {
             let there = source.0.get(name)?.position(key)?;
             let is_cut_in_place = plan.states.contains_key(&key.topic);
-            is_cut_in_place.then(|| judge::yielded(own, there))
+            judge::yielded(self.0.get(name)?.kind, own, there).filter(|_| is_cut_in_place)
         })
         .await
     }
@@ -142,8 +142,9 @@ impl Groups {
         source: Option<&Self>,
         plan: &Plan,
     ) -> Result<Vec<String>> {
+        let stores_progress = local.image().supports(Feature::Standby);
         self.move_all(local, &|name, key, own| {
-            carried(source, plan, name, key, own)
+            carried(source, plan, name, key, own, stores_progress)
         })
         .await
     }
@@ -156,7 +157,7 @@ impl Groups {
     ) -> Vec<String> {
         let mut changes = Vec::new();
         for (name, group) in &self.0 {
-            let commits = group.moved(|key, own| carried(source, plan, name, key, own));
+            let commits = group.moved(|key, own| carried(source, plan, name, key, own, false));
             changes.extend(commits.iter().map(|(key, position)| {
                 let offset = position.offset;
                 format!("Group:{name}: commit the offset {offset} in the new copy of {key}")
@@ -193,10 +194,11 @@ fn carried(
     group: &str,
     key: &TopicPartition,
     own: &Position,
+    stores_progress: bool,
 ) -> Option<Position> {
     if !plan.kept.contains_key(&key.topic) {
         return None;
     }
     let there = source.and_then(|it| it.0.get(group)?.position(key));
-    judge::carried(own, there, *plan.shared_ends.get(key)?)
+    judge::carried(own, there, *plan.shared_ends.get(key)?, stores_progress)
 }

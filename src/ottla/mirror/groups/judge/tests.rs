@@ -318,9 +318,26 @@ fn a_reversal_leaves_no_position_beyond_its_cut() {
             "{own:?}"
         );
     }
-    assert_eq!(yielded(&consumed(at(5)), &at(8)), at(5));
-    assert_eq!(yielded(&consumed(at(5)), &at(3)), at(3));
-    assert_eq!(carried(&at(8), None, cut), Some(at(6)));
-    assert_eq!(carried(&at(4), None, cut), Some(at(4)));
-    assert_eq!(carried(&at(4), Some(&at(5)), cut), None);
+}
+
+/// A reversal reduced a queue's progress to its start offset, so finished jobs ran again if no sync followed.
+#[test]
+fn a_reversal_keeps_the_finished_jobs_of_a_queue() {
+    for (kind, own, there, expected) in [
+        (Kind::Consumer, consumed(at(5)), at(8), Some(at(5))),
+        (Kind::Consumer, consumed(at(5)), at(3), Some(at(3))),
+        (Kind::Queue, delayed(3, 8), delayed(3, 9), None),
+    ] {
+        assert_eq!(yielded(kind, &own, &there), expected, "{own:?} {there:?}");
+    }
+    for (own, there, stores_progress, expected) in [
+        (at(8), None, true, Some(at(6))),
+        (at(4), None, true, Some(at(4))),
+        (at(4), Some(at(5)), true, None),
+        (delayed(3, 8), None, true, Some(delayed(3, 6))),
+        (delayed(3, 8), None, false, Some(at(3))),
+    ] {
+        let actual = carried(&own, there.as_ref(), offset(6), stores_progress);
+        assert_eq!(actual, expected, "{own:?} {there:?}");
+    }
 }
