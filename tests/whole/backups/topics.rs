@@ -184,7 +184,9 @@ fn b2_a_restored_cluster_takes_a_topic_from_its_earlier_prefix() {
         &new.run("backup list t", ""),
         &format!("backup {earlier} is in the earlier prefix"),
     );
-    new.run("backup restore t", "");
+    let unnamed = new.try_run("backup restore t", "");
+    assert_has(&unnamed.stderr(), "may belong to another cluster");
+    new.run(&format!("backup restore t --backup {earlier}"), "");
     assert_eq!(new.run("consume t --group billing -n 1", ""), "b\n");
     new.run(&format!("backup verify --backup {}", back_up(&new)), "");
     new.run("remote sweep", "");

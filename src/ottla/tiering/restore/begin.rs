@@ -107,10 +107,15 @@ async fn choose(
     for backup in &backups {
         let (content, remark) = look_into(backup, topic).await?;
         contents.push(content);
-        remarks.push(remark);
+        remarks.push(match backup.place.earlier_url() {
+            Some(url) => format!("{remark} (in the prefix {url})"),
+            None => remark,
+        });
     }
     let ids = |positions: &[usize]| listed(positions.iter().map(|it| backups[*it].entry.id));
-    match choice::choose(&contents) {
+    let is_trusted = |it: &&Listed| wanted.is_some() || it.place.earlier_url().is_none();
+    let trusted = backups.iter().take_while(is_trusted).count();
+    match choice::choose(&contents, trusted) {
         Verdict::Take {
             chosen,
             passed_over,
@@ -140,6 +145,12 @@ async fn choose(
                 sentences(&best.iter().map(choice).collect::<Vec<_>>())
             )))
         }
+        Verdict::Unproven(found) => Err(local(format!(
+            "no backup in this cluster's own prefix has all records of {topic}. These backups in other \
+             prefixes have them, but may belong to another cluster with the same id: {}. Check their \
+             prefix with `ottla backup list {topic}`, and choose one with --backup",
+            ids(&found)
+        ))),
         Verdict::Unreadable(position) => {
             Err(unusable(backups[position].entry.id, &remarks[position]))
         }

@@ -27,6 +27,8 @@ pub(super) enum Verdict {
     },
     /// The best backup of each topic that has had the name.
     SeveralTopics(Vec<usize>),
+    /// Only these backups have the topic, and they may be another cluster's.
+    Unproven(Vec<usize>),
     /// This backup may be the right one.
     Unreadable(usize),
     NoBackup,
@@ -42,7 +44,9 @@ impl Content {
 }
 
 /// `backups` has the newest one first. If the operator has named a backup, it has only that one.
-pub(super) fn choose(backups: &[Content]) -> Verdict {
+///
+/// Only the first `trusted` backups are this cluster's own or were named. The others have its id, which proves nothing (decision 0039).
+pub(super) fn choose(backups: &[Content], trusted: usize) -> Verdict {
     let best = best_of_each_topic(backups);
     if best.len() > 1 {
         return Verdict::SeveralTopics(best);
@@ -53,6 +57,10 @@ pub(super) fn choose(backups: &[Content]) -> Verdict {
             Content::Absent => {}
             Content::Incomplete(_) => passed_over.push(position),
             Content::Unreadable => return Verdict::Unreadable(position),
+            Content::Whole(_) if position >= trusted => {
+                let whole = (position..backups.len()).filter(|it| backups[*it] == *content);
+                return Verdict::Unproven(whole.collect());
+            }
             Content::Whole(_) => {
                 let older = position..backups.len();
                 let unread = older.filter(|it| backups[*it] == Content::Unreadable);
@@ -113,7 +121,31 @@ mod tests {
                 several([0, 2]),
             ),
         ] {
-            assert_eq!(choose(&backups), expected, "{backups:?}");
+            assert_eq!(choose(&backups, backups.len()), expected, "{backups:?}");
+        }
+    }
+
+    /// A restore took the topic of another cluster that had the same id and shared the store.
+    #[test]
+    fn a_backup_in_an_earlier_prefix_is_taken_only_if_it_is_named() {
+        let old = Whole(TopicId::from_wire([1; 16]).unwrap());
+        let new = Whole(TopicId::from_wire([2; 16]).unwrap());
+        let first = || Verdict::Take {
+            chosen: 0,
+            passed_over: Vec::new(),
+            unread: Vec::new(),
+        };
+        for (backups, trusted, expected) in [
+            (vec![old], 0, Verdict::Unproven(vec![0])),
+            (
+                vec![Absent, old, Absent, old],
+                1,
+                Verdict::Unproven(vec![1, 3]),
+            ),
+            (vec![old, old], 1, first()),
+            (vec![new, old], 1, Verdict::SeveralTopics(vec![0, 1])),
+        ] {
+            assert_eq!(choose(&backups, trusted), expected, "{backups:?}");
         }
     }
 }
