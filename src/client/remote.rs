@@ -158,6 +158,8 @@ pub struct StoredBackup {
     pub bytes: Option<u64>,
     /// The first lost object that it needs, in a sentence. It is not known while [`RemoteStatus::checking`] is true.
     pub damage: Option<String>,
+    /// Whether the latest sweep could not read a directory, so that the backup may have damage that is not known.
+    pub unchecked: bool,
 }
 
 /// Offsets of one partition that a sweep deletes from the store.

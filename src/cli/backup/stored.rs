@@ -143,7 +143,7 @@ impl Report for Listed {
             let kind = match (&one.damage, one.partial) {
                 (Some(_), _) => "damaged",
                 (None, true) => "partial",
-                (None, false) if self.checking => "unchecked",
+                (None, false) if self.checking || one.unchecked => "unchecked",
                 (None, false) => "complete",
             };
             let pinned = if one.pinned { "yes" } else { "no" };

@@ -9,6 +9,7 @@ use ottla_remote::sweep::Swept;
 use ottla_remote::{Bucket, Result};
 
 use super::Agent;
+use super::judge::losses::{unexamined, with_losses};
 
 pub(super) fn lost(object: &str) -> String {
     format!("the object {object} is missing or damaged")
@@ -24,9 +25,14 @@ pub(super) async fn after_sweep(
     for (id, error) in &swept.unreadable {
         found.insert(*id, error.to_string());
     }
-    let is_troubled =
-        |it: Directory| swept.missing.contains_key(&it) || swept.skipped.contains_key(&it);
-    if swept.missing.is_empty() && swept.skipped.is_empty() {
+    // Only a sweep that has read every directory shows that a known loss is mended.
+    if !unexamined(swept).is_empty() {
+        let backups = swept.backups.iter();
+        found.extend(backups.filter_map(|it| Some((it.id, known(agent, it.id)?))));
+    }
+    let troubled = with_losses(swept);
+    let is_troubled = |it: Directory| troubled.contains(&it);
+    if troubled.is_empty() {
         return Ok(found);
     }
     let damaged: BTreeSet<_> = agent.losses.nonces();

@@ -11,7 +11,7 @@ use ottla_remote::sweep::Swept;
 use ottla_remote::{Bucket, Error, Result};
 use serde::{Deserialize, Serialize};
 
-use super::judge::losses::is_unneeded;
+use super::judge::losses::{is_unneeded, with_losses};
 use super::steps::{Step, parsed};
 use super::{Agent, REPORT_EVERY};
 use crate::findings::FindingsFile;
@@ -128,7 +128,7 @@ pub(super) async fn announce(
     damaged: &BTreeSet<u64>,
 ) -> Result<()> {
     let mut tiered = Vec::new();
-    for &directory in swept.missing.keys().chain(swept.skipped.keys()) {
+    for directory in with_losses(swept) {
         if let Directory::Tier(topic, index) = directory
             && let Some(log) = agent.image().remote().log(topic, index).copied()
         {

@@ -93,6 +93,7 @@ impl Scheduler {
             for backup in &mut status.stored_backups {
                 backup.pinned = findings.pins.contains(&backup.moment_ms);
                 backup.damage = findings.damaged.get(&backup.moment_ms).cloned();
+                backup.unchecked = findings.is_incomplete;
             }
         }
         for own in &mut status.brokers {

@@ -12,6 +12,7 @@ use ottla_remote::sweep::{Order, Swept, sweep_by};
 use ottla_remote::{Error, Result, stamp};
 
 use super::connection::{Connection, unless_full};
+use super::judge::losses::unexamined;
 use super::judge::sweep::{Kind, Verdict};
 use super::losses::{self, key_of};
 use super::problems::Subject;
@@ -37,6 +38,8 @@ pub(super) struct Findings {
     pub(super) unrecorded: Vec<StoredBackup>,
     /// The backups that need a lost object, each with the first reason.
     pub(super) damaged: BTreeMap<i64, String>,
+    /// Whether a directory could not be read, so that any other backup may be damaged too.
+    pub(super) is_incomplete: bool,
     pub(super) pins: BTreeSet<i64>,
     /// The newest backup, if it is partial.
     pub(super) partial: Option<BackupInfo>,
@@ -261,6 +264,11 @@ async fn findings(
         .chain(swept.skipped.keys())
         .copied()
         .collect_tree();
+    let unexamined = unexamined(swept);
+    let was_broken = |key| {
+        let earlier = agent.scheduler.findings.borrow();
+        earlier.as_ref().is_some_and(|it| it.broken.contains(&key))
+    };
     let unrecorded = swept.backups.iter().filter(|it| it.recorded.is_none());
     let mut findings = Findings {
         problems: problems(agent, swept),
@@ -277,6 +285,7 @@ async fn findings(
             })
             .collect(),
         damaged: damage::after_sweep(agent, bucket, swept).await?,
+        is_incomplete: !unexamined.is_empty(),
         pins: catalog::pins(bucket).await?,
         ..Findings::default()
     };
@@ -293,12 +302,16 @@ async fn findings(
         findings.partial = entry.is_partial.then(|| status::described(&backup));
         for log in &backup.logs {
             let directory = Directory::Copies(log.key().0, log.key().1);
-            if troubled.contains(&directory)
-                && !bucket
-                    .losses(directory, &log.copy, &swept.damaged)
-                    .await?
-                    .is_empty()
-            {
+            let is_broken = if unexamined.contains(&directory) {
+                was_broken((log.topic, log.partition))
+            } else {
+                troubled.contains(&directory)
+                    && !bucket
+                        .losses(directory, &log.copy, &swept.damaged)
+                        .await?
+                        .is_empty()
+            };
+            if is_broken {
                 findings.broken.push((log.topic, log.partition));
             }
         }

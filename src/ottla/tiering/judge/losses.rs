@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use ottla_platform::collect::CollectTree as _;
 use ottla_remote::catalog::Entry;
-use ottla_remote::name::Name;
+use ottla_remote::name::{Directory, Name};
 use ottla_remote::sweep::Swept;
 use ottla_storage::Offset;
 use ottla_storage::batch::{BatchView, Batches};
@@ -14,6 +15,19 @@ use super::basis::is_same_history;
 pub(crate) fn is_unneeded(name: &Name, known: &BTreeSet<u64>, swept: &Swept) -> bool {
     let was_sought = known.contains(&name.nonce) && !swept.skipped.contains_key(&name.directory);
     was_sought && !swept.damaged.contains(&name.nonce)
+}
+
+/// The directories in which a sweep has found a loss.
+pub(crate) fn with_losses(swept: &Swept) -> BTreeSet<Directory> {
+    let skipped = swept.skipped.iter().filter(|(_, error)| error.is_loss());
+    let all = skipped.map(|(it, _)| it).chain(swept.missing.keys());
+    all.copied().collect_tree()
+}
+
+/// The directories that a sweep could not read for another reason. They may have losses, and reading them again would fail too.
+pub(crate) fn unexamined(swept: &Swept) -> BTreeSet<Directory> {
+    let skipped = swept.skipped.iter().filter(|(_, error)| !error.is_loss());
+    skipped.map(|(it, _)| *it).collect_tree()
 }
 
 /// T4: whether the local log has another acknowledged record at an offset than an upload, which the recovered cluster then drops.
@@ -80,7 +94,7 @@ impl Cleaning {
 #[cfg(test)]
 mod tests {
     use ottla_remote::Error;
-    use ottla_remote::name::{Directory, Kind};
+    use ottla_remote::name::Kind;
     use ottla_storage::batch::{BatchBuilder, NewRecord};
 
     use super::*;
@@ -121,6 +135,34 @@ mod tests {
             }
             let found = is_unneeded(&name, &nonces(was_known), &swept);
             assert_eq!(found, expected, "{was_known} {swept:?}");
+        }
+    }
+
+    /// A directory that a sweep had skipped was read again for its findings, which failed the whole sweep.
+    #[test]
+    fn a_skipped_directory_has_losses_only_if_the_store_has_said_so() {
+        let directory = Directory::Backups;
+        for (missing, skipped, has_losses, is_unexamined) in [
+            (None, None, false, false),
+            (Some(1), None, true, false),
+            (None, Some(Error::Missing(String::new())), true, false),
+            (None, Some(Error::Damaged(String::new())), true, false),
+            (None, Some(Error::Store(String::new())), false, true),
+            (None, Some(Error::Newer(String::new())), false, true),
+        ] {
+            let mut swept = Swept::default();
+            swept.missing.extend(missing.map(|it| (directory, it)));
+            swept.skipped.extend(skipped.map(|it| (directory, it)));
+            assert_eq!(
+                with_losses(&swept).contains(&directory),
+                has_losses,
+                "{swept:?}"
+            );
+            assert_eq!(
+                unexamined(&swept).contains(&directory),
+                is_unexamined,
+                "{swept:?}"
+            );
         }
     }
 
