@@ -103,7 +103,7 @@ features! {
     /// A running leader hands its partition over, instead of being replaced at once.
     Handovers: 19, "handing over leaderships", blocked by [Handovers], loses [];
     /// A mirror can be a standby. A cluster can be read-only, can export its users, and has a random incarnation.
-    Standby: 20, "standbys", blocked by [Standby], loses [];
+    Standby: 20, "standbys", blocked by [Standby, Restores], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several stand in the way of a downgrade, the first in this order is reported.
@@ -117,6 +117,8 @@ pub enum Usage {
     Standby,
     /// A topic is being restored from a backup, is excluded from backups, or is behind its object store.
     Stamps,
+    /// A topic is being restored from a backup, and may wait for the positions of its groups or come from an earlier prefix.
+    Restores,
     /// A topic that a mirror writes is tiered.
     TieredMirroredTopics,
     /// A mirror logs in with a token or a reference to a secret.

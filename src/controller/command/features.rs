@@ -213,4 +213,10 @@ pub enum FeatureErrorKind {
         "The cluster is a standby or was made read-only: promote or delete the standby, or run `ottla cluster writable`."
     )]
     ReadOnly,
+    /// Older releases would neither thaw the topic nor find a backup in an earlier prefix.
+    #[error(
+        "A topic is being restored from a backup, which an older release may be unable to finish: wait until \
+         `ottla backup status` no longer lists it, or delete the topic."
+    )]
+    Restoring,
 }

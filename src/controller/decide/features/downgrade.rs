@@ -79,6 +79,7 @@ fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
         Usage::Handovers => Found::when(has_handovers(image), E::HandingOver),
         Usage::Standby => Found::when(image.read_only().is_some(), E::ReadOnly),
         Usage::Stamps => Found::when(needs_stamps(image), E::NeedsStamps),
+        Usage::Restores => Found::when(restore_needs_level(image), E::Restoring),
         Usage::TieredMirroredTopics => {
             Found::when(tiers_mirrored_topic(image), E::TiersMirroredTopic)
         }
@@ -177,6 +178,11 @@ fn needs_stamps(image: &MetadataImage) -> bool {
     image.restoring_topics().next().is_some()
         || !image.remote().history().overtaken.is_empty()
         || settings.any(|it| it.contains_key(BACKUP_EXCLUDE))
+}
+
+/// A cluster that is already below level 20 has no restore that needs it.
+fn restore_needs_level(image: &MetadataImage) -> bool {
+    image.supports(Feature::Standby) && image.restoring_topics().next().is_some()
 }
 
 fn uses_store(image: &MetadataImage) -> bool {

@@ -6,7 +6,7 @@ use ottla_metadata::feature::{Feature, Usage};
 use ottla_metadata::image::{ASSIGNMENTS, COUNTER_MARGIN};
 use ottla_metadata::mirror::Site;
 use ottla_metadata::mirror::{
-    Mirror, MirrorOptions, MirrorState, MirroredTopic, Phase, SourceSecret,
+    Mirror, MirrorOptions, MirrorState, MirroredTopic, NO_MIRROR, Phase, SourceSecret,
 };
 use ottla_metadata::node::NodeRecord;
 use ottla_metadata::record::{BrokerRegistration, FEATURE_MIN};
@@ -46,6 +46,7 @@ fn cases() -> Vec<Case> {
         obstacle(Usage::Handovers, 19, E::HandingOver),
         obstacle(Usage::Standby, 20, E::ReadOnly),
         obstacle(Usage::Stamps, 15, E::NeedsStamps),
+        obstacle(Usage::Restores, 20, E::Restoring),
         obstacle(Usage::TieredMirroredTopics, 16, E::TiersMirroredTopic),
         obstacle(Usage::MirrorLogins, 16, E::HasMirrorLogin),
         obstacle(Usage::Mirrors, 10, E::HasMirrors),
@@ -92,8 +93,13 @@ fn begin(world: &mut World, usage: Usage) {
             ..Site::default()
         }))]),
         Usage::Stamps => world.apply(vec![of_topic(BACKUP_EXCLUDE, "true")]),
+        Usage::Restores => world.apply(vec![mirrored(id, NO_MIRROR)]),
         Usage::TieredMirroredTopics => {
-            world.apply(vec![mirror("{}"), mirrored(id), of_topic(TIERING, "true")]);
+            world.apply(vec![
+                mirror("{}"),
+                mirrored(id, "m"),
+                of_topic(TIERING, "true"),
+            ]);
         }
         Usage::MirrorLogins => world.apply(vec![mirror(r#"{"login":{},"version":2}"#)]),
         Usage::Mirrors => world.apply(vec![mirror("{}")]),
@@ -198,9 +204,9 @@ fn mirror(secret: &str) -> Record {
     Record::of_mirror("m", &mirror)
 }
 
-fn mirrored(id: TopicId) -> Record {
+fn mirrored(id: TopicId, mirror: &str) -> Record {
     let state = MirroredTopic {
-        mirror: "m".to_owned(),
+        mirror: mirror.to_owned(),
         source_id: [7; 16],
         phase: Phase::Following,
         complete_at: 0,
@@ -275,6 +281,13 @@ fn an_unsafe_downgrade_removes_every_loss_except_transactions() {
         let again = lower(&world.at_level(FEATURE_MAX), level - 1, SafeDowngrade);
         assert_eq!(again.is_err(), usage == Usage::Transactions, "{usage:?}");
     }
+}
+
+#[test]
+fn a_restore_does_not_block_a_downgrade_between_the_levels_15_and_19() {
+    let world = world_with(&[Usage::Restores]).at_level(19);
+    assert!(lower(&world, 15, SafeDowngrade).is_ok());
+    assert_eq!(lower(&world, 14, SafeDowngrade), Err(E::NeedsStamps));
 }
 
 #[test]
