@@ -202,6 +202,7 @@ struct Running {
     /// The mirror as it was when the tasks were started.
     mirror: Arc<Mirror>,
     is_standby: bool,
+    is_halted: bool,
     copier: Rc<Copier>,
     copying: JoinSet<()>,
     /// Only one broker has this.
@@ -249,6 +250,7 @@ impl Agent {
             let running = all.entry(name.clone()).or_insert_with(|| Running {
                 mirror: mirror.clone(),
                 is_standby,
+                is_halted: false,
                 copier: Rc::default(),
                 copying: JoinSet::new(),
                 syncing: None,
@@ -256,7 +258,11 @@ impl Agent {
             let mut findings = Findings::default();
             let has_changed =
                 running.is_standby != is_standby || !runs_alike(&running.mirror, mirror);
-            if running.copying.is_empty() || has_changed {
+            // Once an operator has decided, the status must not go on showing the last sync's problem.
+            let is_halted = history::standing(&image, name).is_contradicted
+                || contradiction::halt(&image, name).is_some();
+            let is_released = std::mem::replace(&mut running.is_halted, is_halted) && !is_halted;
+            if running.copying.is_empty() || has_changed || is_released {
                 running.is_standby = is_standby;
                 running.mirror = mirror.clone();
                 running.copying = task(

@@ -461,6 +461,12 @@ fn answer(cx: &Context, plan: &Plan, wait: &Wait) -> Reply {
     let mut leaders = BTreeMap::new();
     for (index, (part, outcome)) in plan.parts.iter().zip(outcomes).enumerate() {
         let mut response = match (&part.target, outcome) {
+            (Err(code @ ErrorCode::PolicyViolation), _) if image.read_only().is_some() => {
+                PartitionProduceResponse {
+                    error_message: image.read_only().map(|it| it.to_string().into()),
+                    ..refused(part.partition, *code)
+                }
+            }
             (Err(code), _) => plan
                 .schema_refusals
                 .get(&index)

@@ -90,6 +90,10 @@ impl Outcome<'_> {
             ),
             Action::Convert if self.dry_run => format!("mirror {name} would become a standby"),
             Action::Convert => format!("mirror {name} is a standby"),
+            // A repeated order copies nothing, and so has no counts.
+            Action::Promote if groups + acls + quotas == 0 => {
+                format!("{promote} {topics} of {kind} {name}")
+            }
             Action::Promote => format!("{promote} {topics} of {kind} {name}, with {rest}"),
             Action::Force => format!("{promote} {topics} of {kind} {name} by force"),
         }
@@ -208,7 +212,9 @@ impl Report for Outcome<'_> {
         write_remarks(out, "missing", &self.receipt.missing)?;
         write_remarks(out, "difference", &self.receipt.differences)?;
         write_remarks(out, "remove", &self.receipt.removals)?;
-        write_remarks(out, "change", &self.receipt.changes)?;
+        let mut changes = self.receipt.changes.clone();
+        changes.retain(|it| !self.receipt.removals.contains(it));
+        write_remarks(out, "change", &changes)?;
         if topics.is_empty() {
             return Ok(());
         }

@@ -236,7 +236,7 @@ impl Report for Switch<'_> {
             None => writeln!(
                 out,
                 "mirror {} already exists; its reversal has put records into *.aside files or into the topics that \
-                 `ottla topic deleted` lists there, if it has removed any",
+                 `ottla topic deleted` lists there, if it has removed any. To switch back, run this command against that cluster",
                 printable(self.reverse_mirror)
             ),
         }

@@ -133,7 +133,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
 fn forbidden(topic: &str) -> String {
     format!(
         "the settings of topic {topic} forbid trimming (POLICY_VIOLATION): its cleanup.policy must \
-         include `delete`, and neither a mirror nor a restore may be filling it"
+         include `delete`, neither a mirror nor a restore may be filling it, and the cluster must \
+         not be read-only"
     )
 }
 

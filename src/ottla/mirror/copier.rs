@@ -200,7 +200,9 @@ impl Router {
             let is_other =
                 !topic.error.is_error() && !is_same_topic(&lane.state().assignment.topic, topic);
             if is_other {
-                if lane.state().is_due() {
+                if lane.state().progress.rules.is_standby {
+                    lane.wait("the source has created the topic anew, and the next sync replaces this copy".to_owned());
+                } else if lane.state().is_due() {
                     lane.contradict(Contradiction::Recreated, "");
                 }
             } else if lane.is_active() {

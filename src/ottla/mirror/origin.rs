@@ -88,6 +88,10 @@ fn stop(topic: &TopicImage, state: &mut MirroredTopic, reason: &str) {
 /// The change that stops a mirror whose source has another history. It stays stopped even if all its topics are deleted.
 fn stopped(image: &MetadataImage, mirror: &str) -> MirrorChange {
     let mut change = edited(image, mirror, &|topic, state| {
+        // The cures in other reasons would not work now. A partition that needs one stops again once the source is accepted.
+        if state.phase == Phase::Following {
+            state.stops.clear();
+        }
         stop(topic, state, NEW_SOURCE);
     });
     let standing = Standing {

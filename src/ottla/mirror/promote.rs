@@ -337,6 +337,14 @@ impl<'a> Attempt<'a> {
         Gaps::of(&topics, &sync.status).check()?;
         let endings = self.preview(&gathered)?;
         sync.access(metadata).await?;
+        if let Some(groups) = sync.groups(false).await? {
+            let image = self.local.image();
+            let topics = topics_of(&image, self.mirror).into_values();
+            groups.check(
+                &gathered.bounds(topics.map(|(topic, _)| topic)),
+                &mut sync.status,
+            );
+        }
         sync.compare_the_rest().await?;
         Ok(receipt(receipts(endings), sync.status))
     }
