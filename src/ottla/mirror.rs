@@ -361,9 +361,12 @@ impl Agent {
                 image,
                 hidden_topics,
                 export_refusal,
-            } => serde_json::to_vec(
-                &site::inventory(&self.local, &image, &hidden_topics, export_refusal).await,
-            )?,
+            } => serde_json::to_vec(&site::inventory(
+                &self.local,
+                &image,
+                &hidden_topics,
+                export_refusal,
+            ))?,
             Asked::Users => serde_json::to_vec(&users::Export::of(self.local.image().users()))?,
             Asked::Describe { name, scope } => {
                 self.described.notify_one();
@@ -373,7 +376,9 @@ impl Agent {
                         &status::of_cluster(&self.local, name.as_deref()).await?,
                     )?,
                     Scope::Incarnation => serde_json::to_vec(&self.local.incarnation)?,
-                    Scope::Position => serde_json::to_vec(&site::position(&self.local.image()))?,
+                    Scope::Position => {
+                        serde_json::to_vec(&site::drawn_position(&self.local).await)?
+                    }
                     scope => serde_json::to_vec(&self.reports(name.as_deref(), scope).await)?,
                 }
             }

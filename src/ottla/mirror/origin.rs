@@ -155,6 +155,13 @@ impl Syncer<'_> {
         ensure!(!seen.is_contradicted, NEW_SOURCE);
         self.inventory = self.source.inventory().await?;
         let Some(now) = self.inventory.as_ref().map(|it| &it.position) else {
+            // A source that was rolled back to an earlier release has forgotten its random incarnation.
+            let is_earlier_release = self.incarnation.is_some();
+            if is_earlier_release {
+                self.local
+                    .edit_standing(self.name, &|it| it.position = None)
+                    .await?;
+            }
             return Ok(());
         };
         match seen

@@ -14,9 +14,10 @@ pub(super) enum Continuity {
 }
 
 pub(super) fn judge(seen: &SourcePosition, now: &SourcePosition) -> Continuity {
-    if let (Some(old), Some(new)) = (seen.incarnation, now.incarnation)
-        && old != new
-    {
+    // A downgrade makes a cluster forget its incarnation, but a process that is still running shows that it is the same cluster.
+    let shares_a_process = now.starts.iter().any(|it| seen.starts.contains(it));
+    let is_other_incarnation = seen.incarnation.is_some() && now.incarnation != seen.incarnation;
+    if is_other_incarnation && !shares_a_process {
         return Continuity::Contradicts;
     }
     let is_behind = now.version < seen.version;
@@ -78,6 +79,16 @@ mod tests {
             (
                 "a downgrade",
                 at(None, 60, &[(1, 10, 1), (2, 40, 2)]),
+                Continues,
+            ),
+            (
+                "created anew, and not asked yet",
+                at(None, 60, &[(1, 55, 3)]),
+                Contradicts,
+            ),
+            (
+                "a downgrade and an upgrade",
+                at(Some(2), 60, &[(1, 10, 1), (2, 40, 2)]),
                 Continues,
             ),
             ("created anew", at(Some(2), 60, &[(1, 55, 3)]), Contradicts),

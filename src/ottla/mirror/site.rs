@@ -26,21 +26,12 @@ use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 const DRAW_WITHIN: Duration = Duration::from_secs(3);
 const APPLY_WITHIN: Duration = Duration::from_secs(30);
 
-pub(super) async fn inventory(
+pub(super) fn inventory(
     local: &Local,
     image: &MetadataImage,
     hidden_topics: &BTreeSet<TopicId>,
     export_refusal: Option<String>,
 ) -> Inventory {
-    if image.mirrors().site().incarnation.is_none() && image.supports(Feature::Standby) {
-        let draw = |_: &MetadataImage, site: &mut Site| {
-            site.incarnation
-                .get_or_insert_with(|| uuid::Uuid::new_v4().into_bytes());
-            Ok(())
-        };
-        // The next request tries again.
-        let _ = timeout(DRAW_WITHIN, edit(local, &draw)).await;
-    }
     let topics = image.topics().iter().map(|it| {
         let is_visible = !hidden_topics.contains(&it.id());
         (
@@ -64,10 +55,7 @@ pub(super) async fn inventory(
     let site = image.mirrors().site();
     Inventory {
         level: image.feature_level(),
-        position: SourcePosition {
-            incarnation: local.image().mirrors().site().incarnation,
-            ..position(image)
-        },
+        position: position(image),
         is_read_only: site.is_read_only,
         standby_of: mirrors
             .standby()
@@ -86,7 +74,22 @@ pub(super) async fn inventory(
     }
 }
 
-pub(super) fn position(image: &MetadataImage) -> SourcePosition {
+/// Only mirrors and switches ask for the position alone, so a cluster that has neither never draws an incarnation.
+pub(super) async fn drawn_position(local: &Local) -> SourcePosition {
+    let image = local.image();
+    if image.mirrors().site().incarnation.is_none() && image.supports(Feature::Standby) {
+        let draw = |_: &MetadataImage, site: &mut Site| {
+            site.incarnation
+                .get_or_insert_with(|| uuid::Uuid::new_v4().into_bytes());
+            Ok(())
+        };
+        // The next request tries again.
+        let _ = timeout(DRAW_WITHIN, edit(local, &draw)).await;
+    }
+    position(&local.image())
+}
+
+fn position(image: &MetadataImage) -> SourcePosition {
     let starts = image.brokers().iter().map(|it| BrokerStart {
         broker: it.id.get(),
         version: it.registered_at.0,
