@@ -13,7 +13,7 @@ use ottla_storage::time::WallMillis;
 
 use crate::feature::Feature;
 use crate::ids::{DIRECTORY_UNASSIGNED, Incarnation, Location};
-use crate::image::{ASSIGNMENTS, Assignments, MetadataImage, Rejection, TopicImage};
+use crate::image::{ASSIGNMENTS, Assignments, MetadataImage, Rejection, TopicImage, squashed_name};
 use crate::node::Seat;
 use crate::record::{FEATURE, PartitionState, Record, Resource};
 use crate::remote::GENERATION_MARGIN;
@@ -146,14 +146,10 @@ impl MetadataImage {
         }
         let mut image = Self::default();
         image.apply_records(&records)?;
-        // Of two topics with one name, the one that was in use keeps it.
-        for is_displaced in [false, true] {
-            for (id, logs) in &logs {
-                let is_due = is_displaced || !logs.values().flatten().any(|log| log.is_displaced);
-                if is_due && image.existing_or_kept(*id).is_none() {
-                    image.apply_records(&recovery.new_topic(&image, *id, logs))?;
-                }
-            }
+        logs.retain(|id, _| image.existing_or_kept(*id).is_none());
+        let owners = name_owners(&logs);
+        for (id, logs) in &logs {
+            image.apply_records(&recovery.new_topic(&image, *id, logs, owners.contains(id)))?;
         }
         // An earlier recovery may have begun with the same metadata, and only the clock tells the two apart.
         let clock = recovery.now.as_millis().saturating_mul(1000);
@@ -270,10 +266,17 @@ impl QuorumRecovery {
     }
 
     /// Adopts a topic. Its settings are lost, so it gets ones under which no record expires.
-    fn new_topic(&self, image: &MetadataImage, id: TopicId, logs: &Logs<'_>) -> Vec<Record> {
-        let named = logs.values().flatten().next();
-        let mut name = named.map(|log| log.name.clone()).unwrap_or_default();
-        if image.topics.by_name(&name).is_some() || image.topics.colliding_name(&name).is_some() {
+    fn new_topic(
+        &self,
+        image: &MetadataImage,
+        id: TopicId,
+        logs: &Logs<'_>,
+        owns_name: bool,
+    ) -> Vec<Record> {
+        let mut name = name_in(logs).to_owned();
+        let is_taken =
+            image.topics.by_name(&name).is_some() || image.topics.colliding_name(&name).is_some();
+        if is_taken || !owns_name {
             name = format!("{name:.RENAMED_LENGTH_MAX$}-{id}");
         }
         let internal = self.internal_topics.iter().find(|it| it.0 == name);
@@ -292,6 +295,35 @@ impl QuorumRecovery {
         records.extend(configs(id, settings));
         records
     }
+}
+
+/// The topic's name. A displaced log may have an earlier or a shortened one.
+fn name_in<'a>(logs: &Logs<'a>) -> &'a str {
+    let named = logs.values().flatten().min_by_key(|log| log.is_displaced);
+    named.map_or("", |&log| log.name.as_str())
+}
+
+/// The unknown topics that may keep their names: each that has no rival, or is the only one of its name without displaced logs.
+///
+/// Otherwise no topic gets the name, because a guess could serve a deleted topic's records in place of the current ones.
+fn name_owners(unknown: &BTreeMap<TopicId, Logs<'_>>) -> BTreeSet<TopicId> {
+    let mut by_name: BTreeMap<_, Vec<TopicId>> = BTreeMap::new();
+    for (id, logs) in unknown {
+        by_name
+            .entry(squashed_name(name_in(logs)))
+            .or_default()
+            .push(*id);
+    }
+    let mut owners = BTreeSet::new();
+    for mut rivals in by_name.into_values() {
+        if rivals.len() > 1 {
+            rivals.retain(|id| !unknown[id].values().flatten().any(|log| log.is_displaced));
+        }
+        if let [owner] = rivals[..] {
+            owners.insert(owner);
+        }
+    }
+    owners
 }
 
 fn configs(topic: TopicId, settings: &'static [(&str, &str)]) -> impl Iterator<Item = Record> {

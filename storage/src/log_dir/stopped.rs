@@ -15,6 +15,7 @@ use crate::meta_properties::{MetaProperties, guard};
 use crate::recovery::{OpenError, epochs, read_metadata};
 use crate::segment::scan::HeaderScan;
 use crate::segment::{FileKind, Home};
+use crate::time::WallMillis;
 
 /// A locked data directory.
 #[derive(Debug)]
@@ -148,6 +149,22 @@ impl StoppedDir {
             is_parked: names::unparked(topic) != topic,
             dir,
         }))
+    }
+
+    /// When a segment of the log was last modified, if it has one.
+    ///
+    /// # Errors
+    /// The file system failed.
+    pub fn last_write(&self, log: &StoredLog) -> Result<Option<WallMillis>, StartError> {
+        let mut last = None;
+        for entry in self.fs.list(&log.dir).map_err(at(&log.dir))? {
+            if let Some((_, FileKind::Log)) = FileKind::parse(&entry.name) {
+                let path = log.dir.join(entry.name);
+                let file = self.fs.open(&path, OpenMode::Read).map_err(at(&path))?;
+                last = last.max(Some(file.stat().map_err(at(&path))?.modified));
+            }
+        }
+        Ok(last)
     }
 
     /// Gives a stray the name of a log again, so that the next start scans it and takes it up.

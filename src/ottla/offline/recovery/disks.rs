@@ -3,6 +3,7 @@
 //! The first write marks the node as unfinished and the last one removes the mark. A marked node does not start, so no crash can leave
 //! a node that runs one incarnation's history under the id of another.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -28,6 +29,8 @@ pub(super) struct StoppedNode {
     dirs: Vec<StoppedDir>,
     /// Each log with the position of its directory. A stray is included only if the node has no better copy.
     logs: Vec<(usize, StoredLog)>,
+    /// The topics whose name another topic has used later.
+    superseded: BTreeSet<LogId>,
 }
 
 impl StoppedNode {
@@ -52,11 +55,19 @@ impl StoppedNode {
             return Err(RecoveryError::LogElsewhere(paths.swap_remove(other)));
         }
         let warnings = judge::retain_adoptable(&mut logs);
+        let mut writes = Vec::new();
+        for (position, log) in &logs {
+            if let Some(time) = dirs[*position].last_write(log)? {
+                writes.push((log, time));
+            }
+        }
+        let superseded = judge::superseded(&writes);
         Ok(Self {
             cluster,
             warnings,
             dirs,
             logs,
+            superseded,
         })
     }
 
@@ -90,7 +101,7 @@ impl StoppedNode {
                     .unwrap_or(crate::metadata::ids::DIRECTORY_UNASSIGNED)
                     .to_string(),
                 bytes: log.bytes,
-                displaced: log.is_stray || log.is_parked,
+                displaced: log.is_stray || log.is_parked || self.superseded.contains(&log.key.log),
                 last_epoch: log.last_epoch.map(LeaderEpoch::get),
             }
         });

@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_raft::{Member, NodeId};
+use ottla_storage::LogId;
 use ottla_storage::log_dir::StoredLog;
+use ottla_storage::time::WallMillis;
 use uuid::Uuid;
 
 use super::error::RecoveryError;
@@ -186,6 +188,28 @@ pub(super) fn retain_adoptable(logs: &mut Vec<(usize, StoredLog)>) -> Vec<String
         false
     });
     warnings
+}
+
+/// The topics whose name another topic has used later, given the last write to each log of one node.
+///
+/// A deleted topic's log is parked only if its successor needs the same subdirectory, so in another data directory, or with another
+/// partition number, it looks like a log in use. Epochs do not tell the two apart, because each topic has its own.
+pub(super) fn superseded(writes: &[(&StoredLog, WallMillis)]) -> BTreeSet<LogId> {
+    let mut of_name = BTreeMap::new();
+    let mut of_topic = BTreeMap::new();
+    for &(log, time) in writes {
+        let last = of_name.entry(&log.topic).or_insert(time);
+        *last = time.max(*last);
+        let last = of_topic.entry(log.key.log).or_insert(time);
+        *last = time.max(*last);
+    }
+    let mut superseded = BTreeSet::new();
+    for (log, _) in writes {
+        if of_topic[&log.key.log] < of_name[&log.topic] {
+            superseded.insert(log.key.log);
+        }
+    }
+    superseded
 }
 
 #[cfg(test)]

@@ -332,6 +332,7 @@ pub(super) fn warnings(
                 .to_owned(),
         );
     }
+    warnings.extend(name_warnings(plan));
     for deletion in old.deletions().iter().filter(|it| it.topic.is_some()) {
         warnings.push(format!(
             "{} is a deleted topic in this metadata. If you had restored it, run `ottla topic restore` again.",
@@ -339,6 +340,24 @@ pub(super) fn warnings(
         ));
     }
     warnings
+}
+
+/// A warning for each name that an adopted topic does not get.
+fn name_warnings(plan: &Plan) -> Vec<String> {
+    let is_renamed = |logs: &&UnknownLogs| {
+        let name = logs.adopted_as.as_ref();
+        name.is_some_and(|name| *name != logs.topic && name.ends_with(&logs.topic_id))
+    };
+    let renamed = plan.unknown.iter().filter(is_renamed);
+    let names: BTreeSet<_> = renamed.map(|logs| &logs.topic).collect_tree();
+    let warning = |name| {
+        format!(
+            "several topics have had the name {name}, and the logs do not prove which one was in \
+             use. Check the names under which they are adopted before clients use them; \
+             docs/recovery.md says how to choose another topic."
+        )
+    };
+    names.into_iter().map(warning).collect()
 }
 
 #[cfg(test)]

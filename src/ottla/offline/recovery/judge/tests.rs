@@ -1,6 +1,5 @@
 //! The verdicts about node 1. Each node's directory has the node's number as its id.
 
-use ottla_storage::LogId;
 use ottla_storage::journal::LogKey;
 
 use super::*;
@@ -183,5 +182,39 @@ fn a_stray_is_adopted_only_if_it_is_the_best_copy() {
         let positions: Vec<_> = logs.iter().map(|(at, _)| *at).collect();
         assert_eq!(positions, kept, "{pair:?}");
         assert_eq!(warnings.len(), warning_count, "{pair:?}");
+    }
+}
+
+#[test]
+fn a_topic_is_superseded_by_a_later_write_to_another_topic_of_its_name() {
+    let id = |topic: u128| LogId::new(Uuid::from_u128(topic));
+    let log = |name: &str, topic| StoredLog {
+        key: LogKey {
+            log: id(topic),
+            partition: 0,
+        },
+        topic: name.to_owned(),
+        bytes: 1,
+        last_epoch: None,
+        is_stray: false,
+        is_parked: false,
+        dir: "t-0".into(),
+    };
+    // The name, the topic and the last write of each log.
+    for (found, expected) in [
+        (vec![("t", 1, 10), ("t", 2, 20)], vec![1]),
+        (vec![("t", 1, 20), ("t", 2, 10)], vec![2]),
+        (vec![("t", 1, 10), ("t", 2, 30), ("t", 3, 20)], vec![1, 3]),
+        // A restored topic, of which only one partition was written again.
+        (vec![("t", 1, 30), ("t", 1, 10), ("t", 2, 20)], vec![2]),
+        (vec![("t", 1, 10), ("t", 1, 20)], vec![]),
+        (vec![("t", 1, 10), ("t", 2, 10)], vec![]),
+        (vec![("t", 1, 10), ("u", 2, 20)], vec![]),
+    ] {
+        let logs: Vec<_> = found.iter().map(|it| log(it.0, it.1)).collect();
+        let times = found.iter().map(|it| WallMillis::from_millis(it.2));
+        let writes: Vec<_> = logs.iter().zip(times).collect();
+        let expected: Vec<_> = expected.into_iter().map(id).collect();
+        assert_eq!(Vec::from_iter(superseded(&writes)), expected, "{found:?}");
     }
 }

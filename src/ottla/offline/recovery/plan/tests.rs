@@ -172,3 +172,51 @@ fn t5_metadata_that_have_forgotten_the_store_hold_its_sweeps() {
             .is_some_and(|it| it.is_held && it.id.is_none())
     );
 }
+
+#[test]
+fn a_shared_name_goes_only_to_the_one_topic_without_displaced_logs() {
+    let id = |topic: u8| TopicId::new(Uuid::from_bytes([topic; 16]));
+    // The node, the name, the topic and whether the log is displaced, and then the topics that keep their names.
+    for (found, expected) in [
+        (vec![(1, "u", 8, true)], vec![8]),
+        (vec![(1, "u", 8, true), (1, "u", 9, false)], vec![9]),
+        (vec![(1, "u", 8, false), (2, "u", 9, true)], vec![8]),
+        (
+            vec![(1, "u", 8, false), (2, "u", 8, true), (2, "u", 9, false)],
+            vec![9],
+        ),
+        (vec![(1, "u", 8, false), (2, "u", 9, false)], vec![]),
+        (vec![(1, "u", 8, true), (1, "u", 9, true)], vec![]),
+        (
+            vec![(1, "u", 7, true), (1, "u", 8, false), (2, "u", 9, false)],
+            vec![],
+        ),
+        (vec![(1, "u.v", 8, false), (1, "u_v", 9, false)], vec![]),
+        (vec![(1, "u", 8, false), (1, "v", 9, false)], vec![8, 9]),
+    ] {
+        let of_node = |node: i32| {
+            let logs = found.iter().filter(|it| it.0 == node).map(|it| ListedLog {
+                displaced: it.3,
+                ..log(it.1, id(it.2), 0)
+            });
+            inventory(node, logs.collect())
+        };
+        let request = RecoveryRequest {
+            survivors: vec![of_node(2)],
+            adopts_all: true,
+            ..request()
+        };
+        let old = at_level(FEATURE_MAX);
+        let voters = BTreeSet::new();
+        let (new, plan) = decide(&request, &of_node(1), &old, &voters, WallMillis::ZERO).unwrap();
+        for &(_, name, topic, _) in &found {
+            let adopted = new.topics().by_id(id(topic)).unwrap();
+            let keeps_name = **adopted.name() == *name;
+            assert_eq!(keeps_name, expected.contains(&topic), "{found:?}");
+        }
+        let is_contested = found.iter().any(|it| !expected.contains(&it.2));
+        let warnings = warnings(&request, &of_node(1), &old, &plan);
+        let is_warned = warnings.iter().any(|it| it.starts_with("several topics"));
+        assert_eq!(is_warned, is_contested, "{found:?}");
+    }
+}
