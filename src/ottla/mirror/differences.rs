@@ -70,6 +70,17 @@ impl Syncer<'_> {
         }
         let compared = users::compare(&there, &here, &self.remembered_passwords());
         self.status.differences.extend(compared.differences);
+        let is_uncertain = |(user, salts): (&String, &Option<u64>)| {
+            here.get(user).is_some_and(|it| Some(*it) != *salts)
+        };
+        if there.iter().any(is_uncertain) {
+            let what = if self.knows_position() {
+                "only changes since the mirror first compared the users"
+            } else {
+                "no change of one"
+            };
+            self.status.notes.push(format!("the passwords of the two clusters cannot be compared, and the mirror notices {what}"));
+        }
         if let Some(inventory) = self
             .inventory
             .as_ref()

@@ -265,7 +265,7 @@ impl<'a> Syncer<'a> {
     }
 
     /// Whether the mirror would notice from the source's metadata that it is another cluster, or has gone back in time.
-    fn knows_position(&self) -> bool {
+    pub(super) fn knows_position(&self) -> bool {
         self.inventory.is_some() && self.local.image().supports(Feature::Standby)
     }
 

@@ -198,6 +198,11 @@ impl Operator<'_> {
         })
     }
 
+    /// Unlike a deleted guest, whom the mirror has to name.
+    pub(super) fn guest_password_may_differ(&self) -> bool {
+        self.guest_password().is_some() && self.guest_may_differ()
+    }
+
     /// Gives the guest on the standby the password that it has on the active site, or deletes it.
     pub(super) fn repeat_guest_on_standby(&self) -> Result<()> {
         if !self.plan.has(Feature::Acls) {

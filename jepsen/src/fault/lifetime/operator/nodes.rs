@@ -71,6 +71,10 @@ impl Operator<'_> {
             self.stop_load();
         }
         self.convert_mirror()?;
+        // A mirror notices only the changes of passwords after the upgrade, so the manual asks for equal ones now.
+        if self.mirror.has_standby() && self.guest_password_may_differ() {
+            self.repeat_guest_on_standby()?;
+        }
         Ok(true)
     }
 
