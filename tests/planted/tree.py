@@ -163,7 +163,8 @@ def planted(file: str, source: str, edits: list[tuple[str, Edit]]) -> str:
         kept = source[begin:end]
         missed = f'if {makes_a_difference(kept, edit.breaks)} {{ {switch}::missed("{name}"); }}'
         source = f'{source[:begin]}(if {switch}::is_without("{name}") {{ {missed} {edit.breaks} }} else {{ {kept} }}){source[end:]}'
-    return source
+    # A switch reads the environment, which a constant function cannot do.
+    return re.sub(r"(?s)const (fn (?:(?!\bfn ).)*?::is_without\()", r"\1", source)
 
 
 def contents() -> dict[str, bytes]:
