@@ -182,3 +182,28 @@ fn a_standby_leaves_nothing_out() {
         west.try_run(line, "").assert_failed(&["standby"]);
     }
 }
+
+/// One promoted topic made the whole cluster writable beside its source.
+#[test]
+fn a_standby_refuses_to_promote_a_single_topic() {
+    let east = source();
+    east.run("topic create u -p 1", "");
+    let west = standby_of(&east);
+    west.try_run("mirror promote m --topic t --force --yes", "")
+        .assert_failed(&["as a whole"]);
+    assert_has(&west.try_run("topic create own", "").stdout(), &["standby"]);
+}
+
+/// The restored topic kept its id, so the standby never replaced the copy that had its old name.
+#[test]
+fn a_standby_follows_a_topic_that_is_restored_under_another_name() {
+    let east = source();
+    let west = standby_of(&east);
+    west.run("mirror pause m", "");
+    run_all(&east, &["topic delete t --yes", "topic restore t --as old"]);
+    east.run("produce t", "new\n");
+    west.run("mirror resume m", "");
+    until_answer(|| records(&west, "t"), |it| it == "new\n");
+    until_answer(|| records(&west, "old"), |it| it == "a\nb\n");
+    verified(&west);
+}
