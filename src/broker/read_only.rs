@@ -21,7 +21,7 @@ pub(crate) fn refusal_in(cx: &Context, image: &MetadataImage) -> Option<ReadOnly
     (!cx.is_own_work() && refuses(&reason, cx.api, copies_users)).then_some(reason)
 }
 
-/// Transactions can still end, and members can still leave their groups.
+/// Transactions can still end. The coordinators themselves refuse joins and remove the members of groups.
 const fn refuses(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     let is_standby = matches!(reason, ReadOnly::Standby(_));
     match api {

@@ -88,7 +88,7 @@ fn stop(topic: &TopicImage, state: &mut MirroredTopic, reason: &str) {
 /// The change that stops a mirror whose source has another history. It stays stopped even if all its topics are deleted.
 fn stopped(image: &MetadataImage, mirror: &str) -> MirrorChange {
     let mut change = edited(image, mirror, &|topic, state| {
-        // The cures in other reasons would not work now. A partition that needs one stops again once the source is accepted.
+        // The advice in other stop reasons cannot work until the source is accepted. A partition that still differs then stops again.
         if state.phase == Phase::Following {
             state.stops.clear();
         }
@@ -102,7 +102,8 @@ fn stopped(image: &MetadataImage, mirror: &str) -> MirrorChange {
     change
 }
 
-/// The leaders find a topic that was created anew too, but the new topic's rights must not arrive before they have.
+/// Stops the copies of topics that the source has created anew. The leaders detect that too, but possibly only after the sync has copied
+/// the new topic's ACLs.
 fn with_recreated_stopped(image: &MetadataImage, mirror: &str, source: &Metadata) -> MirrorChange {
     if image.mirrors().is_standby(mirror) {
         return MirrorChange::default();
@@ -150,7 +151,7 @@ impl Syncer<'_> {
 
     /// Reads the source's inventory, and fails unless it continues the last one.
     pub(super) async fn check_position(&mut self) -> Result<()> {
-        // Another broker may store a newer position at any time, and this answer only has to be as new as an earlier one.
+        // Read this before asking the source. Another broker may store a newer position meanwhile, and the answer would look outdated.
         let seen = history::standing(&self.local.image(), self.name);
         ensure!(!seen.is_contradicted, NEW_SOURCE);
         self.inventory = self.source.inventory().await?;

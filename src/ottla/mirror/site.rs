@@ -22,7 +22,7 @@ use crate::metadata::{ImageVersion, MetadataImage, TopicId, TopicImage, is_inter
 use crate::security::principal;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 
-/// A cluster without a controller still describes itself, after this time and without an incarnation.
+/// If the controller has not stored a new incarnation within this time, the position is sent without one.
 const DRAW_WITHIN: Duration = Duration::from_secs(3);
 const APPLY_WITHIN: Duration = Duration::from_secs(30);
 
@@ -74,7 +74,8 @@ pub(super) fn inventory(
     }
 }
 
-/// Only mirrors and switches ask for the position alone, so a cluster that has neither never draws an incarnation.
+/// Returns the position, and first creates the cluster's random incarnation if it has none. Only mirrors and this module's orders ask
+/// for the position, so commands that only read cause no write.
 pub(super) async fn drawn_position(local: &Local) -> SourcePosition {
     let image = local.image();
     if image.mirrors().site().incarnation.is_none() && image.supports(Feature::Standby) {

@@ -222,7 +222,7 @@ impl Syncer<'_> {
 pub(super) const NO_INVENTORY: &str = "the source does not describe itself as a standby needs it: \
     upgrade it again, or grant the mirror's user Describe on the cluster";
 
-/// A standby that a forced promotion has made active, apart from some topics, must not follow its source again.
+/// Fails for a standby that was promoted with `--except`. It is already the active cluster, so it must not follow its source again.
 pub(super) fn check_resumable(image: &MetadataImage, name: &str) -> Result<()> {
     let is_partly_promoted =
         image.mirrors().is_standby(name) && !find(image, name)?.promoted.is_empty();
