@@ -20,6 +20,7 @@ use ottla_metadata::{
 };
 use ottla_replica::request::Refusal;
 use ottla_replica::{PartitionChange, ReplicaKey, Replicas};
+use ottla_telemetry::steps;
 
 use super::{Broker, cordon, housekeeping};
 
@@ -101,9 +102,10 @@ fn config_among(
 /// Applies every published change, and sees to what needs doing from time to time, until the
 /// publisher is gone.
 pub async fn run(broker: Arc<Broker>, changes: Subscription) {
+    broker.replicas.counters().steps.attach();
     tokio::select! {
-        () = follow(&broker, changes) => {}
-        () = housekeeping::run(&broker) => {}
+        () = steps::timed("applying a change of the metadata to the replicas", follow(&broker, changes)) => {}
+        () = steps::timed("retention, or the expiry of producers or followers", housekeeping::run(&broker)) => {}
     }
 }
 
@@ -129,6 +131,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             match live.check() {
                 Ok(live) => {
                     broker.metrics.set_slow_ms(live.slow_request_ms);
+                    crate::limit_client_state(&broker.replicas, &live);
                     broker.leader_throttle.set(live.leader_rate);
                     broker.follower_throttle.set(live.follower_rate);
                     for throttle in [&broker.leader_throttle, &broker.follower_throttle] {

@@ -66,6 +66,7 @@ use ottla_replica::Replicas;
 use ottla_replica::throttle::Throttle;
 use ottla_security::Security;
 use ottla_telemetry::callers::Callers;
+use ottla_telemetry::holdings::Pool;
 use ottla_telemetry::problems::Problem;
 use tokio::sync::{Semaphore, watch};
 
@@ -188,6 +189,7 @@ impl Broker {
         };
         let moves = replicas.directory_moves();
         moves.set_rate(config.live.directory_rate);
+        limit_client_state(&replicas, &config.live);
         Self {
             leader_throttle: throttle(config.live.leader_rate),
             follower_throttle: throttle(config.live.follower_rate),
@@ -280,4 +282,11 @@ impl Broker {
     pub fn epoch(&self) -> Option<BrokerEpoch> {
         *self.registration.borrow()
     }
+}
+
+/// Applies `client.state.max.bytes`.
+fn limit_client_state(replicas: &Replicas, live: &LiveConfig) {
+    let derived = || ottla_platform::memory::usable_bytes() / 2;
+    let limit = live.client_state_bytes_max.unwrap_or_else(derived);
+    replicas.counters().holdings.set_limit(Pool::Memory, limit);
 }

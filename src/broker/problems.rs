@@ -60,6 +60,7 @@ impl Broker {
         }
         found.extend(node::of_replicas(self));
         found.extend(node::of_process(self));
+        found.extend(self.replicas.counters().holdings.problems());
         found.extend(cluster::of_quorum(self, &image));
         found.extend(share::problems::of_lenders(self, &image));
         let trouble = self.registry_summary().and_then(|it| it.trouble);

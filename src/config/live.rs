@@ -52,6 +52,8 @@ pub struct LiveConfig {
     pub kept_topics_free_percent: u64,
     /// Transfers to and from the object store.
     pub remote: LiveRemoteConfig,
+    /// The memory for the state of all clients; `None` if it follows from the node's memory.
+    pub client_state_bytes_max: Option<u64>,
 }
 
 impl LiveConfig {
@@ -90,6 +92,7 @@ impl LiveConfig {
                 .number(broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT)
                 .unwrap_or(0),
             remote: LiveRemoteConfig::resolve(&typed),
+            client_state_bytes_max: typed.number(broker_keys::CLIENT_STATE_MAX_BYTES),
             assignment_interval: typed.millis(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
         }
     }
@@ -177,6 +180,7 @@ mod tests {
 
     /// The keys behind [`LiveConfig`].
     const KEYS: &[&str] = &[
+        "client.state.max.bytes",
         "max.connection.creation.rate",
         "max.connections.per.ip.overrides",
         "delete.topic.retention.free.percent",

@@ -12,6 +12,7 @@ use ottla_metadata::record::{DecodeError, Entry, Record};
 use ottla_metadata::snapshot::{self, LoadError};
 use ottla_metadata::{ImageVersion, MetadataImage, Publisher};
 use ottla_raft::{LogIndex, StateMachine};
+use ottla_telemetry::steps;
 use tokio::sync::watch;
 
 /// Why a node can't go on.
@@ -135,7 +136,9 @@ impl StateMachine for MetadataMachine {
             Ok(entry) => entry,
             Err(source) => return self.stop(&MachineError::Entry { index, source }),
         };
-        let outcome = self.image.apply(&entry);
+        let outcome = steps::time(&"applying a change of the metadata", || {
+            self.image.apply(&entry)
+        });
         if let Some(Rejection::Invalid {
             reason: reason @ RecordError::Upgrade(_),
             ..

@@ -10,6 +10,7 @@
 //! - A connection ends with one log line if the client broke the protocol, quietly if it left.
 
 mod end;
+mod turn;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -27,6 +28,7 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
 pub(crate) use self::end::{End, client_id};
+use self::turn::{Turn, give_way};
 use super::admit::Admitted;
 use super::buffer::{Budget, LARGE, Pool, SMALL, Share};
 use super::last_read;
@@ -128,7 +130,7 @@ impl Wake for Wakeup {
 
 impl Slot {
     /// Polls what is pending until it is decided or really waits; whether something changed.
-    fn poll(&mut self, cx: &mut Context<'_>) -> bool {
+    fn poll(&mut self, turn: &Turn, cx: &mut Context<'_>) -> bool {
         let mut changed = false;
         while let State::Waiting(pending) | State::Held(pending) = &mut self.state {
             let wakeup = match &self.wakeup {
@@ -144,7 +146,7 @@ impl Slot {
             let waker = Waker::from(wakeup.clone());
             self.stopwatch.waited();
             let polled = pending.as_mut().poll(&mut Context::from_waker(&waker));
-            self.stopwatch.worked();
+            turn.note(self.stopwatch.worked());
             match polled {
                 Poll::Ready(reply) => {
                     self.state = reply.into();
@@ -156,30 +158,6 @@ impl Slot {
         }
         changed
     }
-}
-
-/// The time that a connection has before others of its core have theirs.
-struct Turn {
-    end: Instant,
-}
-
-impl Turn {
-    fn begin() -> Self {
-        Self {
-            end: Instant::now() + TURN_TIME,
-        }
-    }
-
-    fn is_over(&self) -> bool {
-        Instant::now() >= self.end
-    }
-}
-
-/// Lets the core look at its sockets, and its other tasks have a turn, before this one goes on. A task that only woke itself
-/// would be next.
-fn give_way(cx: &mut Context<'_>) {
-    let others = std::pin::pin!(tokio::task::yield_now());
-    let _ = others.poll(cx);
 }
 
 pub(crate) struct Connection<S> {
@@ -257,20 +235,22 @@ impl<S: Service> Connection<S> {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
-        match self.poll_turns(cx) {
+        let turn = Turn::begin();
+        let polled = self.poll_turn(&turn, cx);
+        turn.end(self.client_id.as_deref());
+        match polled {
             Poll::Ready(Ok(end) | Err(end)) => Poll::Ready(end),
             Poll::Pending => Poll::Pending,
         }
     }
 
     /// Starts, answers, writes and reads until each of them waits.
-    fn poll_turns(&mut self, cx: &mut Context<'_>) -> Poll<Result<End, End>> {
+    fn poll_turn(&mut self, turn: &Turn, cx: &mut Context<'_>) -> Poll<Result<End, End>> {
         let mut read = 0;
-        let turn = Turn::begin();
         last_read::expire();
         loop {
-            let mut progress = self.start_frames(&turn);
-            progress |= self.poll_slots(&turn, cx);
+            let mut progress = self.start_frames(turn);
+            progress |= self.poll_slots(turn, cx);
             progress |= self.collect_answers();
             let written = self.poll_write(cx)?;
             progress |= self.finish_sent();
@@ -324,7 +304,7 @@ impl<S: Service> Connection<S> {
                         .and_then(|session| session.intercept(&frame));
                     let reply =
                         own.unwrap_or_else(|| self.service.start_holding(frame, holding.clone()));
-                    stopwatch.worked();
+                    turn.note(stopwatch.worked());
                     let state = State::from(reply);
                     let is_last = matches!(state, State::Close(_));
                     self.slots.push_back(Slot {
@@ -438,7 +418,7 @@ impl<S: Service> Connection<S> {
     fn poll_slots(&mut self, turn: &Turn, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
         for slot in &mut self.slots {
-            let changed = slot.poll(cx);
+            let changed = slot.poll(turn, cx);
             progress |= changed;
             // Those behind it are still due.
             if changed && turn.is_over() {

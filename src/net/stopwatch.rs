@@ -13,6 +13,13 @@ pub(super) struct Stopwatch {
     mark: Instant,
 }
 
+/// One run of a request's handler.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lap {
+    pub(super) time: Duration,
+    pub(super) api_key: i16,
+}
+
 impl Stopwatch {
     /// For a request that starts now, and whose last byte was read at `received`.
     pub(super) fn start(frame: &[u8], received: Instant) -> Self {
@@ -27,8 +34,11 @@ impl Stopwatch {
     }
 
     /// The handler has run until now.
-    pub(super) fn worked(&mut self) {
-        self.served.local += lap(&mut self.mark);
+    pub(super) fn worked(&mut self) -> Lap {
+        let time = lap(&mut self.mark);
+        self.served.local += time;
+        let api_key = self.served.api_key;
+        Lap { time, api_key }
     }
 
     /// The handler has waited until now.

@@ -10,7 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_storage::compact::CleanerCounters;
 
+use super::holdings::Holdings;
 use super::problems::Problems;
+use super::steps::Steps;
 use super::traffic::Traffic;
 
 /// A count that only grows.
@@ -52,6 +54,10 @@ pub struct Counters {
     pub awaited_flushes: Counter,
     /// Their total time in milliseconds.
     pub awaited_flush_millis: Counter,
+    /// The state that clients make this node keep.
+    pub holdings: Arc<Holdings>,
+    /// The durations of the steps of the shared threads.
+    pub steps: Steps,
 }
 
 /// Changes of in-sync sets.

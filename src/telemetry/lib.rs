@@ -13,11 +13,13 @@ pub mod counters;
 pub mod facts;
 mod given;
 pub mod histogram;
+pub mod holdings;
 pub mod levels;
 pub mod listing;
 pub mod problems;
 pub mod recent;
 mod repeats;
+pub mod steps;
 mod targets;
 pub mod traffic;
 

@@ -25,6 +25,7 @@ mod cluster;
 mod combinations;
 mod faulty;
 mod import;
+mod limits;
 mod mirror;
 mod node;
 mod portable;

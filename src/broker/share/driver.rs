@@ -16,6 +16,7 @@ use ottla_security::shortened;
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_telemetry::clock;
 use ottla_telemetry::problems::{Code, Problem, Reporter};
+use ottla_telemetry::steps;
 use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
 
@@ -47,17 +48,18 @@ struct Driver {
 /// Starts the task on the core of the request. It acts in the node's name, and outlives the request's connection.
 pub(super) fn spawn(cx: &Context, lender: Arc<Lender>) {
     let cx = Context::of_node(cx.broker.clone(), cx.core.clone(), cx.api);
-    tokio::task::spawn_local(
-        Driver {
-            reporter: cx.broker.problem_list().reporter(),
-            cx,
-            lender,
-            failure_count: 0,
-            latest: None,
-            refusal: None,
-        }
-        .run(),
-    );
+    let driver = Driver {
+        reporter: cx.broker.problem_list().reporter(),
+        cx,
+        lender,
+        failure_count: 0,
+        latest: None,
+        refusal: None,
+    };
+    tokio::task::spawn_local(steps::timed(
+        "the upkeep of a share partition",
+        driver.run(),
+    ));
 }
 
 impl Driver {

@@ -74,6 +74,21 @@ metrics! {
             kafka_network_socketserver_networkprocessoravgidle_percent
             kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent
             = "Recent fraction of time that the data cores were idle, from 0 to 1.";
+        StepTime: histogram [thread] ottla_step_duration_seconds
+            = "Duration of the steps of a shared thread. The thread serves nobody else during a step.";
+    }
+    "State of clients" {
+        ClientState: gauge [kind] ottla_client_state
+            = "Items that clients make this node keep: connections, producer_ids, transactional_ids, groups, members, sessions, \
+               metric_series.";
+        ClientStateBytes: gauge [kind] ottla_client_state_bytes
+            = "Estimated memory of these items, except connections.";
+        ClientStateBytesMax: gauge [] ottla_client_state_max_bytes
+            = "The limit for the sum of that memory, client.state.max.bytes.";
+        ClientConnectionsMax: gauge [] ottla_client_connections_max
+            = "The number of connections that the limit of open files leaves for clients.";
+        ClientStateRefusals: counter [kind] ottla_client_state_refusals_total
+            = "New items that were refused because of these limits.";
     }
     "Requests and connections" {
         Requests: counter [api] ottla_requests_total

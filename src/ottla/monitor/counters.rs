@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::catalog::Metric;
 use super::page::Page;
 use crate::telemetry::counters::Counters;
+use crate::telemetry::holdings::{Holdings, Kind, Pool};
 use crate::telemetry::traffic::Flow;
 
 /// The metric of the node, that of a topic, and their counter.
@@ -31,7 +32,14 @@ pub(super) fn of_node(page: &mut Page, counters: &Counters) {
         problems: _,
         awaited_flushes: _,
         awaited_flush_millis: _,
+        holdings,
+        steps,
     } = counters;
+    of_holdings(page, holdings);
+    for (thread, histogram) in steps.by_thread() {
+        page.histogram(Metric::StepTime, &thread, &histogram);
+    }
+
     let total = &traffic.total;
     for (metric, _, flow) in FLOWS {
         page.set(metric, flow(total).get());
@@ -79,6 +87,26 @@ pub(super) fn of_node(page: &mut Page, counters: &Counters) {
     );
     page.set(Metric::CleanerDirty, cleaner.max_dirty_percent());
     page.set(Metric::Uncleanable, cleaner.uncleanable());
+}
+
+fn of_holdings(page: &mut Page, holdings: &Holdings) {
+    for kind in Kind::ALL {
+        let total = holdings.total(kind);
+        page.add(Metric::ClientState, &[&kind.label()], total.count);
+        page.add(
+            Metric::ClientStateRefusals,
+            &[&kind.label()],
+            holdings.refusals(kind),
+        );
+        if kind.pool() == Pool::Memory {
+            page.add(Metric::ClientStateBytes, &[&kind.label()], total.bytes);
+        }
+    }
+    page.set(Metric::ClientStateBytesMax, holdings.limit(Pool::Memory));
+    page.set(
+        Metric::ClientConnectionsMax,
+        holdings.limit(Pool::Descriptors),
+    );
 }
 
 pub(super) fn of_topics(page: &mut Page, counters: &Counters) {

@@ -184,6 +184,7 @@ impl CoreStart for CoreServices {
     fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Dispatcher> {
         let core = Core::start();
         self.broker.metrics.add_core();
+        self.broker.replicas.counters().steps.attach();
         task::spawn_local(self.broker.pulses.add().beat());
         let anonymous: Arc<str> = principal::ANONYMOUS.into();
         Box::new(move |peer| {

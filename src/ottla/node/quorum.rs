@@ -47,6 +47,7 @@ use crate::quorum::{
 use crate::security::{ClientSecurity, Security};
 use crate::task;
 use crate::telemetry::counters::Counters;
+use crate::telemetry::steps;
 
 /// Where the quorum's log lies in the metadata directory.
 pub(crate) const DIRECTORY: &str = "raft";
@@ -347,6 +348,7 @@ fn run(
     stopped: oneshot::Receiver<()>,
     started: impl FnOnce(Result<Handles, StartError>),
 ) {
+    setup.counters.steps.attach();
     let local = LocalSet::new();
     local.block_on(runtime, async {
         let endings = setup.endings.clone();
@@ -425,13 +427,15 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     task::spawn_local(old_secrets.run(member.raft.clone(), mirror_writes));
     let quorum = RaftQuorum::new(member.raft.clone());
     let (measured, sizes) = watch::channel(None);
-    task::spawn_local(log_sizes::run(
+    let measuring = log_sizes::run(
         (member.raft.clone(), publisher.clone()),
         (settings.clone(), brokers),
         measured,
-    ));
+    );
+    task::spawn_local(steps::timed("adding up the sizes of logs", measuring));
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);
-    task::spawn_local(driver.counting(counters).with_sizes(sizes).run());
+    let deciding = driver.counting(counters).with_sizes(sizes).run();
+    task::spawn_local(steps::timed("the controller's decisions", deciding));
     let handles = Handles {
         cluster: member.cluster,
         controller,

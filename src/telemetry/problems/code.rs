@@ -186,6 +186,12 @@ codes! {
         ClusterReadOnly "cluster-read-only"
             "finish the switch with `ottla mirror switch` at the standby, \
              or run `ottla cluster writable` if this cluster should stay active";
+        ClientLimitNear "client-limit-near"
+            "correct or restart the application that holds the most, or raise the limit";
+    }
+    Notice {
+        ClientStateLarge "client-state-large"
+            "check whether the application leaks; see docs/shared-clusters.md";
     }
 }
 

@@ -1,0 +1,57 @@
+//! The time that a connection has before the others of its core have theirs. A turn is one step of the core.
+
+use std::cell::Cell;
+use std::fmt;
+use std::task::Context;
+
+use ottla_telemetry::steps;
+use ottla_wire::api::ApiKey;
+use tokio::time::Instant;
+
+use super::TURN_TIME;
+use crate::stopwatch::Lap;
+
+pub(super) struct Turn {
+    began: Instant,
+    /// The longest run of a handler in this turn.
+    longest: Cell<Option<Lap>>,
+}
+
+impl Turn {
+    pub(super) fn begin() -> Self {
+        Self {
+            began: Instant::now(),
+            longest: Cell::new(None),
+        }
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.began.elapsed() >= TURN_TIME
+    }
+
+    pub(super) fn note(&self, lap: Lap) {
+        if self.longest.get().is_none_or(|it| lap.time > it.time) {
+            self.longest.set(Some(lap));
+        }
+    }
+
+    pub(super) fn end(self, client_id: Option<&str>) {
+        let time = self.began.elapsed();
+        let cause = fmt::from_fn(|f| {
+            let main_part = self.longest.get().filter(|lap| lap.time >= time / 2);
+            match main_part.and_then(|lap| ApiKey::from_code(lap.api_key)) {
+                Some(api) => write!(f, "a {api} request")?,
+                None => f.write_str("reading and writing the connection")?,
+            }
+            client_id.map_or(Ok(()), |id| write!(f, " of client {id:?}"))
+        });
+        steps::record(time, &cause);
+    }
+}
+
+/// Lets the core look at its sockets, and its other tasks have a turn, before this one goes on. A task that only woke itself
+/// would be next.
+pub(super) fn give_way(cx: &mut Context<'_>) {
+    let others = std::pin::pin!(tokio::task::yield_now());
+    let _ = others.poll(cx);
+}

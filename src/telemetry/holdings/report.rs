@@ -1,0 +1,147 @@
+//! The ledger's refusals and problems, in words.
+
+use std::cmp::Reverse;
+
+use super::client::Client;
+use super::{Holder, Holdings, Kind, Pool};
+use crate::problems::{Code, Problem};
+
+/// How many clients a problem names.
+const NAMED_MAX: usize = 3;
+
+/// Says why a client may not create more state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Refusal(String);
+
+impl Refusal {
+    /// The text has no figure that changes, so the log recognises a repetition.
+    pub(super) fn new(client: &Client, kind: Kind, limit: u64) -> Self {
+        Self(format!(
+            "the broker accepts no more {} from {client}, because it is close to its limit of {}; `ottla cluster health` names \
+             the clients that hold the most",
+            kind.name(),
+            described_limit(kind.pool(), limit),
+        ))
+    }
+}
+
+fn amount(pool: Pool, amount: u64) -> String {
+    match pool {
+        Pool::Descriptors => format!("{amount} connections"),
+        Pool::Memory if amount < 10 << 20 => format!("{} KiB", amount.div_ceil(1 << 10)),
+        Pool::Memory => format!("{} MiB", amount.div_ceil(1 << 20)),
+    }
+}
+
+fn described_limit(pool: Pool, limit: u64) -> String {
+    let setting = match pool {
+        Pool::Descriptors => "which follows from its limit of open files, ulimit -n",
+        Pool::Memory => "client.state.max.bytes",
+    };
+    format!("{} ({setting})", amount(pool, limit))
+}
+
+fn cure(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Connections => "make the application close its connections, or restart it",
+        Kind::ProducerIds => {
+            "make the application reuse its producer; lowering producer.id.expiration.ms with `ottla broker config set` removes \
+             old ids sooner"
+        }
+        Kind::TransactionalIds => {
+            "give the application a fixed transactional.id; unused ids expire after transactional.id.expiration.ms"
+        }
+        Kind::Groups => {
+            "give the application a fixed group.id, and remove the unused groups with `ottla group delete`; they expire after \
+             offsets.retention.minutes"
+        }
+        Kind::Members | Kind::Sessions => "make the application close its consumers, or restart it",
+        Kind::MetricSeries => {
+            "narrow the subscriptions to client metrics, or turn off enable.metrics.push in the application"
+        }
+    }
+}
+
+impl Holder {
+    fn count(&self, kind: Kind) -> u64 {
+        self.0.held.of(kind).count
+    }
+
+    fn described(&self, kind: Kind) -> String {
+        let count = self.count(kind);
+        format!("{} holds {count} {}", self.0.client, kind.name())
+    }
+
+    /// The kind that takes the most of a pool.
+    fn largest_kind(&self, pool: Pool) -> Option<Kind> {
+        let kinds = pool.kinds();
+        kinds.max_by_key(|kind| pool.measure(self.0.held.of(*kind)))
+    }
+}
+
+impl Holdings {
+    /// The pools that are half full, and the clients that hold unusually much.
+    pub fn problems(&self) -> Vec<Problem> {
+        let holders = self.holders();
+        let of_pools = Pool::ALL.map(|pool| self.of_pool(pool, &holders));
+        let of_kinds = Kind::ALL.map(|kind| of_kind(kind, &holders));
+        of_pools.into_iter().chain(of_kinds).flatten().collect()
+    }
+
+    fn of_pool(&self, pool: Pool, holders: &[Holder]) -> Option<Problem> {
+        let limit = self.limit(pool);
+        let used = self.used(pool);
+        if used <= limit / 2 {
+            return None;
+        }
+        let largest = largest(holders, &|it| it.0.held.in_pool(pool), 1);
+        let first = largest.first()?;
+        let mut message = format!(
+            "clients use {} of {}",
+            amount(pool, used),
+            described_limit(pool, limit)
+        );
+        for holder in &largest {
+            message += "; ";
+            message += &holder.described(holder.largest_kind(pool)?);
+            let is_refused = holder.0.client != Client::Unknown && !holder.facts(pool).admits(1);
+            if is_refused {
+                message += " and gets no more";
+            }
+        }
+        let raise = match pool {
+            Pool::Descriptors => "raise the node's limit of open files and restart it",
+            Pool::Memory => "raise client.state.max.bytes with `ottla broker config set`",
+        };
+        let cure = cure(first.largest_kind(pool)?);
+        let problem = Problem::new(Code::ClientLimitNear, message);
+        let problem = problem.with_cure(format!("{cure}; if this use is intended, {raise}"));
+        Some(problem.affecting("client", largest.iter().map(|it| &it.0.client)))
+    }
+}
+
+fn of_kind(kind: Kind, holders: &[Holder]) -> Option<Problem> {
+    let largest = largest(holders, &|it| it.count(kind), kind.unusual_count());
+    if largest.is_empty() {
+        return None;
+    }
+    let described: Vec<_> = largest.iter().map(|it| it.described(kind)).collect();
+    let problem = Problem::new(Code::ClientStateLarge, described.join("; "));
+    let problem = problem.with_cure(cure(kind));
+    Some(problem.affecting("client", largest.iter().map(|it| &it.0.client)))
+}
+
+/// The few holders with the most, among those that have at least `least`.
+fn largest<'a>(
+    holders: &'a [Holder],
+    measure: &dyn Fn(&Holder) -> u64,
+    least: u64,
+) -> Vec<&'a Holder> {
+    // Other threads change the accounts, so each is measured only once.
+    let measured = holders.iter().map(|it| (measure(it), it));
+    let mut large: Vec<_> = measured.filter(|(held, _)| *held >= least).collect();
+    large.sort_by_key(|(held, _)| Reverse(*held));
+    let named = large.into_iter().take(NAMED_MAX);
+    named.map(|(_, holder)| holder).collect()
+}

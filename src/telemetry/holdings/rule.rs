@@ -1,0 +1,134 @@
+//! The kinds of state, their pools, and the rule that admits more. Pure.
+
+/// A client may hold this many times what is still free. One client alone therefore stops at 8/9 of a pool, and the next at 8/9 of the rest.
+const HELD_PER_FREE: u64 = 8;
+
+/// What a client can make a node keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Kind {
+    Connections,
+    ProducerIds,
+    TransactionalIds,
+    Groups,
+    Members,
+    /// Fetch sessions and share sessions.
+    Sessions,
+    /// The series that clients push.
+    MetricSeries,
+}
+
+impl Kind {
+    /// In the order of the variants.
+    pub const ALL: [Self; 7] = [
+        Self::Connections,
+        Self::ProducerIds,
+        Self::TransactionalIds,
+        Self::Groups,
+        Self::Members,
+        Self::Sessions,
+        Self::MetricSeries,
+    ];
+
+    /// The name in messages.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Connections => "connections",
+            Self::ProducerIds => "producer ids",
+            Self::TransactionalIds => "transactional ids",
+            Self::Groups => "groups",
+            Self::Members => "group members",
+            Self::Sessions => "sessions",
+            Self::MetricSeries => "metric series",
+        }
+    }
+
+    /// The value of a metric's label.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Connections => "connections",
+            Self::ProducerIds => "producer_ids",
+            Self::TransactionalIds => "transactional_ids",
+            Self::Groups => "groups",
+            Self::Members => "members",
+            Self::Sessions => "sessions",
+            Self::MetricSeries => "metric_series",
+        }
+    }
+
+    pub const fn pool(self) -> Pool {
+        match self {
+            Self::Connections => Pool::Descriptors,
+            _ => Pool::Memory,
+        }
+    }
+
+    /// From this count on, one client probably leaks. A producer id counts once for each partition that it has written to.
+    pub(super) const fn unusual_count(self) -> u64 {
+        match self {
+            Self::ProducerIds => 500_000,
+            Self::MetricSeries => 50_000,
+            _ => 10_000,
+        }
+    }
+}
+
+/// A resource that several kinds of state share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Pool {
+    /// Measured in file descriptors.
+    Descriptors,
+    /// Measured in bytes.
+    Memory,
+}
+
+impl Pool {
+    /// In the order of the variants.
+    pub const ALL: [Self; 2] = [Self::Descriptors, Self::Memory];
+
+    pub(super) fn kinds(self) -> impl Iterator<Item = Kind> {
+        Kind::ALL.into_iter().filter(move |it| it.pool() == self)
+    }
+
+    pub(super) const fn measure(self, size: Size) -> u64 {
+        match self {
+            Self::Descriptors => size.count,
+            Self::Memory => size.bytes,
+        }
+    }
+}
+
+/// A number of items, and an estimate of their memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    pub count: u64,
+    pub bytes: u64,
+}
+
+impl Size {
+    pub const ZERO: Self = Self { count: 0, bytes: 0 };
+
+    pub const fn one(bytes: u64) -> Self {
+        Self { count: 1, bytes }
+    }
+}
+
+/// One pool and one client, in the pool's unit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts {
+    pub(super) limit: u64,
+    /// By all clients, including this one.
+    pub(super) used: u64,
+    pub(super) held: u64,
+}
+
+impl Facts {
+    /// The less is free, the smaller the clients that are refused. The largest holder is therefore always refused first.
+    pub(super) fn admits(self, asked: u64) -> bool {
+        let Some(free) = self.limit.checked_sub(self.used.saturating_add(asked)) else {
+            return false;
+        };
+        self.held <= free.saturating_mul(HELD_PER_FREE)
+    }
+}

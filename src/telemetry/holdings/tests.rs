@@ -1,0 +1,126 @@
+use super::rule::Facts;
+use super::*;
+
+const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+const THERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 7));
+const ANONYMOUS: &str = "User:ANONYMOUS";
+
+/// Takes groups of 1 KiB until the client is refused.
+fn fill(holder: &Holder) -> (Vec<Hold>, Refusal) {
+    let mut holds = Vec::new();
+    loop {
+        match holder.admit(Kind::Groups, Size::one(1024)) {
+            Ok(()) => holds.push(holder.hold(Kind::Groups, Size::one(1024))),
+            Err(refusal) => return (holds, refusal),
+        }
+    }
+}
+
+#[test]
+fn a_client_may_hold_eight_times_what_is_free() {
+    for (limit, used, held, asked, expected) in [
+        (100, 0, 0, 100, true),
+        (100, 0, 0, 101, false),
+        (100, 88, 88, 1, true),
+        (100, 89, 89, 1, false),
+        (100, 89, 0, 1, true),
+        (100, 98, 8, 1, true),
+        (100, 98, 9, 1, false),
+        (100, 99, 0, 1, true),
+        (100, 100, 0, 1, false),
+        // Loaded state can exceed the limit.
+        (100, 500, 0, 0, false),
+        (u64::MAX, 1 << 40, 1 << 40, 1 << 40, true),
+    ] {
+        let facts = Facts { limit, used, held };
+        assert_eq!(facts.admits(asked), expected, "{facts:?} asks {asked}");
+    }
+}
+
+#[test]
+fn the_instances_of_an_application_are_one_client() {
+    for (principal, client_id, expected) in [
+        (ANONYMOUS, "producer-17", r#"client "producer" at 10.0.0.7"#),
+        (ANONYMOUS, "rdkafka", r#"client "rdkafka" at 10.0.0.7"#),
+        (ANONYMOUS, "job42", r#"client "job" at 10.0.0.7"#),
+        (ANONYMOUS, "", "the client at 10.0.0.7"),
+        (
+            "User:a",
+            "consumer-run-ab3f-77c0-1",
+            r#"client "consumer-run" of User:a"#,
+        ),
+        ("User:a\n", "b\n", r#"client "b\n" of User:a\n"#),
+    ] {
+        let client = Client::new(principal, client_id, THERE);
+        assert_eq!(client.to_string(), expected);
+    }
+    let long = "\u{20ac}".repeat(9000);
+    assert!(Client::new(ANONYMOUS, &long, THERE).to_string().len() < 150);
+}
+
+#[test]
+fn the_largest_holder_is_refused_and_named_while_others_go_on() {
+    let ledger = Arc::<Holdings>::default();
+    ledger.set_limit(Pool::Memory, 900 << 10);
+    let (mut leaked, refusal) = fill(&ledger.holder(ANONYMOUS, "leak-1", THERE));
+    assert_eq!(leaked.len(), 800);
+    let refusal = refusal.to_string();
+    assert!(
+        refusal.contains("900 KiB (client.state.max.bytes)"),
+        "{refusal}"
+    );
+
+    let leaker = ledger.holder(ANONYMOUS, "leak-2", THERE);
+    assert!(leaker.admit(Kind::ProducerIds, Size::one(200)).is_err());
+    assert_eq!(leaker.admit(Kind::Connections, Size::one(0)), Ok(()));
+    let other = ledger.holder(ANONYMOUS, "leak-1", HERE);
+    assert_eq!(other.admit(Kind::Groups, Size::one(1024)), Ok(()));
+    let _other = other.hold(Kind::Members, Size::one(1024));
+
+    let [problem] = &ledger.problems()[..] else {
+        panic!("{:?}", ledger.problems());
+    };
+    assert_eq!(
+        problem.message,
+        "clients use 801 KiB of 900 KiB (client.state.max.bytes); client \"leak\" at 10.0.0.7 holds 800 groups and gets no more; \
+         client \"leak\" at 127.0.0.1 holds 1 group members"
+    );
+    assert_eq!(ledger.refusals(Kind::Groups), 1);
+
+    leaked.truncate(400);
+    assert_eq!(leaker.admit(Kind::Groups, Size::one(1024)), Ok(()));
+    assert_eq!(ledger.problems(), []);
+}
+
+#[test]
+fn loaded_state_is_never_refused_and_moves_to_its_user() {
+    let ledger = Arc::<Holdings>::default();
+    let size = Size {
+        count: 10_000,
+        bytes: 5000,
+    };
+    let mut loaded = ledger.unknown().hold(Kind::Groups, size);
+    assert!(loaded.is_unknown());
+    loaded.move_to(&ledger.holder("User:a", "app", HERE));
+    let problems = ledger.problems();
+    assert_eq!(
+        problems[0].message,
+        "client \"app\" of User:a holds 10000 groups"
+    );
+
+    loaded.resize(Size::one(7));
+    assert_eq!(ledger.total(Kind::Groups), Size::one(7));
+    drop(loaded);
+    assert_eq!(ledger.total(Kind::Groups), Size::ZERO);
+    assert!(ledger.accounts.lock().is_empty());
+}
+
+#[test]
+fn the_ledger_itself_is_bounded() {
+    let ledger = Arc::<Holdings>::default();
+    let holder = |number: usize| ledger.holder(&format!("User:{number}"), "", HERE);
+    let holders: Vec<_> = (0..ACCOUNTS_MAX + 100).map(holder).collect();
+    assert_eq!(ledger.accounts.lock().len(), ACCOUNTS_MAX + 1);
+    assert_eq!(holder(0), holders[0]);
+    assert!(ledger.unknown().hold(Kind::Groups, Size::ZERO).is_unknown());
+}

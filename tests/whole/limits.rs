@@ -1,0 +1,3 @@
+//! One client's mistake does not stop the others (decision 0053).
+
+mod steps;
