@@ -37,10 +37,12 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use ottla_client::RETRY_BACKOFF;
 use ottla_client::remote::RemoteStatus;
 use ottla_remote::{Error, Quorum, Result, Traffic, async_trait};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
 
 pub(crate) use self::connection::{CHECKED, check_new_url};
 use crate::broker::Broker;
@@ -152,7 +154,7 @@ impl Service {
             loop {
                 reporter.cuts.forget_abandoned();
                 reporter.publish();
-                tokio::time::sleep(REPORT_EVERY).await;
+                sleep(REPORT_EVERY).await;
             }
         });
         let mut next = self.first_call;
@@ -227,19 +229,22 @@ impl Agent {
         };
         let mut client = Relay::node_client(&self.broker, &self.carriers, CONTROLLER_WITHIN);
         let unanswered = |error| local(format!("the controller has not answered: {error}"));
-        let answer = Box::pin(client.call_any(&request))
-            .await
-            .map_err(unanswered)?;
-        let response = answer.decode().map_err(unanswered)?;
-        match response.error_code {
-            ErrorCode::None => self.reach(response.version.cast_unsigned()).await,
-            ErrorCode::InvalidUpdateVersion => Err(Error::Outdated),
-            code => Err(local(
-                response
-                    .error_message
-                    .as_deref()
-                    .unwrap_or_else(|| code.message()),
-            )),
+        let deadline = Instant::now() + CONTROLLER_WITHIN;
+        loop {
+            let answer = Box::pin(client.call_any(&request))
+                .await
+                .map_err(unanswered)?;
+            let response = answer.decode().map_err(unanswered)?;
+            match response.error_code {
+                ErrorCode::None => return self.reach(response.version.cast_unsigned()).await,
+                ErrorCode::InvalidUpdateVersion => return Err(Error::Outdated),
+                // The change was not made, so it is safe to send it to the next controller.
+                ErrorCode::NotController if Instant::now() < deadline => sleep(RETRY_BACKOFF).await,
+                code => {
+                    let message = response.error_message.as_deref();
+                    return Err(local(message.unwrap_or_else(|| code.message())));
+                }
+            }
         }
     }
 
