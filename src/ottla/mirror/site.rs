@@ -131,8 +131,11 @@ pub(super) async fn export_users(local: &Local, to: Option<&str>) -> Result<()> 
         );
     }
     let set = |image: &MetadataImage, site: &mut Site| {
-        if let Some(reason) = image.read_only() {
-            bail!(reason);
+        match image.read_only() {
+            // A revocation must not wait. A standby copies this choice, so there it is made at the source.
+            Some(ReadOnly::Ordered) if to.is_none() => {}
+            Some(reason) => bail!(reason),
+            None => {}
         }
         site.user_export = to.map(str::to_owned);
         Ok(())

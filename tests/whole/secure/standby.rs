@@ -157,6 +157,7 @@ fn only_the_named_principal_gets_the_credentials_and_every_request_is_audited() 
     lab.admin("user allow-export mirror");
     assert_eq!(over_tls(&lab, "mirror"), ErrorCode::None);
     assert_eq!(over_tls(&lab, "admin"), REFUSED);
+    lab.admin("cluster read-only");
     lab.admin("user deny-export");
     assert_eq!(over_tls(&lab, "mirror"), REFUSED);
 
