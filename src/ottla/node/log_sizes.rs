@@ -1,13 +1,13 @@
 //! Asks the brokers how large their logs are while this node is the controller and `balance.enable` is set. Sizes change with
 //! every write, so they are not in the metadata.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_raft::Raft;
 use tokio::sync::watch;
+use tokio::task::{JoinError, spawn_blocking};
 
 use crate::controller::Settings;
 use crate::controller::command::LogSizes;
@@ -33,6 +33,8 @@ enum MeasureError {
     Peer(String),
     #[error(transparent)]
     Answer(#[from] DecodeError),
+    #[error(transparent)]
+    Thread(#[from] JoinError),
 }
 
 /// Keeps `sizes` up to date.
@@ -64,28 +66,41 @@ pub(super) async fn run(
 
 /// The largest replica of each partition.
 async fn measure(
-    image: &MetadataImage,
+    image: &Arc<MetadataImage>,
     listener: &str,
     peers: &dyn Peers,
 ) -> Result<LogSizes, MeasureError> {
-    let mut sizes = BTreeMap::new();
+    let mut sizes = LogSizes::default();
     let active = image.brokers().iter().filter(|broker| broker.is_active());
     for endpoint in active.filter_map(|broker| broker.endpoint(listener)) {
         let frame = ask(endpoint, peers).await.map_err(MeasureError::Peer)?;
-        let (mut reader, version) = (Reader::new(&frame), API.served().max);
-        decode_response_header(&mut reader, API, version)?;
-        let directories = DescribeLogDirsResponse::decode(&mut reader, version)?.results;
-        for topic in directories.iter().flat_map(|directory| &directory.topics) {
-            let id = image.topics().by_name(&topic.name).map(|known| known.id());
-            for log in &topic.partitions {
-                if let Some(key) = id.zip(PartitionIndex::from_wire(log.partition_index)) {
-                    let largest = sizes.entry(key).or_default();
-                    *largest = u64::try_from(log.partition_size).unwrap_or(0).max(*largest);
-                }
+        let image = image.clone();
+        // An answer lists every log of a broker, and this thread has to send the quorum's heartbeats.
+        sizes = spawn_blocking(move || with_answer(sizes, &image, &frame)).await??;
+    }
+    Ok(sizes)
+}
+
+fn with_answer(
+    mut sizes: LogSizes,
+    image: &MetadataImage,
+    frame: &[u8],
+) -> Result<LogSizes, DecodeError> {
+    let version = API.served().max;
+    let mut reader = Reader::new(frame);
+    decode_response_header(&mut reader, API, version)?;
+    let directories = DescribeLogDirsResponse::decode(&mut reader, version)?.results;
+    let by_partition = Arc::make_mut(&mut sizes);
+    for topic in directories.iter().flat_map(|directory| &directory.topics) {
+        let id = image.topics().by_name(&topic.name).map(|known| known.id());
+        for log in &topic.partitions {
+            if let Some(key) = id.zip(PartitionIndex::from_wire(log.partition_index)) {
+                let largest = by_partition.entry(key).or_default();
+                *largest = u64::try_from(log.partition_size).unwrap_or(0).max(*largest);
             }
         }
     }
-    Ok(Arc::new(sizes))
+    Ok(sizes)
 }
 
 async fn ask(endpoint: &EndpointRecord, peers: &dyn Peers) -> Result<Bytes, String> {

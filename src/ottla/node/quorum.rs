@@ -427,12 +427,11 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     task::spawn_local(old_secrets.run(member.raft.clone(), mirror_writes));
     let quorum = RaftQuorum::new(member.raft.clone());
     let (measured, sizes) = watch::channel(None);
-    let measuring = log_sizes::run(
+    task::spawn_local(log_sizes::run(
         (member.raft.clone(), publisher.clone()),
         (settings.clone(), brokers),
         measured,
-    );
-    task::spawn_local(steps::timed("adding up the sizes of logs", measuring));
+    ));
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);
     let deciding = driver.counting(counters).with_sizes(sizes).run();
     task::spawn_local(steps::timed("the controller's decisions", deciding));
