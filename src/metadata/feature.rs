@@ -104,6 +104,8 @@ features! {
     Handovers: 19, "handing over leaderships", blocked by [Handovers], loses [];
     /// A mirror can be a standby. A cluster can be read-only, can export its users, and has a random incarnation.
     Standby: 20, "standbys", blocked by [Standby, Restores], loses [];
+    /// A log appends to its file of checksums, and leaves out producer snapshots that are large beside its segments.
+    CheapRolls: 21, "rolling segments at a constant cost", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several stand in the way of a downgrade, the first in this order is reported.
@@ -260,7 +262,7 @@ mod tests {
         let (with_constants, later) = Feature::ALL.split_at(released.len());
         assert_eq!(with_constants, released.map(|(feature, ..)| feature));
         let later: Vec<_> = later.iter().map(|it| (*it, it.level())).collect();
-        assert_eq!(later, [(Feature::Standby, 20)]);
+        assert_eq!(later, [(Feature::Standby, 20), (Feature::CheapRolls, 21)]);
         for (feature, constant, level) in released {
             assert_eq!(feature.level(), level, "{feature:?}");
             assert_eq!(constant, level, "{feature:?}");
