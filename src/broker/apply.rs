@@ -161,6 +161,15 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
         let mut groups = broker.config.group.clone();
         groups.offsets_retention = agreed(broker_keys::OFFSETS_RETENTION_MINUTES.name);
         groups.consumer.assignment_interval = broker.live.borrow().assignment_interval;
+        groups.consumer.is_assignment_interval_given =
+            broker.live.borrow().is_assignment_interval_given;
+        if let Some(topic) = image.topics().by_name(ottla_metadata::GROUP_TOPIC) {
+            let segment_size = topic_config(broker.here(), &image, topic.id()).segment_size;
+            // A follower accepts a response of this size, whatever it has asked for.
+            let fetched = broker.config.replica.fetch_response_size_max;
+            let fetched = fetched.saturating_add(broker.config.network.request_size_max);
+            groups.limit_events(segment_size.min(fetched));
+        }
         broker.coordinators.metadata_changed(&delta, &image, groups);
         let mut transactions = broker.config.transaction.clone();
         transactions.id_expiration = agreed(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS.name);

@@ -138,7 +138,8 @@ keys! {
     pub(crate) GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS = key("group.consumer.assignment.interval.ms", Kind::Int)
         .default("0").valid(Valid::AtLeast(0)).dynamic()
         .doc("The shortest time between two target assignments of a group of the new consumer protocol. A longer interval \
-              reduces the coordinator's load while many members join, but they wait longer for their partitions.");
+              reduces the coordinator's load while many members join, but they wait longer for their partitions. If it is \
+              not set, a small group does not wait, and a large group waits up to a second.");
     pub(crate) GROUP_CONSUMER_ASSIGNORS = key("group.consumer.assignors", Kind::List)
         .default("uniform,range")
         .valid(Valid::SomeOf(&[

@@ -31,7 +31,22 @@ pub struct GroupConfig {
     pub share: ShareGroupConfig,
     /// How the topic of the groups is made.
     pub topic: CoordinatorTopicConfig,
+    /// What one event may write to the topic, in bytes. A classic group is one record, so this also limits its size.
+    pub event_bytes_max: usize,
+    /// The work that a group may cause without a pause, counted in partitions. It is not a setting: only tests change it.
+    pub work_at_once: usize,
 }
+
+impl GroupConfig {
+    /// Sets the limit of an event from the largest batch that the topic stores and its followers fetch. The margin is for records
+    /// that take more than was estimated, and for the conversion of a group, which rewrites it in a larger form.
+    pub fn limit_events(&mut self, batch_bytes_max: u32) {
+        self.event_bytes_max = batch_bytes_max as usize / 4;
+    }
+}
+
+/// The default of [`GroupConfig::work_at_once`]. It takes a few tenths of a millisecond.
+pub(crate) const WORK_AT_ONCE: usize = 1000;
 
 /// How a coordinator's topic is made: `offsets.topic.*`, or `transaction.state.log.*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +78,8 @@ pub struct ConsumerGroupConfig {
     pub regex_refresh_interval: Duration,
     /// `group.consumer.assignment.interval.ms`.
     pub assignment_interval: Duration,
+    /// Whether the operator has set that interval. If not, it follows from the size of each group.
+    pub is_assignment_interval_given: bool,
     /// What a group's own session timeout may be.
     pub session_timeout_bounds: RangeInclusive<Duration>,
     /// What a group's own heartbeat interval may be.
@@ -80,6 +97,8 @@ pub struct Timing {
     pub heartbeat_interval: Duration,
     /// The shortest time between two target assignments.
     pub assignment_interval: Duration,
+    /// Whether that interval is set, for the group or for the broker.
+    pub is_assignment_interval_given: bool,
 }
 
 /// What is set for one group.
@@ -107,6 +126,7 @@ impl ConsumerGroupConfig {
             session_timeout: self.session_timeout,
             heartbeat_interval: self.heartbeat_interval,
             assignment_interval: self.assignment_interval,
+            is_assignment_interval_given: self.is_assignment_interval_given,
         };
         let Some(own) = own else { return broker };
         let within = |given: Option<Duration>, bounds: &RangeInclusive<Duration>| {
@@ -123,6 +143,8 @@ impl ConsumerGroupConfig {
                 &self.assignment_interval_bounds,
             )
             .unwrap_or(broker.assignment_interval),
+            is_assignment_interval_given: given.assignment_interval.is_some()
+                || broker.is_assignment_interval_given,
         }
     }
 }
@@ -159,11 +181,11 @@ pub enum MigrationPolicy {
     Disabled,
 }
 
-/// More than any group or transaction needs, and little enough to be held a few times over.
+/// More than any transaction needs, and little enough to be held a few times over.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 
 impl CoordinatorTopicConfig {
-    /// What one event may have the log take: it is one batch, and must fit a segment.
+    /// What one event of a transaction may have the log take: it is one batch, and must fit a segment.
     pub fn event_bytes_max(&self) -> usize {
         let segment = usize::try_from(self.segment_bytes).unwrap_or(usize::MAX);
         EVENT_BYTES_MAX.min(segment / 4)
@@ -191,6 +213,7 @@ impl Default for GroupConfig {
                 migration: MigrationPolicy::Bidirectional,
                 regex_refresh_interval: Duration::from_mins(10),
                 assignment_interval: Duration::ZERO,
+                is_assignment_interval_given: false,
                 session_timeout_bounds: Duration::from_secs(45)..=Duration::from_mins(1),
                 heartbeat_interval_bounds: Duration::from_secs(5)..=Duration::from_secs(15),
                 assignment_interval_bounds: Duration::ZERO..=Duration::from_secs(15),
@@ -201,6 +224,12 @@ impl Default for GroupConfig {
                 replication_factor: None,
                 segment_bytes: 104_857_600,
             },
+            event_bytes_max: 104_857_600 / 4,
+            work_at_once: WORK_AT_ONCE,
         }
     }
 }
+
+/// The member id with which `ottla topic alter` commits the start of partitions that it has added. The coordinator accepts that
+/// even while the group has members, but only as offset 0 of a partition in which the group has no offset.
+pub const ADDED_PARTITIONS_MEMBER: &str = "ottla-added-partitions";

@@ -10,7 +10,7 @@ use ottla_storage::compact::CleanerConfig;
 use crate::key::ConfigKey;
 use crate::listener::conflict;
 use crate::typed::Typed;
-use crate::{ConfigError, ConfigSource, Layers, LiveRemoteConfig, broker_keys, security_keys};
+use crate::{ConfigError, Layers, LiveRemoteConfig, broker_keys, security_keys};
 
 /// The key that says how long a deleted topic is kept.
 pub const DELETED_TOPIC_RETENTION: &str = broker_keys::DELETE_TOPIC_RETENTION_MS.name;
@@ -40,6 +40,8 @@ pub struct LiveConfig {
     pub is_balanced: bool,
     /// The shortest time between two target assignments of a consumer group (KIP-848) without one of its own.
     pub assignment_interval: Duration,
+    /// Whether the operator has set that time. If not, it follows from the size of each group.
+    pub is_assignment_interval_given: bool,
     /// Requests that take this long are logged.
     pub slow_request_ms: u64,
     /// The time between the starts of two scheduled passes of the scrubber; `None` if they are turned off.
@@ -60,8 +62,6 @@ impl LiveConfig {
     /// The effective settings.
     pub fn resolve(layers: &Layers<'_>) -> Self {
         let typed = Typed(*layers);
-        let (_, cleaner_memory_source) =
-            layers.broker_value(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
         Self {
             connections_max: typed.u32(broker_keys::MAX_CONNECTIONS),
             connections_per_ip_max: typed.u32(broker_keys::MAX_CONNECTIONS_PER_IP),
@@ -74,7 +74,7 @@ impl LiveConfig {
                 .number(security_keys::MAX_CONNECTION_CREATION_RATE)
                 .filter(|rate| (1..i32::MAX.unsigned_abs()).contains(rate)),
             cleaner: cleaner(&typed),
-            is_cleaner_memory_given: cleaner_memory_source != ConfigSource::Default,
+            is_cleaner_memory_given: typed.is_given(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
             leader_rate: rate(&typed, broker_keys::LEADER_REPLICATION_THROTTLED_RATE),
             follower_rate: rate(&typed, broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
             directory_rate: rate(
@@ -94,6 +94,8 @@ impl LiveConfig {
             remote: LiveRemoteConfig::resolve(&typed),
             client_state_bytes_max: typed.number(broker_keys::CLIENT_STATE_MAX_BYTES),
             assignment_interval: typed.millis(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+            is_assignment_interval_given: typed
+                .is_given(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
         }
     }
 

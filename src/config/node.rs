@@ -7,6 +7,7 @@ use ottla_metadata::BrokerId;
 
 use crate::group::{
     Assignor, ConsumerGroupConfig, CoordinatorTopicConfig, GroupConfig, MigrationPolicy,
+    WORK_AT_ONCE,
 };
 use crate::key::{ConfigKey, NOT_ZERO};
 use crate::listener::{conflict, parse_listeners, protocol_of};
@@ -704,7 +705,8 @@ impl Typed<'_> {
 
     fn group(&self) -> GroupConfig {
         let retention_minutes = self.u64(broker_keys::OFFSETS_RETENTION_MINUTES);
-        GroupConfig {
+        let segment_bytes = self.u32(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES);
+        let mut group = GroupConfig {
             session_timeout_min: self.millis(broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS),
             session_timeout_max: self.millis(broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS),
             initial_rebalance_delay: self.millis(broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
@@ -719,9 +721,13 @@ impl Typed<'_> {
             topic: CoordinatorTopicConfig {
                 partitions: self.i32(broker_keys::OFFSETS_TOPIC_NUM_PARTITIONS),
                 replication_factor: self.number(broker_keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
-                segment_bytes: self.u32(broker_keys::OFFSETS_TOPIC_SEGMENT_BYTES),
+                segment_bytes,
             },
-        }
+            event_bytes_max: 0,
+            work_at_once: WORK_AT_ONCE,
+        };
+        group.limit_events(segment_bytes);
+        group
     }
 
     fn consumer_group(&self) -> ConsumerGroupConfig {
@@ -749,6 +755,8 @@ impl Typed<'_> {
             regex_refresh_interval: self
                 .millis(broker_keys::GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS),
             assignment_interval: self.millis(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
+            is_assignment_interval_given: self
+                .is_given(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
             session_timeout_bounds: self.millis(broker_keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS)
                 ..=self.millis(broker_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS),
             heartbeat_interval_bounds: self

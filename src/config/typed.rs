@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::Layers;
 use crate::key::{ConfigKey, Valid, list_items};
+use crate::{ConfigSource, Layers};
 
 /// The effective values of a node's settings.
 pub(crate) struct Typed<'a>(pub(crate) Layers<'a>);
@@ -12,6 +12,12 @@ impl Typed<'_> {
     /// Returns `None` if the setting has neither a value nor a default.
     pub(crate) fn text(&self, key: &ConfigKey) -> Option<String> {
         self.0.broker_value(key).0
+    }
+
+    /// Whether the value is not the built-in default.
+    pub(crate) fn is_given(&self, key: &ConfigKey) -> bool {
+        let (_, source) = self.0.broker_value(key);
+        source != ConfigSource::Default
     }
 
     pub(crate) fn items(&self, key: &ConfigKey) -> Vec<String> {
