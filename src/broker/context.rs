@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use ottla_controller::ControllerError;
+use ottla_coordinator::Caller;
 use ottla_metadata::quota::QuotaKey;
 use ottla_replica::ReplicaKey;
 use ottla_security::principal;
@@ -175,6 +176,20 @@ impl Context {
     /// node too, but comes over a socket.
     pub(crate) fn is_own_work(&self) -> bool {
         principal::is_node(&self.connection.principal) && self.connection.peer.port() == 0
+    }
+
+    /// The client that a coordinator counts new state for. `None` for the node's own work.
+    pub(crate) fn coordinator_caller(&self) -> Option<Caller> {
+        let connection = &self.connection;
+        let client_id = self.client_id.as_deref().unwrap_or_default();
+        let caller = || {
+            Caller::new(
+                connection.principal.clone(),
+                client_id,
+                connection.peer.ip(),
+            )
+        };
+        (!self.is_own_work()).then(caller)
     }
 
     /// Waits for the controller's answer as long as the client does, unless the cluster is read-only for this request.

@@ -45,7 +45,7 @@ impl ToErrorCode for GroupError {
             Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
             Self::UnknownMemberId => ErrorCode::UnknownMemberId,
             Self::MemberIdRequired => ErrorCode::MemberIdRequired,
-            Self::GroupMaxSizeReached => ErrorCode::GroupMaxSizeReached,
+            Self::GroupMaxSizeReached | Self::NoRoomForMember(_) => ErrorCode::GroupMaxSizeReached,
             Self::InconsistentGroupProtocol => ErrorCode::InconsistentGroupProtocol,
             Self::IllegalGeneration => ErrorCode::IllegalGeneration,
             Self::RebalanceInProgress => ErrorCode::RebalanceInProgress,
@@ -65,7 +65,7 @@ impl ToErrorCode for GroupError {
             Self::NotAdmitted(error) => error.code(),
             Self::NonEmptyGroup => ErrorCode::NonEmptyGroup,
             Self::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
-            Self::ReadOnly => ErrorCode::PolicyViolation,
+            Self::ReadOnly | Self::NoRoomForGroup(_) => ErrorCode::PolicyViolation,
             Self::UnsupportedVersion(_) => ErrorCode::UnsupportedVersion,
             // Producers send offsets again after this one, and they are verified again.
             Self::Producer(ProducerError::NotVerified { .. }) => {
@@ -91,6 +91,7 @@ impl ToErrorCode for TxnError {
             Self::Fenced => ErrorCode::ProducerFenced,
             Self::InvalidState => ErrorCode::InvalidTxnState,
             Self::Concurrent => ErrorCode::ConcurrentTransactions,
+            Self::NoRoom => ErrorCode::PolicyViolation,
             // Kafka has no code for it.
             Self::TooLarge => ErrorCode::UnknownServerError,
         }

@@ -14,6 +14,7 @@ pub use sender::send_markers;
 pub(crate) use verify::{Claim, Unverified, begin_verification, confirm};
 
 use ottla_config::min_insync_replicas;
+use ottla_coordinator::Caller;
 use ottla_coordinator::core::Unserved;
 use ottla_coordinator::transaction::request::{Operation, Request, Response, TxnError};
 use ottla_metadata::feature::Feature;
@@ -44,7 +45,17 @@ pub(crate) fn lacks_replicas(broker: &Broker, topic: &str, partition: PartitionI
 }
 
 /// Asks the coordinator of a transactional id, if that is this broker. The caller has seen to it that the client may.
-pub(crate) async fn ask(broker: &Broker, id: &str, mut operation: Operation) -> Response {
+pub(crate) async fn ask(broker: &Broker, id: &str, operation: Operation) -> Response {
+    ask_for(None, broker, id, operation).await
+}
+
+/// The same for the id's producer, which then holds the id in the ledger of clients' state.
+pub(crate) async fn ask_for(
+    caller: Option<Caller>,
+    broker: &Broker,
+    id: &str,
+    mut operation: Operation,
+) -> Response {
     if id.is_empty() {
         return Err(TxnError::EmptyId);
     }
@@ -58,7 +69,7 @@ pub(crate) async fn ask(broker: &Broker, id: &str, mut operation: Operation) -> 
     let submit = |operation| {
         broker
             .transactions
-            .submit(partition, Request::Of(id.into(), operation))
+            .submit_for(caller.clone(), partition, Request::Of(id.into(), operation))
     };
     if !matches!(operation, Operation::Init(_) | Operation::End(_)) {
         return submit(operation).get().await?;

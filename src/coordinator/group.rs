@@ -9,6 +9,7 @@ pub mod consumer;
 pub mod effects;
 pub mod error;
 pub mod groups;
+mod heap;
 pub(crate) mod kept;
 pub mod names;
 pub mod offsets;

@@ -1,10 +1,12 @@
 //! The shard of consumer groups as the runtime runs it: with the formats of `__consumer_offsets`, and the operator's log.
 
+mod accounts;
 mod codec;
 mod crowd;
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use ottla_config::GroupConfig;
 use ottla_metadata::{GROUP_TOPIC, PartitionIndex};
@@ -12,13 +14,17 @@ use ottla_storage::Sequence;
 use ottla_storage::batch::{BatchBuilder, BatchView, ProducerStamp};
 use ottla_storage::producer_state::TxnContext;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::holdings::Holdings;
 
+use super::Caller;
 use super::batch::{self, UnreadableError, UnwritableError};
 use super::group::effects::Cx;
 use super::group::error::GroupError;
+use super::group::names::GroupId;
 use super::group::request::{AskId, Question, Request, Response};
 use super::group::shard::{Action, Event, Shard};
 use super::runtime::{Answer, Coordinators, Encoded, Machine, Output};
+use accounts::Accounts;
 use crowd::Crowd;
 
 /// One partition of `__consumer_offsets`.
@@ -28,6 +34,30 @@ pub struct GroupMachine {
     actions: Vec<Action>,
     /// Answers to members who joined or wait for their assignment.
     crowd: Crowd<(AskId, Response)>,
+    accounts: Accounts,
+}
+
+impl GroupMachine {
+    /// Counts the groups that have changed since the last call.
+    fn recount(&mut self) {
+        for id in self.shard.take_touched() {
+            let footprint = self.shard.groups().footprint(&id);
+            self.accounts.update(&id, footprint.as_ref());
+        }
+    }
+}
+
+/// The group that a request joins, stays in or stores offsets for. Looking at a group or deleting from it is not using it.
+fn used_group(request: &Request) -> Option<&GroupId> {
+    match request {
+        Request::Join(it) => Some(&it.group),
+        Request::Heartbeat(it) => Some(&it.group),
+        Request::ConsumerHeartbeat(it) => Some(&it.group),
+        Request::ShareHeartbeat(it) => Some(&it.group),
+        Request::CommitOffsets(it) => Some(&it.group),
+        Request::AlterShareOffsets(it) => Some(&it.group),
+        _ => None,
+    }
 }
 
 impl Machine for GroupMachine {
@@ -40,6 +70,13 @@ impl Machine for GroupMachine {
     type Response = Response;
     type Work = Infallible;
 
+    fn counting_in(holdings: &Arc<Holdings>) -> Self {
+        Self {
+            accounts: Accounts::new(holdings.clone()),
+            ..Self::default()
+        }
+    }
+
     fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
         let (shard, attributes) = (&mut self.shard, batch.header().attributes());
         match batch.header().producer_id() {
@@ -47,13 +84,14 @@ impl Machine for GroupMachine {
                 if let Some(marker) = batch::marker(batch)? {
                     shard.replay_marker(producer, marker.is_commit);
                 }
-                Ok(())
             }
             Some(producer) if attributes.is_transactional() => {
-                batch::replay(batch, &mut |record| shard.replay_pending(producer, record))
+                batch::replay(batch, &mut |record| shard.replay_pending(producer, record))?;
             }
-            _ => batch::replay(batch, &mut |record| shard.replay(record)),
+            _ => batch::replay(batch, &mut |record| shard.replay(record))?,
         }
+        self.recount();
+        Ok(())
     }
 
     fn list(&self, _: &Cx<'_>, request: &Request) -> Option<Response> {
@@ -72,12 +110,33 @@ impl Machine for GroupMachine {
         self.shard.handle(cx, event, &mut self.actions);
     }
 
+    fn handle_request(
+        &mut self,
+        cx: &Cx<'_>,
+        ask: AskId,
+        request: Request,
+        caller: Option<&Caller>,
+    ) {
+        let Some((caller, id)) = caller.zip(used_group(&request).cloned()) else {
+            return self.handle(cx, Event::Ask(ask, request));
+        };
+        let growth = self.shard.groups().growth(&request);
+        if let Err(error) = self.accounts.admit(&id, growth, caller) {
+            let refused = request.refused(error);
+            return self.actions.push(Action::Answer(ask, refused));
+        }
+        self.handle(cx, Event::Ask(ask, request));
+        self.recount();
+        self.accounts.claim(&id, caller);
+    }
+
     fn work_done(&mut self, _: &Cx<'_>, work: Infallible) {
         match work {}
     }
 
     fn flush(&mut self, cx: &Cx<'_>) -> Result<Vec<Output<Self>>, UnwritableError> {
         self.shard.flush(&mut self.actions);
+        self.recount();
         let (mut outputs, mut crowd) = (Vec::new(), Vec::new());
         for action in self.actions.drain(..) {
             match action {
@@ -139,7 +198,18 @@ impl Machine for GroupMachine {
 impl Coordinators<GroupMachine> {
     /// Asks the coordinator of a partition, which begins at once.
     pub fn ask<Q: Question>(&self, partition: PartitionIndex, question: Q) -> Pending<Q> {
-        Pending(self.submit(partition, question.into_request()), PhantomData)
+        self.ask_for(None, partition, question)
+    }
+
+    /// The same for a client, which then holds the group or the member that the question creates.
+    pub fn ask_for<Q: Question>(
+        &self,
+        caller: Option<Caller>,
+        partition: PartitionIndex,
+        question: Q,
+    ) -> Pending<Q> {
+        let answer = self.submit_for(caller, partition, question.into_request());
+        Pending(answer, PhantomData)
     }
 }
 

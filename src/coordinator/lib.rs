@@ -9,6 +9,7 @@
 //! The public items of this crate exist for ottla's own parts and tests.
 
 pub mod batch;
+mod caller;
 pub mod core;
 pub mod group;
 mod group_machine;
@@ -19,6 +20,7 @@ mod transaction_machine;
 
 use ottla_storage::Offset;
 
+pub use caller::Caller;
 pub use group_machine::{GroupMachine, Pending};
 pub use runtime::{Answer, Coordinators, Encoded, Job, Machine, Output};
 pub use transaction_machine::TransactionMachine;

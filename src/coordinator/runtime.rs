@@ -20,9 +20,11 @@ use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::BatchView;
 use ottla_storage::producer_state::TxnContext;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::holdings::Holdings;
 use tokio::sync::{mpsc, oneshot};
 
 use super::batch::{UnreadableError, UnwritableError};
+use super::caller::Caller;
 use super::core::{AskId, BatchId, Cx, Event, Unserved};
 use super::partition_of;
 use inbox::{Asked, Inbox, News};
@@ -48,6 +50,11 @@ pub trait Machine: Debug + Default + Send + 'static {
     /// Work that needs sockets, and is therefore done elsewhere.
     type Work: Debug + Send;
 
+    /// A machine that has read nothing, and that counts its clients' state in `holdings`.
+    fn counting_in(_holdings: &Arc<Holdings>) -> Self {
+        Self::default()
+    }
+
     /// Takes over a batch of the log, in its order, before [`Machine::start`].
     ///
     /// # Errors
@@ -69,6 +76,17 @@ pub trait Machine: Debug + Default + Send + 'static {
 
     /// Decides about one event.
     fn handle(&mut self, cx: &Cx<'_, Self::Settings>, event: Event<Self::Request>);
+
+    /// Decides about a request. `caller` is `None` for the node's own work, which no limit applies to.
+    fn handle_request(
+        &mut self,
+        cx: &Cx<'_, Self::Settings>,
+        ask: AskId,
+        request: Self::Request,
+        _caller: Option<&Caller>,
+    ) {
+        self.handle(cx, Event::Ask(ask, request));
+    }
 
     /// Work that it has given out is done.
     fn work_done(&mut self, cx: &Cx<'_, Self::Settings>, work: Self::Work);
@@ -242,10 +260,21 @@ impl<M: Machine> Coordinators<M> {
 
     /// Hands a request to the shard of a partition, which begins at once.
     pub fn submit(&self, partition: PartitionIndex, request: M::Request) -> Answer<M> {
+        self.submit_for(None, partition, request)
+    }
+
+    /// The same for a client, which then holds the state that the request creates.
+    pub fn submit_for(
+        &self,
+        caller: Option<Caller>,
+        partition: PartitionIndex,
+        request: M::Request,
+    ) -> Answer<M> {
         let (to, answered) = oneshot::channel();
         let asked = Asked {
             partition,
             request,
+            caller,
             to,
         };
         Answer(self.inbox.ask(asked).map(|()| answered))

@@ -1,24 +1,31 @@
 //! The shard of transactions as the runtime runs it: with the format of `__transaction_state`, and the operator's log.
 
+mod accounts;
 mod codec;
+
+use std::sync::Arc;
 
 use ottla_config::TransactionConfig;
 use ottla_metadata::TRANSACTION_TOPIC;
 use ottla_storage::batch::BatchView;
 use ottla_storage::producer_state::TxnContext;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::holdings::Holdings;
 
+use super::Caller;
 use super::batch::{self, UnreadableError, UnwritableError};
 use super::core::AskId;
 use super::runtime::{Encoded, Machine, Output};
-use super::transaction::request::{Request, Response};
-use super::transaction::shard::{Action, Cx, Event, Markers, Shard};
+use super::transaction::request::{Operation, Request, Response};
+use super::transaction::shard::{Action, Cx, Event, Markers, Record, Shard};
+use accounts::Accounts;
 
 /// One partition of `__transaction_state`.
 #[derive(Debug, Default)]
 pub struct TransactionMachine {
     shard: Shard,
     actions: Vec<Action>,
+    accounts: Accounts,
 }
 
 impl Machine for TransactionMachine {
@@ -31,8 +38,18 @@ impl Machine for TransactionMachine {
     type Response = Response;
     type Work = Markers;
 
+    fn counting_in(holdings: &Arc<Holdings>) -> Self {
+        Self {
+            accounts: Accounts::new(holdings.clone()),
+            ..Self::default()
+        }
+    }
+
     fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
-        batch::replay(batch, &mut |record| self.shard.replay(record))
+        batch::replay(batch, &mut |record: Record| {
+            self.accounts.update(&record.id, record.value.as_ref());
+            self.shard.replay(record);
+        })
     }
 
     fn list(&self, cx: &Cx<'_>, request: &Request) -> Option<Response> {
@@ -51,6 +68,26 @@ impl Machine for TransactionMachine {
         self.shard.handle(cx, event, &mut self.actions);
     }
 
+    fn handle_request(
+        &mut self,
+        cx: &Cx<'_>,
+        ask: AskId,
+        request: Request,
+        caller: Option<&Caller>,
+    ) {
+        let (Some(caller), Request::Of(id, operation)) = (caller, &request) else {
+            return self.handle(cx, Event::Ask(ask, request));
+        };
+        let id = id.clone();
+        let is_new = matches!(operation, Operation::Init(_)) && self.shard.find(&id).is_none();
+        if is_new && let Err(error) = self.accounts.admit(&id, caller) {
+            return self.actions.push(Action::Answer(ask, Err(error)));
+        }
+        self.handle(cx, Event::Ask(ask, request));
+        self.accounts.update(&id, self.shard.find(&id));
+        self.accounts.claim(&id, caller);
+    }
+
     fn work_done(&mut self, cx: &Cx<'_>, markers: Markers) {
         self.shard
             .markers_written(cx, &markers.id, &mut self.actions);
@@ -60,6 +97,11 @@ impl Machine for TransactionMachine {
         self.shard.flush(&mut self.actions);
         let mut outputs = Vec::with_capacity(self.actions.len());
         for action in self.actions.drain(..) {
+            if let Action::Append(_, records) = &action {
+                for Record { id, .. } in records {
+                    self.accounts.update(id, self.shard.find(id));
+                }
+            }
             match action {
                 Action::Append(id, records) => outputs.push(Output::Append(Encoded {
                     id,

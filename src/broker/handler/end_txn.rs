@@ -34,7 +34,8 @@ pub(crate) async fn handle(cx: &Context, request: EndTxnRequest<'_>) -> EndTxnRe
         },
         spare_id: None,
     });
-    match transactions::ask(&cx.broker, &request.transactional_id, end).await {
+    let caller = cx.coordinator_caller();
+    match transactions::ask_for(caller, &cx.broker, &request.transactional_id, end).await {
         Ok(Answer::Producer(next)) => EndTxnResponse {
             producer_id: next.id,
             producer_epoch: next.epoch,

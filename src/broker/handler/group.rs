@@ -30,7 +30,10 @@ pub(super) async fn ask<Q: Question>(
 /// The same; the answer can be waited for when others have been asked too.
 pub(super) fn begin<Q: Question>(cx: &Context, group: &str, question: Q) -> Pending<Q> {
     match partition(cx, group) {
-        Some(partition) => cx.broker.coordinators.ask(partition, question),
+        Some(partition) => {
+            let caller = cx.coordinator_caller();
+            cx.broker.coordinators.ask_for(caller, partition, question)
+        }
         None => Pending::not_coordinator(),
     }
 }

@@ -58,7 +58,7 @@ async fn producer(
         continues,
         spare_id: None,
     });
-    match transactions::ask(&cx.broker, id, init).await {
+    match transactions::ask_for(cx.coordinator_caller(), &cx.broker, id, init).await {
         Ok(Answer::Producer(producer)) => Ok(producer),
         Ok(other) => unreachable!("an answer to another question: {other:?}"),
         Err(error) => Err(transaction::code(cx, error)),

@@ -4,6 +4,7 @@
 //! its consumer's member and generation is fenced when the group has gone on without it (KIP-447).
 
 use ottla_coordinator::core::TopicPartition;
+use ottla_coordinator::group::error::GroupError;
 use ottla_coordinator::group::request::{CommitOffsets, InTransaction, NewOffset};
 use ottla_metadata::GROUP_TOPIC;
 use ottla_replica::view::View;
@@ -131,7 +132,11 @@ async fn commit(
         }),
     };
     let results = group::ask(cx, &request.group_id, commit).await;
-    let results = results.map_err(|error| error.code())?;
+    let results = results.map_err(|error| match error {
+        // Java's producer takes any unexpected code here for fatal, and could then not abort its transaction.
+        GroupError::NoRoomForGroup(_) => ErrorCode::GroupAuthorizationFailed,
+        error => error.code(),
+    })?;
     Ok(results.iter().map(group::code).collect())
 }
 

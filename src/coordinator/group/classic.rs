@@ -19,7 +19,8 @@ use self::member::Member;
 use self::members::Members;
 use self::state::State;
 use super::effects::{Cx, Effects};
-use super::names::{GroupId, MemberId};
+use super::heap;
+use super::names::{GroupId, InstanceId, MemberId};
 use super::record::{ClassicValue, Fact, Record};
 use super::request::{Described, DescribedMember, Listed};
 use crate::core::deadlines::Deadlines;
@@ -183,6 +184,18 @@ impl ClassicGroup {
     /// The number of members, and the generation.
     pub fn size_and_epoch(&self) -> (usize, i32) {
         (self.members.len(), self.generation)
+    }
+
+    /// The memory of the members, and of the ids that were given out for joins.
+    pub(super) fn member_heap_bytes(&self) -> usize {
+        heap::MEMBER * (self.members.len() + self.members.pending()) + self.members.bytes()
+    }
+
+    /// Whether the group already counts this member or this instance.
+    pub(super) fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
+        self.members.get(member).is_some()
+            || self.members.is_pending(member)
+            || instance.is_some_and(|it| self.members.of_instance(it).is_some())
     }
 
     /// What the log is to tell of it.

@@ -27,7 +27,8 @@ use ottla_storage::time::MonoMillis;
 
 use super::effects::{Cx, Effects};
 use super::error::GroupError;
-use super::names::{GroupId, MemberId};
+use super::heap;
+use super::names::{GroupId, InstanceId, MemberId};
 use super::record::{ConsumerEpochValue, Fact, Record};
 use crate::core::deadlines::Deadlines;
 
@@ -148,6 +149,17 @@ impl ConsumerGroup {
     /// Whether nobody is in it.
     pub fn is_empty(&self) -> bool {
         self.facts.members().is_empty()
+    }
+
+    /// The memory of the members, with their subscriptions and assignments.
+    pub(super) fn member_heap_bytes(&self) -> usize {
+        heap::MEMBER * self.facts.members().len() + self.facts.heap_bytes()
+    }
+
+    /// Whether the group already counts this member or this instance.
+    pub(super) fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
+        self.facts.member(member).is_some()
+            || instance.is_some_and(|it| self.facts.of_instance(it).is_some())
     }
 
     /// Whether the group may be deleted.

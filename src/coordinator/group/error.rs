@@ -102,6 +102,12 @@ pub enum GroupError {
         "the cluster is a standby or was made read-only, so nobody can join a group: use the active cluster"
     )]
     ReadOnly,
+    /// The client holds too much state to add a member, or a group with its first member. The text names the limit.
+    #[error("{0}")]
+    NoRoomForMember(String),
+    /// The client holds too much state to add a group by storing offsets. The text names the limit.
+    #[error("{0}")]
+    NoRoomForGroup(String),
 }
 
 impl From<Unserved> for GroupError {

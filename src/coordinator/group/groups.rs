@@ -4,6 +4,7 @@
 //!   tombstone when it has neither members nor offsets.
 //! - What is replayed is what was written: a group after a move is the group before it, with fresh sessions.
 
+pub(crate) mod footprint;
 mod restored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -183,6 +184,8 @@ pub struct Groups {
     all: BTreeMap<GroupId, Group>,
     deadlines: Deadlines<GroupId>,
     sweep: Sweep,
+    /// The groups whose footprint may have changed.
+    touched: BTreeSet<GroupId>,
     /// The groups in which each open transaction has offsets.
     transactions: BTreeMap<ProducerId, BTreeSet<GroupId>>,
     /// Offsets of open transactions that may belong to a deleted topic, and move once their transaction has ended.
@@ -207,6 +210,7 @@ impl Groups {
     /// A record of the log, in its order.
     pub fn replay(&mut self, record: Record) {
         let Record { group: id, fact } = record;
+        self.touched.insert(id.clone());
         let is_gone = matches!(
             fact,
             Fact::Offset(_, None) | Fact::Classic(None) | Fact::ConsumerEpoch(None)
@@ -270,6 +274,7 @@ impl Groups {
             .or_insert_with(|| Group::new(&id));
         group.offsets.arrived(&of, true);
         group.offsets.set_pending(of, producer, value);
+        self.touched.insert(id.clone());
         self.transactions.entry(producer).or_default().insert(id);
     }
 
@@ -593,6 +598,7 @@ impl Groups {
 
     /// Sets the group's next moment; or forgets it, if it is nothing.
     fn looked_at(&mut self, id: &GroupId) {
+        self.touched.insert(id.clone());
         let Some(group) = self.all.get(id) else {
             return self.deadlines.cancel(id);
         };

@@ -14,9 +14,9 @@ use ottla_metadata::{MetadataImage, TopicId};
 use ottla_storage::ProducerId;
 use ottla_storage::time::WallMillis;
 
-use super::kept;
 use super::record::{Fact, OffsetValue};
 use super::request::{CommittedOffset, FetchedOffset, TopicPartition};
+use super::{heap, kept};
 
 /// Since when an offset of a group is of no use (KIP-211). Those of topics that the group is subscribed to never are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,11 +44,27 @@ pub(super) struct Offsets {
     on_the_way: BTreeMap<TopicPartition, VecDeque<Written>>,
     /// What open transactions have committed, in the order of the log. `None`: a later offset counts already.
     pending: BTreeMap<TopicPartition, Vec<(ProducerId, Option<OffsetValue>)>>,
+    /// The number of values in `committed`, and their memory.
+    count: usize,
+    heap_bytes: usize,
+    last_commit: Option<WallMillis>,
 }
 
 impl Offsets {
     pub(super) fn is_empty(&self) -> bool {
         self.committed.is_empty() && self.undecided().next().is_none()
+    }
+
+    /// The number of committed offsets, and the memory of those and of the pending ones.
+    pub(super) fn count_and_heap_bytes(&self) -> (usize, usize) {
+        let topics = heap::TOPIC * self.committed.len();
+        let pending = heap::OFFSET * self.pending.len();
+        (self.count, self.heap_bytes + topics + pending)
+    }
+
+    /// When the newest offset was committed.
+    pub(super) fn last_commit(&self) -> Option<WallMillis> {
+        self.last_commit
     }
 
     /// Whether something is on its way.
@@ -193,7 +209,13 @@ impl Offsets {
     }
 
     fn store(&mut self, of: &TopicPartition, value: Option<OffsetValue>) {
+        let old_bytes = self.find(of).map(heap::of_offset);
+        self.count -= usize::from(old_bytes.is_some());
+        self.heap_bytes -= old_bytes.unwrap_or(0);
         if let Some(value) = value {
+            self.count += 1;
+            self.heap_bytes += heap::of_offset(&value);
+            self.last_commit = self.last_commit.max(Some(value.committed_at));
             let topic = self.committed.entry(of.topic.clone()).or_default();
             topic.insert(of.partition, value);
         } else if let Some(topic) = self.committed.get_mut(&of.topic) {

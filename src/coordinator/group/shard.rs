@@ -12,7 +12,7 @@
 //!   nothing rests on them before they are committed: if it refuses one, only that request fails.
 //! - A read-only cluster has no members. They could not commit their work, and would keep a mirror from storing offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_storage::ids::{Offset, ProducerId};
 use ottla_storage::producer_state::{MarkerAppend, ProducerError};
@@ -85,6 +85,15 @@ impl Shard {
     /// How many groups it has.
     pub fn group_count(&self) -> usize {
         self.groups.count()
+    }
+
+    pub(crate) fn groups(&self) -> &Groups {
+        &self.groups
+    }
+
+    /// The groups that may have changed, appeared or gone since the last call.
+    pub(crate) fn take_touched(&mut self) -> BTreeSet<GroupId> {
+        self.groups.take_touched()
     }
 
     /// The groups that pass the filter, whether or not the shard has started.

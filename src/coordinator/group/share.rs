@@ -14,11 +14,12 @@ use ottla_storage::time::MonoMillis;
 
 use super::effects::Effects;
 use super::error::GroupError;
+use super::heap;
 use super::names::{GroupId, MemberId};
 use super::record::{Fact, Record};
 use super::request::{Listed, Partitions};
 use crate::core::deadlines::Deadlines;
-use crate::share::Logged;
+use crate::share::{Logged, Span};
 
 pub use messages::{
     AlterShareOffsets, DeleteShareOffsets, DescribeShare, FetchShareOffsets, ShareDescribed,
@@ -37,6 +38,9 @@ pub(super) struct ShareGroup {
     /// Whether members or topics have changed since the last heartbeat.
     is_target_stale: bool,
     sessions: Deadlines<MemberId>,
+    /// The memory of the members' subscriptions and assignments, and the spans of all partitions. `replay` counts both.
+    member_bytes: usize,
+    span_count: usize,
 }
 
 impl ShareGroup {
@@ -52,10 +56,28 @@ impl ShareGroup {
             target: BTreeMap::new(),
             is_target_stale: true,
             sessions: Deadlines::default(),
+            member_bytes: 0,
+            span_count: 0,
         }
     }
 
     pub(super) fn replay(&mut self, fact: ShareFact) {
+        match &fact {
+            ShareFact::Group(_) => self.apply(fact),
+            ShareFact::Member(id, member) => {
+                self.member_bytes += member.as_ref().map_or(0, heap::of_share_member);
+                self.member_bytes -= self.members.get(id).map_or(0, heap::of_share_member);
+                self.apply(fact);
+            }
+            &(ShareFact::Partition(of, _) | ShareFact::Supplement(of, _)) => {
+                self.span_count -= self.partitions.get(&of).map_or(0, Logged::span_count);
+                self.apply(fact);
+                self.span_count += self.partitions.get(&of).map_or(0, Logged::span_count);
+            }
+        }
+    }
+
+    fn apply(&mut self, fact: ShareFact) {
         match fact {
             ShareFact::Group(Some(value)) => self.value = value,
             ShareFact::Group(None) => {}
@@ -129,6 +151,24 @@ impl ShareGroup {
 
     pub(super) fn size_and_epoch(&self) -> (usize, i32) {
         (self.members.len(), self.value.epoch)
+    }
+
+    pub(super) fn member_heap_bytes(&self) -> usize {
+        heap::MEMBER * self.members.len() + self.member_bytes
+    }
+
+    /// The number of partitions with progress, and the memory of that progress.
+    pub(super) fn progress_count_and_heap_bytes(&self) -> (usize, usize) {
+        let count = self.partitions.len();
+        let entry_bytes = heap::OFFSET + size_of::<Logged>();
+        (
+            count,
+            entry_bytes * count + size_of::<Span>() * self.span_count,
+        )
+    }
+
+    pub(super) fn has_place_for(&self, member: &MemberId) -> bool {
+        self.members.contains_key(member)
     }
 
     pub(super) fn describe(&self) -> ShareDescribed {

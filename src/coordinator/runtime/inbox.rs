@@ -15,6 +15,7 @@ use ottla_storage::Offset;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Job, Machine};
+use crate::caller::Caller;
 use crate::core::{BatchId, Unserved};
 
 /// Requests that may wait for the thread.
@@ -28,6 +29,7 @@ pub(super) type ReplyTo<M> = oneshot::Sender<Result<<M as Machine>::Response, Un
 pub(super) struct Asked<M: Machine> {
     pub(super) partition: PartitionIndex,
     pub(super) request: M::Request,
+    pub(super) caller: Option<Caller>,
     pub(super) to: ReplyTo<M>,
 }
 

@@ -21,6 +21,8 @@ use ottla_replica::{OPEN_PAUSE, Replica, Watching};
 use ottla_storage::log::PrepareError;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, LogView, Offset};
+use ottla_telemetry::counters::Counters;
+use ottla_telemetry::holdings::Holdings;
 use ottla_telemetry::problems::{Code, Problem, Reporter};
 
 use super::inbox::{Appended, Asked, Inbox, News, ReplyTo};
@@ -49,6 +51,7 @@ pub(super) struct Partition<M: Machine> {
     load: Load,
     /// Reports the last failure, until a shard serves again or another broker coordinates.
     reporter: Reporter,
+    holdings: Arc<Holdings>,
 }
 
 #[derive(Debug)]
@@ -141,7 +144,7 @@ impl<M: Machine> Partition<M> {
         index: PartitionIndex,
         replica: Arc<Replica>,
         inbox: &Arc<Inbox<M>>,
-        reporter: Reporter,
+        counters: &Counters,
     ) -> Self {
         let watcher = Arc::new(Watcher {
             index,
@@ -155,7 +158,8 @@ impl<M: Machine> Partition<M> {
             waker: Waker::from(watcher),
             state: State::Elsewhere,
             load: Load::default(),
-            reporter,
+            reporter: counters.problems.reporter(),
+            holdings: counters.holdings.clone(),
         }
     }
 
@@ -170,7 +174,8 @@ impl<M: Machine> Partition<M> {
                 let ask = AskId(serving.next_ask);
                 serving.next_ask += 1;
                 serving.asked.insert(ask, asked.to);
-                return serving.shard.handle(cx, Event::Ask(ask, asked.request));
+                let caller = asked.caller.as_ref();
+                return serving.shard.handle_request(cx, ask, asked.request, caller);
             }
             State::Elsewhere => Unserved::NotCoordinator,
             State::Settling(_, _, shard) => {
@@ -296,7 +301,8 @@ impl<M: Machine> Partition<M> {
         if !is_of_epoch || was_cut {
             self.unload(Unserved::NotCoordinator);
             self.load = Load::new(&led.log);
-            self.state = State::Loading(epoch, led.log.clone(), Box::default());
+            let shard = Box::new(M::counting_in(&self.holdings));
+            self.state = State::Loading(epoch, led.log.clone(), shard);
         }
         if !self.load(cx.now, led) {
             return;

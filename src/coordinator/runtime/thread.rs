@@ -134,12 +134,11 @@ impl<M: Machine> Worker<M> {
             image: &news.image,
             settings: &self.settings,
         };
-        let problems = &self.replicas.counters().problems;
+        let counters = self.replicas.counters();
         for (index, replica) in led {
             let partition = self.partitions.entry(index);
-            let partition = partition.or_insert_with(|| {
-                Partition::new(index, replica, &self.inbox, problems.reporter())
-            });
+            let partition =
+                partition.or_insert_with(|| Partition::new(index, replica, &self.inbox, counters));
             partition.news(&cx, news);
             touched.insert(index);
         }

@@ -69,6 +69,11 @@ impl Logged {
         self.supplement = supplement;
     }
 
+    pub(crate) fn span_count(&self) -> usize {
+        let supplement = self.supplement.as_ref();
+        spans_of(&self.snapshot).len() + supplement.map_or(0, Supplement::span_count)
+    }
+
     pub(crate) fn has_supplement(&self) -> bool {
         self.supplement.is_some()
     }

@@ -143,6 +143,8 @@ pub enum TxnError {
     Concurrent,
     /// The transaction has more partitions than one batch of the log may name.
     TooLarge,
+    /// The client holds too much state to add a transactional id.
+    NoRoom,
 }
 
 impl From<Unserved> for TxnError {

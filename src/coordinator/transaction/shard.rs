@@ -100,6 +100,10 @@ impl Shard {
         self.all.len()
     }
 
+    pub(crate) fn find(&self, id: &str) -> Option<&Transaction> {
+        self.all.get(id)
+    }
+
     /// A record of the log, in its order, before [`Shard::start`].
     pub fn replay(&mut self, Record { id, value }: Record) {
         match value {

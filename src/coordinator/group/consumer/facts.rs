@@ -12,6 +12,7 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::time::WallMillis;
 
 use super::reconcile::STABLE;
+use crate::group::heap;
 use crate::group::names::{InstanceId, MemberId};
 use crate::group::record::{
     ConsumerCurrentValue, ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue,
@@ -32,11 +33,15 @@ pub(super) struct Facts {
     instances: BTreeMap<InstanceId, MemberId>,
     /// Who has each partition: follows from the current assignments.
     owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberId>>,
+    /// The memory of the members, patterns and assignments.
+    heap_bytes: usize,
 }
 
 impl Facts {
     /// Takes one fact in; those of other kinds of groups change nothing.
     pub(super) fn apply(&mut self, fact: Fact) {
+        let (old_bytes, new_bytes) = self.heap_bytes_before_and_after(&fact);
+        self.heap_bytes = self.heap_bytes + new_bytes.unwrap_or(0) - old_bytes.unwrap_or(0);
         match fact {
             Fact::Offset(..) | Fact::Classic(_) | Fact::Share(_) => {}
             Fact::ConsumerEpoch(value) => self.epoch = value,
@@ -82,6 +87,33 @@ impl Facts {
             owners.extend(indexes.iter().map(|index| (*index, id.clone())));
         }
         put(&mut self.currents, id, value);
+    }
+
+    /// The memory of the value that a fact replaces, and of its own value.
+    fn heap_bytes_before_and_after(&self, fact: &Fact) -> (Option<usize>, Option<usize>) {
+        match fact {
+            Fact::ConsumerMember(id, value) => (
+                self.members.get(id).map(heap::of_consumer),
+                value.as_ref().map(heap::of_consumer),
+            ),
+            Fact::ConsumerRegex(pattern, value) => (
+                self.patterns.get(pattern).map(heap::of_pattern),
+                value.as_ref().map(heap::of_pattern),
+            ),
+            Fact::ConsumerTarget(id, value) => (
+                self.targets.get(id).map(heap::of_assignment),
+                value.as_ref().map(heap::of_assignment),
+            ),
+            Fact::ConsumerCurrent(id, value) => (
+                self.currents.get(id).map(heap::of_current),
+                value.as_ref().map(heap::of_current),
+            ),
+            _ => (None, None),
+        }
+    }
+
+    pub(super) const fn heap_bytes(&self) -> usize {
+        self.heap_bytes
     }
 
     /// Whether the log has anything about the group.

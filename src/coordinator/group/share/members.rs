@@ -126,7 +126,7 @@ impl ShareGroup {
         let mut is_new_epoch = self.is_target_stale && self.adopt_awaited(cx.image);
         if let Some(topics) = topics.filter(|topics| *topics != member.topics) {
             member.topics = topics;
-            self.members.insert(id.clone(), member.clone());
+            self.replay(ShareFact::Member(id.clone(), Some(member.clone())));
             (self.is_target_stale, is_new_epoch) = (true, true);
         }
         let target = self.target_of(cx.image, &id, &member);

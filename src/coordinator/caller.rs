@@ -1,0 +1,29 @@
+//! The client behind a request, for the ledger of clients' state.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ottla_telemetry::holdings::{Holder, Holdings};
+
+/// Who has sent a request. Few requests create state, so its account is looked up only when it is needed.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    principal: Arc<str>,
+    client_id: Box<str>,
+    address: IpAddr,
+}
+
+impl Caller {
+    /// `client_id` is empty if the request has none.
+    pub fn new(principal: Arc<str>, client_id: &str, address: IpAddr) -> Self {
+        Self {
+            principal,
+            client_id: client_id.into(),
+            address,
+        }
+    }
+
+    pub(crate) fn holder(&self, holdings: &Arc<Holdings>) -> Holder {
+        holdings.holder(&self.principal, &self.client_id, self.address)
+    }
+}

@@ -1,0 +1,97 @@
+//! What each group takes in memory, and which requests would add a group or a member. Nothing here walks members or offsets.
+
+use std::collections::BTreeSet;
+
+use ottla_storage::time::WallMillis;
+
+use super::{Groups, Kind};
+use crate::group::heap;
+use crate::group::names::{GroupId, InstanceId, MemberId};
+use crate::group::request::Request;
+
+/// The size and the state of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Footprint {
+    /// Without the members.
+    pub(crate) bytes: usize,
+    pub(crate) member_count: usize,
+    /// Includes the clients that were given a member id and have not joined with it yet.
+    pub(crate) member_bytes: usize,
+    /// Committed offsets, or the partitions in which a share group has progress.
+    pub(crate) offset_count: usize,
+    pub(crate) last_commit: Option<WallMillis>,
+    pub(crate) state: &'static str,
+    pub(crate) is_share: bool,
+}
+
+/// The bytes of the new state that a request would create.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Growth {
+    pub(crate) group: Option<usize>,
+    pub(crate) member: Option<usize>,
+}
+
+impl Kind {
+    /// A static member that returns under a new member id takes its own place.
+    fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
+        match self {
+            Self::Classic(group) => group.has_place_for(member, instance),
+            Self::Consumer(group) => group.has_place_for(member, instance),
+            Self::Share(group) => group.has_place_for(member),
+        }
+    }
+}
+
+impl Groups {
+    /// The groups that may have changed, appeared or gone since the last call.
+    pub(crate) fn take_touched(&mut self) -> BTreeSet<GroupId> {
+        std::mem::take(&mut self.touched)
+    }
+
+    /// `None` if there is no such group.
+    pub(crate) fn footprint(&self, id: &GroupId) -> Option<Footprint> {
+        let group = self.all.get(id)?;
+        let ((member_count, epoch), member_bytes) = match &group.kind {
+            Kind::Classic(it) => (it.size_and_epoch(), it.member_heap_bytes()),
+            Kind::Consumer(it) => (it.size_and_epoch(), it.member_heap_bytes()),
+            Kind::Share(it) => (it.size_and_epoch(), it.member_heap_bytes()),
+        };
+        let (offset_count, offset_bytes) = match &group.kind {
+            Kind::Share(it) => it.progress_count_and_heap_bytes(),
+            Kind::Classic(_) | Kind::Consumer(_) => group.offsets.count_and_heap_bytes(),
+        };
+        let has_had_members = member_count > 0 || epoch > 0;
+        let table_bytes = heap::MEMBER_TABLES * usize::from(has_had_members);
+        Some(Footprint {
+            bytes: heap::GROUP + id.as_str().len() + table_bytes + offset_bytes,
+            member_count,
+            member_bytes,
+            offset_count,
+            last_commit: group.offsets.last_commit(),
+            state: group.kind.listed().state,
+            is_share: matches!(group.kind, Kind::Share(_)),
+        })
+    }
+
+    /// What the request would create if it succeeded.
+    pub(crate) fn growth(&self, request: &Request) -> Growth {
+        let (id, joiner) = match request {
+            Request::Join(it) => (&it.group, Some((&it.member, it.instance.as_ref()))),
+            Request::ConsumerHeartbeat(it) if request.joins() => {
+                (&it.group, Some((&it.member, it.instance.as_ref())))
+            }
+            Request::ShareHeartbeat(it) if request.joins() => (&it.group, Some((&it.member, None))),
+            Request::CommitOffsets(it) if it.by.generation < 0 => (&it.group, None),
+            Request::AlterShareOffsets(it) => (&it.group, None),
+            _ => return Growth::default(),
+        };
+        let group = self.all.get(id);
+        let is_new_member = joiner.is_some_and(|(member, instance)| {
+            !group.is_some_and(|group| group.kind.has_place_for(member, instance))
+        });
+        Growth {
+            group: group.is_none().then(|| heap::GROUP + request.bytes()),
+            member: is_new_member.then(|| heap::MEMBER + request.bytes()),
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The groups of one shard in the ledger of clients' state (decision 0053).
+//!
+//! A group belongs to the first client that uses it on this coordinator. All its members belong to the client of the first one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_telemetry::holdings::{Hold, Holder, Holdings, Kind, Size};
+
+use crate::Caller;
+use crate::group::error::GroupError;
+use crate::group::groups::footprint::{Footprint, Growth};
+use crate::group::names::GroupId;
+
+#[derive(Debug, Default)]
+pub(super) struct Accounts {
+    holdings: Arc<Holdings>,
+    all: BTreeMap<GroupId, Account>,
+}
+
+#[derive(Debug)]
+struct Account {
+    group: Hold,
+    members: Option<Members>,
+}
+
+#[derive(Debug)]
+struct Members {
+    hold: Hold,
+    /// `None` until a client uses the group.
+    holder: Option<Holder>,
+}
+
+impl Accounts {
+    pub(super) fn new(holdings: Arc<Holdings>) -> Self {
+        Self {
+            holdings,
+            all: BTreeMap::new(),
+        }
+    }
+
+    /// Whether the caller may add this to the group. A new member is judged by the client that would hold it.
+    pub(super) fn admit(
+        &self,
+        id: &GroupId,
+        growth: Growth,
+        caller: &Caller,
+    ) -> Result<(), GroupError> {
+        if let Some(bytes) = growth.group {
+            let admitted = caller
+                .holder(&self.holdings)
+                .admit(Kind::Groups, Size::one(bytes as u64));
+            admitted.map_err(|refusal| match growth.member {
+                Some(_) => GroupError::NoRoomForMember(refusal.to_string()),
+                None => GroupError::NoRoomForGroup(refusal.to_string()),
+            })?;
+        }
+        if let Some(bytes) = growth.member {
+            let members = self.all.get(id).and_then(|it| it.members.as_ref());
+            let holder = members.and_then(|it| it.holder.clone());
+            let holder = holder.unwrap_or_else(|| caller.holder(&self.holdings));
+            let admitted = holder.admit(Kind::Members, Size::one(bytes as u64));
+            admitted.map_err(|refusal| GroupError::NoRoomForMember(refusal.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Counts a group as it is now. `None` means that it is gone.
+    pub(super) fn update(&mut self, id: &GroupId, footprint: Option<&Footprint>) {
+        let Some(footprint) = footprint else {
+            self.all.remove(id);
+            return;
+        };
+        let unclaimed = |kind| self.holdings.unknown().hold(kind, Size::ZERO);
+        let account = self.all.entry(id.clone()).or_insert_with(|| Account {
+            group: unclaimed(Kind::Groups),
+            members: None,
+        });
+        account.group.resize(Size::one(footprint.bytes as u64));
+        if footprint.member_bytes == 0 {
+            account.members = None;
+            return;
+        }
+        let members = account.members.get_or_insert_with(|| Members {
+            hold: unclaimed(Kind::Members),
+            holder: None,
+        });
+        members.hold.resize(Size {
+            count: footprint.member_count as u64,
+            bytes: footprint.member_bytes as u64,
+        });
+    }
+
+    /// Gives the caller those parts of a group that no client holds yet.
+    pub(super) fn claim(&mut self, id: &GroupId, caller: &Caller) {
+        let Some(account) = self.all.get_mut(id) else {
+            return;
+        };
+        if account.group.is_unknown() {
+            account.group.move_to(&caller.holder(&self.holdings));
+        }
+        if let Some(members) = account.members.as_mut().filter(|it| it.holder.is_none()) {
+            let holder = caller.holder(&self.holdings);
+            members.hold.move_to(&holder);
+            members.holder = Some(holder);
+        }
+    }
+}
