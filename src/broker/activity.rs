@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use ottla_telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
+use ottla_telemetry::problems::Problem;
 
 /// Rows on their way. They are shared by all who ask within a second.
 pub type Sampled<T> = Pin<Box<dyn Future<Output = Arc<Vec<T>>>>>;
@@ -23,5 +24,15 @@ pub trait Activity: Send + Sync {
     /// How many partitions of the offsets topic were missing from the latest sample of groups, although this broker leads them.
     fn silent_coordinators(&self) -> usize {
         0
+    }
+
+    /// How many groups were missing from the latest sample, because there were too many or time ran out.
+    fn omitted_groups(&self) -> usize {
+        0
+    }
+
+    /// The problem, if the latest samples of lag were incomplete.
+    fn lag_problem(&self) -> Option<Problem> {
+        None
     }
 }

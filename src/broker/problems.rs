@@ -7,7 +7,7 @@ mod cluster;
 mod node;
 pub(crate) mod settings;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_metadata::{ImageVersion, schemas};
@@ -63,6 +63,8 @@ impl Broker {
         found.extend(self.replicas.counters().holdings.problems());
         found.extend(cluster::of_quorum(self, &image));
         found.extend(share::problems::of_lenders(self, &image));
+        let activity = self.activity.get().and_then(Weak::upgrade);
+        found.extend(activity.and_then(|it| it.lag_problem()));
         let trouble = self.registry_summary().and_then(|it| it.trouble);
         found.extend(trouble.map(|it| {
             Problem::new(Code::SchemasNotServed, it).affecting("topic", [schemas::TOPIC])

@@ -4,6 +4,7 @@
 //! - C2: a fetched offset is never older than the last one whose commit was acknowledged.
 //! - C4: who is fenced changes nothing.
 
+pub mod census;
 pub mod classic;
 pub mod consumer;
 pub mod effects;

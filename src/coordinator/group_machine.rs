@@ -13,11 +13,12 @@ use ottla_metadata::{GROUP_TOPIC, PartitionIndex};
 use ottla_storage::Sequence;
 use ottla_storage::batch::{BatchBuilder, BatchView, ProducerStamp};
 use ottla_storage::producer_state::TxnContext;
-use ottla_storage::time::MonoMillis;
+use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_telemetry::holdings::Holdings;
 
 use super::Caller;
 use super::batch::{self, UnreadableError, UnwritableError};
+use super::group::census::Ranking;
 use super::group::effects::Cx;
 use super::group::error::GroupError;
 use super::group::names::GroupId;
@@ -35,14 +36,16 @@ pub struct GroupMachine {
     /// Answers to members who joined or wait for their assignment.
     crowd: Crowd<(AskId, Response)>,
     accounts: Accounts,
+    ranking: Ranking,
 }
 
 impl GroupMachine {
-    /// Counts the groups that have changed since the last call.
-    fn recount(&mut self) {
+    /// Counts the groups that have changed since the last call. `now` is `None` while the log is being read.
+    fn recount(&mut self, now: Option<WallMillis>) {
         for id in self.shard.take_touched() {
             let footprint = self.shard.groups().footprint(&id);
             self.accounts.update(&id, footprint.as_ref());
+            self.ranking.update(&id, footprint.as_ref(), now);
         }
     }
 }
@@ -90,7 +93,7 @@ impl Machine for GroupMachine {
             }
             _ => batch::replay(batch, &mut |record| shard.replay(record))?,
         }
-        self.recount();
+        self.recount(None);
         Ok(())
     }
 
@@ -107,6 +110,11 @@ impl Machine for GroupMachine {
     }
 
     fn handle(&mut self, cx: &Cx<'_>, event: Event) {
+        if let Event::Ask(ask, Request::TakeCensus(_)) = event {
+            self.recount(Some(cx.wall));
+            let census = Response::TakeCensus(Ok(self.ranking.census()));
+            return self.actions.push(Action::Answer(ask, census));
+        }
         self.shard.handle(cx, event, &mut self.actions);
     }
 
@@ -126,7 +134,7 @@ impl Machine for GroupMachine {
             return self.actions.push(Action::Answer(ask, refused));
         }
         self.handle(cx, Event::Ask(ask, request));
-        self.recount();
+        self.recount(Some(cx.wall));
         self.accounts.claim(&id, caller);
     }
 
@@ -136,7 +144,7 @@ impl Machine for GroupMachine {
 
     fn flush(&mut self, cx: &Cx<'_>) -> Result<Vec<Output<Self>>, UnwritableError> {
         self.shard.flush(&mut self.actions);
-        self.recount();
+        self.recount(Some(cx.wall));
         let (mut outputs, mut crowd) = (Vec::new(), Vec::new());
         for action in self.actions.drain(..) {
             match action {

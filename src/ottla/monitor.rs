@@ -10,6 +10,7 @@ mod catalog;
 mod clients;
 mod cluster;
 mod counters;
+mod coverage;
 mod damage;
 pub mod dump;
 mod groups;
@@ -75,6 +76,7 @@ pub struct Monitor {
     window: Mutex<requests::Window>,
     closed_sizes: ArcSwap<logs::ClosedSizes>,
     samples: activity::Samples,
+    latest_lag: Mutex<coverage::Latest>,
     mirror_reports: Arc<Reports>,
     remote_status: Arc<ArcSwapOption<RemoteStatus>>,
 }
@@ -96,6 +98,7 @@ impl Monitor {
             window: Mutex::default(),
             closed_sizes: ArcSwap::default(),
             samples: activity::Samples::default(),
+            latest_lag: Mutex::default(),
             mirror_reports: Arc::default(),
             remote_status: Arc::default(),
         }
@@ -136,12 +139,15 @@ impl Monitor {
         self.is_stopping.store(true, Ordering::Release);
     }
 
-    /// The groups that this node coordinates, with their lag. It asks other nodes, and waits a second for them at most.
+    /// The groups that this node coordinates, with their lag. It asks other nodes, and waits a second for them at most. If there are
+    /// too many, it returns the most important ones, and the metrics count the rest.
     pub async fn groups(&self) -> Vec<GroupLag> {
-        match self.serving_broker() {
-            Some(broker) => lag::of_groups(broker, &self.carriers, |_| true).await.0,
-            None => Vec::new(),
-        }
+        let Some(broker) = self.serving_broker() else {
+            return Vec::new();
+        };
+        let (groups, coverage) = lag::of_groups(broker, &self.carriers, |_| true).await;
+        self.latest_lag.lock().note(clock::mono(), coverage);
+        groups
     }
 
     /// The broker, once clients are served.
@@ -195,7 +201,8 @@ impl Monitor {
         requests::write(page, broker, listeners, &mut self.window.lock());
         replication::of_node(page, broker);
         cluster::of_node(page, broker);
-        groups::of_node(page, groups);
+        let coverage = self.latest_lag.lock().coverage.clone();
+        groups::of_node(page, groups, &coverage);
         logs::of_directories(page, broker);
         damage::of_node(page, broker, self.started);
         mirrors::of_node(page, &self.mirror_reports.load());

@@ -1,3 +1,4 @@
 //! One client's mistake does not stop the others (decision 0053).
 
+mod groups;
 mod steps;

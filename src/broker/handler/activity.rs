@@ -126,11 +126,16 @@ pub(super) fn gap(cx: &Context, section: &str) -> Option<String> {
             "groups may be missing, because partitions of {GROUP_TOPIC} have no leader; see `ottla cluster health`"
         ));
     }
-    let silent = cx.broker.activity.get()?.upgrade()?.silent_coordinators();
-    (silent > 0).then(|| {
+    let activity = cx.broker.activity.get()?.upgrade()?;
+    let broker = cx.broker.id;
+    if activity.silent_coordinators() > 0 {
+        return Some(format!(
+            "groups may be missing, because the coordinator on broker {broker} is loading or unavailable"
+        ));
+    }
+    (activity.omitted_groups() > 0).then(|| {
         format!(
-            "groups may be missing, because the coordinator on broker {} is loading or unavailable",
-            cx.broker.id
+            "groups are missing, because broker {broker} cannot measure the lag of all of them; `ottla group list` shows all groups"
         )
     })
 }

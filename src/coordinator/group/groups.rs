@@ -320,7 +320,7 @@ impl Groups {
         outcomes
     }
 
-    /// Somebody asks. Only [`Request::List`] and [`Request::Survey`] are about no group.
+    /// Somebody asks. Listings and surveys are about no single group.
     pub fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
         let mut fx = Effects::default();
         let id = match request {
@@ -427,6 +427,13 @@ impl Groups {
                 fx.answer(ask, Response::Survey(Ok(all.collect())));
                 GroupId::from("")
             }
+            Request::SurveyGroups(wanted) => {
+                let found = wanted.0.iter().filter_map(|id| self.all.get(id));
+                let surveyed = found.map(|group| group.surveyed(cx.image));
+                fx.answer(ask, Response::SurveyGroups(Ok(surveyed.collect())));
+                GroupId::from("")
+            }
+            Request::TakeCensus(_) => unreachable!("the machine ranks the groups"),
             Request::EndTransaction(_) => unreachable!("the shard writes markers"),
         };
         self.noted(vec![(id, fx)])

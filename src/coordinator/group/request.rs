@@ -10,6 +10,7 @@ use bytes::Bytes;
 use ottla_storage::producer_state::{MarkerAppend, TxnContext};
 use ottla_storage::{ProducerEpoch, ProducerId};
 
+use super::census::{Census, SurveyGroups, TakeCensus};
 use super::error::GroupError;
 use super::names::{GroupId, InstanceId, MemberId};
 use super::readers::RestorePositions;
@@ -56,7 +57,7 @@ pub enum Request {
     DescribeConsumer(GroupId),
     /// Which groups are there?
     List(ListFilter),
-    /// Every group with its committed offsets, for the metrics.
+    /// Every group with its committed offsets, in one step. A node uses [`Request::SurveyGroups`] instead.
     Survey(Survey),
     /// A transaction that may have committed offsets here ends.
     EndTransaction(MarkerAppend),
@@ -74,6 +75,10 @@ pub enum Request {
     StoreShare(StoreShare),
     /// Gives a group its positions in a topic that comes back from a backup.
     RestorePositions(RestorePositions),
+    /// How many groups are there, and which of them matter most to the metrics?
+    TakeCensus(TakeCensus),
+    /// Some groups with their committed offsets, for the metrics.
+    SurveyGroups(SurveyGroups),
 }
 
 /// The answer to the request of the same name.
@@ -121,6 +126,10 @@ pub enum Response {
     StoreShare(Result<Stored, GroupError>),
     /// To [`Request::RestorePositions`].
     RestorePositions(Result<Vec<PartitionIndex>, GroupError>),
+    /// To [`Request::TakeCensus`].
+    TakeCensus(Result<Census, GroupError>),
+    /// To [`Request::SurveyGroups`].
+    SurveyGroups(Result<Vec<Surveyed>, GroupError>),
 }
 
 macro_rules! refusals {
@@ -168,7 +177,9 @@ refusals!(
     AlterShareOffsets,
     DeleteShareOffsets,
     StoreShare,
-    RestorePositions
+    RestorePositions,
+    TakeCensus,
+    SurveyGroups
 );
 
 /// A protocol that a member can speak (an assignor, for consumers), and what it says about itself in it.
@@ -611,6 +622,8 @@ impl Request {
             | Self::List(_)
             | Self::DescribeShare(_)
             | Self::FetchShareOffsets(_)
+            | Self::TakeCensus(_)
+            | Self::SurveyGroups(_)
             | Self::Survey(_) => false,
         }
     }
@@ -645,6 +658,8 @@ impl Request {
             | Self::DescribeShare(_)
             | Self::FetchShareOffsets(_)
             | Self::DeleteShareOffsets(_)
+            | Self::TakeCensus(_)
+            | Self::SurveyGroups(_)
             | Self::Survey(_) => 0,
         }
     }
@@ -756,6 +771,8 @@ questions! {
     DescribeConsumer: DescribeConsumer(|it| it.0) -> ConsumerDescribed;
     ListFilter: List(|it| it) -> Vec<Listed>;
     Survey: Survey(|it| it) -> Vec<Surveyed>;
+    TakeCensus: TakeCensus(|it| it) -> Census;
+    SurveyGroups: SurveyGroups(|it| it) -> Vec<Surveyed>;
     MarkerAppend: EndTransaction(|it| it) -> ();
     ShareHeartbeat: ShareHeartbeat(|it| it) -> ConsumerHeard;
     DescribeShare: DescribeShare(|it| it) -> ShareDescribed;

@@ -1,7 +1,6 @@
 //! Rates and lag for `ottla top` and the console. However many ask, each kind of rows is computed once a second at most.
 
 use std::hash::Hash;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -15,13 +14,14 @@ use super::{GroupLag, Monitor, lag, logs};
 use crate::broker::Broker;
 use crate::broker::activity::{Activity, GroupSample, Sampled};
 use crate::clock;
-use crate::coordinator::group::request::Surveyed;
+use crate::coordinator::group::census::Candidate;
 use crate::metadata::remote::RemoteLog;
 use crate::replica::stats::Extent;
 use crate::replica::view::View;
 use crate::replica::{Replica, ReplicaKey};
 use crate::telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
 use crate::telemetry::callers::CallerKey;
+use crate::telemetry::problems::Problem;
 
 const FRESH_FOR: Duration = Duration::from_millis(900);
 /// The first who asks waits this long between two readings.
@@ -33,7 +33,6 @@ pub(super) struct Samples {
     partitions: Sampler<ReplicaKey, LogRow>,
     clients: Sampler<CallerKey, ClientRow>,
     groups: tokio::sync::Mutex<Cached<GroupSample>>,
-    silent_coordinators: AtomicUsize,
     history: Mutex<History>,
 }
 
@@ -134,13 +133,7 @@ impl Activity for Monitor {
     fn groups(self: Arc<Self>) -> Sampled<GroupSample> {
         Box::pin(async move {
             let make = async {
-                let Some(broker) = self.serving_broker() else {
-                    return Vec::new();
-                };
-                let (groups, silent) = lag::of_groups(broker, &self.carriers, |_| true).await;
-                self.samples
-                    .silent_coordinators
-                    .store(silent, Ordering::Relaxed);
+                let groups = Self::groups(&self).await;
                 let history = self.samples.history();
                 groups
                     .iter()
@@ -152,7 +145,16 @@ impl Activity for Monitor {
     }
 
     fn silent_coordinators(&self) -> usize {
-        self.samples.silent_coordinators.load(Ordering::Relaxed)
+        self.latest_lag.lock().coverage.silent_coordinators
+    }
+
+    fn omitted_groups(&self) -> usize {
+        let coverage = &self.latest_lag.lock().coverage;
+        coverage.excess_groups + coverage.unsurveyed_groups
+    }
+
+    fn lag_problem(&self) -> Option<Problem> {
+        self.latest_lag.lock().problem(clock::mono())
     }
 }
 
@@ -170,8 +172,8 @@ impl Monitor {
             let Some(broker) = self.serving_broker() else {
                 continue;
             };
-            let is_wanted = |group: &Surveyed| {
-                group.member_count > 0 || self.samples.history().has(group.listed.group.as_str())
+            let is_wanted = |candidate: &Candidate| {
+                candidate.has_members() || self.samples.history().has(candidate.group.as_str())
             };
             let (groups, _) = lag::of_groups(broker, &self.carriers, is_wanted).await;
             let lags = groups.into_iter().map(|one| {

@@ -314,6 +314,10 @@ metrics! {
             = "Age of the oldest record that the group has not yet committed, or 0 if it has no lag.";
         GroupUnknown: gauge [group] ottla_group_lag_unknown_partitions
             = "Partitions omitted from the group's lag because their leader did not respond or could not determine the record's age.";
+        OmittedGroups: gauge [reason] ottla_group_lag_omitted_groups
+            = "Groups whose lag is missing or partial, because the node has too many (limit) or a lookup took too long (timeout).";
+        SilentCoordinators: gauge [] ottla_group_lag_unknown_coordinators
+            = "Partitions of __consumer_offsets that this node leads, and whose groups are missing because it is loading or unavailable.";
         ShareWaiting: gauge [group] ottla_share_group_waiting_records
             = "Unfinished records of a share group that no member holds.";
         ShareLent: gauge [group] ottla_share_group_lent_records

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::GroupLag;
 use super::catalog::Metric;
+use super::coverage::Coverage;
 use super::page::{Labels, Page};
 
 /// The states of both protocols, with Kafka's gauge where it has one.
@@ -16,13 +17,13 @@ const STATES: [(&str, Option<Metric>); 6] = [
     ("Stable", Some(Metric::StableGroups)),
 ];
 
-pub(super) fn of_node(page: &mut Page, groups: &[GroupLag]) {
-    page.set(Metric::AllGroups, groups.len());
+pub(super) fn of_node(page: &mut Page, groups: &[GroupLag], coverage: &Coverage) {
+    page.set(Metric::AllGroups, coverage.group_count());
+    page.add(Metric::OmittedGroups, &[&"limit"], coverage.excess_groups);
+    page.add(Metric::OmittedGroups, &[&"timeout"], coverage.late_groups);
+    page.set(Metric::SilentCoordinators, coverage.silent_coordinators);
     for (state, gauge) in STATES {
-        let count = groups
-            .iter()
-            .filter(|one| one.group.listed.state == state)
-            .count();
+        let count = coverage.states.get(state).copied().unwrap_or(0);
         page.add(Metric::Groups, &[&state], count);
         if let Some(gauge) = gauge {
             page.set(gauge, count);

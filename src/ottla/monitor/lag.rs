@@ -1,23 +1,33 @@
 //! The lag of the groups that this node coordinates: their committed offsets from the coordinators, and what lies behind those from
 //! the leaders of the partitions. Lag that a leader does not tell in time is unknown, never zero.
+//!
+//! The groups are measured in rounds, the most important first. A round is one short step for the coordinators' thread, and if time
+//! runs out, only the last groups lack their lag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_platform::collect::CollectTree as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::queues::{self, Counts};
+use super::coverage::Coverage;
+use super::queues::{Counting, Counts};
 use crate::broker::controller_channel::{Carry as _, CarryClass};
 use crate::broker::{Broker, backlog};
-use crate::coordinator::group::request::{Survey, Surveyed, TopicPartition};
-use crate::metadata::{BrokerId, MetadataImage, PartitionIndex};
+use crate::coordinator::group::census::{self, Candidate, SurveyGroups, TakeCensus};
+use crate::coordinator::group::request::{Surveyed, TopicPartition};
+use crate::coordinator::partition_of;
+use crate::metadata::{BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex};
 use crate::quorum::{Carriers, peer_of};
 use crate::wire::backlog::{Backlog, POSITIONS_MAX, Position, decode_answer, encode_call};
 
 /// The time limit for all lookups: below the timeout of a scraper that comes every second.
 const WITHIN: Duration = Duration::from_millis(700);
+/// A round ends once it has this many groups and offsets together. Each round may be twice as large as the one before it.
+const FIRST_ROUND_SIZE: usize = 1_000;
+const ROUND_SIZE_MAX: usize = 8_000;
 
 /// A group, and what it has not read.
 #[derive(Debug)]
@@ -29,76 +39,185 @@ pub struct GroupLag {
     pub(super) counts: Option<Counts>,
 }
 
-/// Returns the groups, and the number of partitions of the offsets topic whose groups are missing.
+impl GroupLag {
+    fn unknown(mut group: Surveyed) -> Self {
+        // Clients commit -1 for "no offset".
+        group.offsets.retain(|(_, offset)| *offset >= 0);
+        Self {
+            backlogs: vec![Backlog::default(); group.offsets.len()],
+            counts: None,
+            group,
+        }
+    }
+}
+
+/// Where a backlog belongs: the index of the group, and of the offset in that group.
+type Place = (usize, usize);
+
+/// One measurement of a node's groups.
+struct Measurement<'a> {
+    broker: &'a Arc<Broker>,
+    carriers: &'a Carriers,
+    image: Arc<MetadataImage>,
+    deadline: Instant,
+    groups: Vec<GroupLag>,
+    coverage: Coverage,
+    /// Each call returns its key in `unanswered`, and a backlog for each of those places.
+    calls: JoinSet<(usize, Vec<Backlog>)>,
+    unanswered: BTreeMap<usize, Vec<Place>>,
+}
+
+/// Returns the groups that were measured, sorted by name, and what was left out.
 pub(super) async fn of_groups(
     broker: &Arc<Broker>,
     carriers: &Carriers,
-    is_wanted: impl Fn(&Surveyed) -> bool,
-) -> (Vec<GroupLag>, usize) {
-    let (image, deadline) = (broker.metadata.image(), Instant::now() + WITHIN);
-    let (mut groups, silent) = survey(broker, &image, deadline).await;
-    groups.retain(|one| is_wanted(&one.group));
-    let counting = queues::begin(broker, &groups);
-    // Each position with its place: which group, which of its offsets.
-    let mut by_leader = BTreeMap::<BrokerId, Vec<_>>::new();
-    for (group, lag) in groups.iter().enumerate() {
-        for (at, (of, offset)) in lag.group.offsets.iter().enumerate() {
-            if let Some((leader, position)) = locate(&image, of, *offset) {
-                by_leader
-                    .entry(leader)
-                    .or_default()
-                    .push((position, (group, at)));
-            }
-        }
+    is_wanted: impl Fn(&Candidate) -> bool,
+) -> (Vec<GroupLag>, Coverage) {
+    let mut measurement = Measurement {
+        broker,
+        carriers,
+        image: broker.metadata.image(),
+        deadline: Instant::now() + WITHIN,
+        groups: Vec::new(),
+        coverage: Coverage::default(),
+        calls: JoinSet::new(),
+        unanswered: BTreeMap::new(),
+    };
+    let mut selected = measurement.select().await;
+    selected.retain(is_wanted);
+    let mut counting = Counting::default();
+    for round in rounds(&selected) {
+        let first = measurement.groups.len();
+        measurement.survey(round).await;
+        measurement.ask_leaders(first);
+        counting.begin(broker, &measurement.groups, first);
     }
-    let mut calls = JoinSet::new();
-    for (leader, asked) in by_leader {
-        for chunk in asked.chunks(POSITIONS_MAX) {
-            let (positions, places): (Vec<_>, Vec<_>) = chunk.iter().copied().unzip();
-            let call = ask(broker.clone(), carriers.clone(), leader, positions);
-            calls.spawn(async move { places.into_iter().zip(call.await.unwrap_or_default()) });
-        }
-    }
-    while let Ok(Some(answer)) = timeout_at(deadline, calls.join_next()).await {
-        for ((group, at), backlog) in answer.into_iter().flatten() {
-            groups[group].backlogs[at] = backlog;
-        }
-    }
-    // A call that runs into its own timeout gives its connection up; one that is dropped would not.
-    calls.detach_all();
-    queues::finish(counting, &mut groups, deadline).await;
-    (groups, silent)
+    let mut late = measurement.collect_backlogs().await;
+    let Measurement {
+        mut groups,
+        mut coverage,
+        deadline,
+        ..
+    } = measurement;
+    late.extend(counting.finish(&mut groups, deadline).await);
+    coverage.late_groups = coverage.unsurveyed_groups + late.len();
+    groups.sort_unstable_by(|one, other| one.group.listed.group.cmp(&other.group.listed.group));
+    (groups, coverage)
 }
 
-/// Groups whose coordinator is still loading are left out, and such coordinators are counted.
-async fn survey(
-    broker: &Broker,
-    image: &MetadataImage,
-    deadline: Instant,
-) -> (Vec<GroupLag>, usize) {
-    let coordinators = &broker.coordinators;
-    let asked: Vec<_> = coordinators
-        .led(image)
-        .into_iter()
-        .map(|partition| coordinators.ask(partition, Survey))
-        .collect();
-    let (mut groups, mut silent) = (Vec::new(), 0);
-    for pending in asked {
-        let Ok(Ok(surveyed)) = timeout_at(deadline, pending.answer()).await else {
-            silent += 1;
-            continue;
-        };
-        groups.extend(surveyed.into_iter().map(|mut group| {
-            // Clients commit -1 for "no offset".
-            group.offsets.retain(|(_, offset)| *offset >= 0);
-            GroupLag {
-                backlogs: vec![Backlog::default(); group.offsets.len()],
-                counts: None,
-                group,
-            }
-        }));
+fn rounds(mut rest: &[Candidate]) -> Vec<&[Candidate]> {
+    let mut rounds = Vec::new();
+    let mut size_max = FIRST_ROUND_SIZE;
+    while !rest.is_empty() {
+        let mut size = 0;
+        let last = rest.iter().position(|candidate| {
+            size += 1 + candidate.offset_count;
+            size >= size_max
+        });
+        let (round, later) = rest.split_at(last.map_or(rest.len(), |last| last + 1));
+        rounds.push(round);
+        rest = later;
+        size_max = ROUND_SIZE_MAX.min(2 * size_max);
     }
-    (groups, silent)
+    rounds
+}
+
+impl Measurement<'_> {
+    /// Counts all groups, and returns those that are within the limits.
+    async fn select(&mut self) -> Vec<Candidate> {
+        let coordinators = &self.broker.coordinators;
+        let led = coordinators.led(&self.image).into_iter();
+        let asked: Vec<_> = led.map(|it| coordinators.ask(it, TakeCensus)).collect();
+        let mut candidates = Vec::new();
+        for pending in asked {
+            let answer = timeout_at(self.deadline, pending.answer()).await;
+            self.coverage.is_census_late |= answer.is_err();
+            let Ok(Ok(census)) = answer else {
+                self.coverage.silent_coordinators += 1;
+                continue;
+            };
+            for (state, count) in census.states {
+                *self.coverage.states.entry(state).or_default() += count;
+            }
+            candidates.extend(census.candidates);
+        }
+        let selected = census::select(candidates);
+        self.coverage.excess_groups = self.coverage.group_count() - selected.len();
+        selected
+    }
+
+    /// Adds the groups of one round with their offsets.
+    async fn survey(&mut self, round: &[Candidate]) {
+        if Instant::now() >= self.deadline {
+            self.coverage.unsurveyed_groups += round.len();
+            return;
+        }
+        let coordinators = &self.broker.coordinators;
+        let topic = self.image.topics().by_name(GROUP_TOPIC);
+        let partition_count = topic.map_or(0, |it| it.partition_count());
+        let mut by_partition = BTreeMap::<_, Vec<_>>::new();
+        for Candidate { group, .. } in round {
+            if let Some(partition) = partition_of(group.as_str(), partition_count) {
+                let ids = by_partition.entry(partition).or_default();
+                ids.push(group.clone());
+            }
+        }
+        let asked: Vec<_> = by_partition
+            .into_iter()
+            .map(|(partition, ids)| (ids.len(), coordinators.ask(partition, SurveyGroups(ids))))
+            .collect();
+        for (group_count, pending) in asked {
+            match timeout_at(self.deadline, pending.answer()).await {
+                Ok(Ok(found)) => self.groups.extend(found.into_iter().map(GroupLag::unknown)),
+                Ok(Err(_)) | Err(_) => self.coverage.unsurveyed_groups += group_count,
+            }
+        }
+    }
+
+    /// Starts the lookups for the groups from index `first` on.
+    fn ask_leaders(&mut self, first: usize) {
+        let mut by_leader = BTreeMap::<BrokerId, Vec<_>>::new();
+        for (group, lag) in self.groups.iter().enumerate().skip(first) {
+            for (at, (of, offset)) in lag.group.offsets.iter().enumerate() {
+                if let Some((leader, position)) = locate(&self.image, of, *offset) {
+                    let asked = by_leader.entry(leader).or_default();
+                    asked.push((position, (group, at)));
+                }
+            }
+        }
+        for (leader, asked) in by_leader {
+            for chunk in asked.chunks(POSITIONS_MAX) {
+                let (positions, places): (Vec<_>, Vec<_>) = chunk.iter().copied().unzip();
+                let key = self.unanswered.len();
+                self.unanswered.insert(key, places);
+                let call = ask(
+                    self.broker.clone(),
+                    self.carriers.clone(),
+                    leader,
+                    positions,
+                );
+                self.calls
+                    .spawn(async move { (key, call.await.unwrap_or_default()) });
+            }
+        }
+    }
+
+    /// Waits for the lookups, and returns the indexes of the groups that still wait for one at the deadline.
+    async fn collect_backlogs(&mut self) -> BTreeSet<usize> {
+        while let Ok(Some(answer)) = timeout_at(self.deadline, self.calls.join_next()).await {
+            let Ok((key, backlogs)) = answer else {
+                continue;
+            };
+            let places = self.unanswered.remove(&key).into_iter().flatten();
+            for ((group, at), backlog) in places.zip(backlogs) {
+                self.groups[group].backlogs[at] = backlog;
+            }
+        }
+        // A call that runs into its own timeout gives its connection up; one that is dropped would not.
+        self.calls.detach_all();
+        let places = self.unanswered.values().flatten();
+        places.map(|(group, _)| *group).collect_tree()
+    }
 }
 
 fn locate(image: &MetadataImage, of: &TopicPartition, offset: i64) -> Option<(BrokerId, Position)> {

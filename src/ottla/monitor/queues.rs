@@ -1,8 +1,9 @@
 //! The records of share groups by state. Records after a start offset may be finished, so the distance to the log's end is not the lag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -32,35 +33,69 @@ const FIGURES: [(Metric, Figure); 8] = [
     (Metric::ShareIncomplete, |it| it.incomplete_letters),
 ];
 
-/// Each call returns the position of its group and the description.
-type Counting = JoinSet<(usize, Option<Vec<Topic<'static>>>)>;
+/// Each share group takes a call of its own. Calls beyond these wait for their turn, and are not made after the deadline.
+const CALLS_MAX: usize = 128;
 
-fn is_share(lag: &GroupLag) -> bool {
-    lag.group.listed.kind == "share"
+/// The calls for the share groups of one measurement.
+pub(super) struct Counting {
+    /// Each call returns the index of its group and the description.
+    calls: JoinSet<(usize, Option<Vec<Topic<'static>>>)>,
+    unanswered: BTreeSet<usize>,
+    turns: Arc<Semaphore>,
 }
 
-pub(super) fn begin(broker: &Arc<Broker>, groups: &[GroupLag]) -> Counting {
-    let mut calls = JoinSet::new();
-    for (at, lag) in groups.iter().enumerate().filter(|(_, lag)| is_share(lag)) {
-        let (broker, name) = (Arc::clone(broker), lag.group.listed.group.to_string());
-        calls.spawn(async move { (at, broker.share_group_offsets(name).await) });
+impl Default for Counting {
+    fn default() -> Self {
+        Self {
+            calls: JoinSet::new(),
+            unanswered: BTreeSet::new(),
+            turns: Arc::new(Semaphore::new(CALLS_MAX)),
+        }
     }
-    calls
 }
 
-/// Replaces the share groups' lag in records. Without an answer by the deadline, it is unknown.
-pub(super) async fn finish(mut calls: Counting, groups: &mut [GroupLag], deadline: Instant) {
-    for lag in groups.iter_mut().filter(|lag| is_share(lag)) {
-        for backlog in &mut lag.backlogs {
-            backlog.records = None;
+impl Counting {
+    /// Starts the calls for the share groups from index `first` on.
+    pub(super) fn begin(&mut self, broker: &Arc<Broker>, groups: &[GroupLag], first: usize) {
+        let added = groups.iter().enumerate().skip(first);
+        for (at, lag) in added.filter(|(_, lag)| lag.group.listed.kind == "share") {
+            let broker = Arc::clone(broker);
+            let name = lag.group.listed.group.to_string();
+            let turn = Arc::clone(&self.turns).acquire_owned();
+            self.unanswered.insert(at);
+            self.calls.spawn(async move {
+                match turn.await {
+                    Ok(_turn) => (at, broker.share_group_offsets(name).await),
+                    Err(_) => (at, None),
+                }
+            });
         }
     }
-    while let Ok(Some(answer)) = timeout_at(deadline, calls.join_next()).await {
-        if let Ok((at, Some(topics))) = answer {
-            apply(&mut groups[at], &topics);
+
+    /// Replaces the share groups' lag in records. Returns the indexes of those without an answer by the deadline, whose lag is unknown.
+    pub(super) async fn finish(
+        mut self,
+        groups: &mut [GroupLag],
+        deadline: Instant,
+    ) -> BTreeSet<usize> {
+        for at in &self.unanswered {
+            for backlog in &mut groups[*at].backlogs {
+                backlog.records = None;
+            }
         }
+        while let Ok(Some(answer)) = timeout_at(deadline, self.calls.join_next()).await {
+            let Ok((at, topics)) = answer else {
+                continue;
+            };
+            self.unanswered.remove(&at);
+            if let Some(topics) = topics {
+                apply(&mut groups[at], &topics);
+            }
+        }
+        self.turns.close();
+        self.calls.detach_all();
+        self.unanswered
     }
-    calls.detach_all();
 }
 
 fn apply(lag: &mut GroupLag, topics: &[Topic<'_>]) {

@@ -193,6 +193,11 @@ codes! {
         ClientStateLarge "client-state-large"
             "check whether the application leaks; see docs/shared-clusters.md";
     }
+    Warning {
+        GroupLagIncomplete "group-lag-incomplete"
+            "find unused groups with `ottla group list --state Empty` and delete them with `ottla group delete`, \
+             or lower offsets.retention.minutes";
+    }
 }
 
 impl Code {

@@ -1,0 +1,247 @@
+//! Decides which groups get their lag measured when a node has too many to measure them all. Pure.
+//!
+//! Each class of groups has limits of its own, so abandoned groups never displace one that has members. Within a class, the most
+//! recently active groups come first: a consumer that has just died is the one that an alert is for.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_storage::time::WallMillis;
+
+use super::groups::footprint::Footprint;
+use super::names::GroupId;
+
+/// In the order of importance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    WithMembers,
+    Empty,
+    /// A share group's progress has no time, so after a load it cannot be compared with a commit.
+    EmptyShare,
+}
+
+impl Class {
+    const ALL: [Self; 3] = [Self::WithMembers, Self::Empty, Self::EmptyShare];
+
+    /// The most groups, and the most offsets, that one node measures.
+    const fn limits(self) -> (usize, usize) {
+        match self {
+            Self::WithMembers => (10_000, 200_000),
+            Self::Empty => (5_000, 100_000),
+            Self::EmptyShare => (1_000, 20_000),
+        }
+    }
+}
+
+/// A group whose lag may be measured. The more important one sorts first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Candidate {
+    class: Class,
+    /// When it last committed, or lost its last member.
+    active_at: Reverse<Option<WallMillis>>,
+    pub group: GroupId,
+    pub offset_count: usize,
+}
+
+impl Candidate {
+    pub fn has_members(&self) -> bool {
+        self.class == Class::WithMembers
+    }
+}
+
+/// The groups of one coordinator.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Census {
+    /// The number of groups in each state.
+    pub states: BTreeMap<&'static str, usize>,
+    /// The groups that are within the limits if this coordinator is the node's only one.
+    pub candidates: Vec<Candidate>,
+}
+
+/// Asks for a [`Census`].
+#[derive(Clone, Debug)]
+pub struct TakeCensus;
+
+/// Asks for these groups with their offsets. The answer has the same order, and lacks the groups that are gone.
+#[derive(Clone, Debug)]
+pub struct SurveyGroups(pub Vec<GroupId>);
+
+/// Of the candidates of all coordinators of a node, those that are within the limits, the most important first.
+pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
+    candidates.sort_unstable();
+    let classes = candidates.chunk_by(|one, next| one.class == next.class);
+    let selected = classes.flat_map(|class| within_limits(class.iter()));
+    selected.cloned().collect()
+}
+
+/// The first groups of one class. The last one may pass the limit on offsets, so that no group is too large ever to be measured.
+fn within_limits<'a>(
+    class: impl Iterator<Item = &'a Candidate>,
+) -> impl Iterator<Item = &'a Candidate> {
+    let mut group_count = 0;
+    let mut offset_count = 0;
+    class.take_while(move |candidate| {
+        let (groups_max, offsets_max) = candidate.class.limits();
+        let has_room = group_count < groups_max && offset_count < offsets_max;
+        group_count += 1;
+        offset_count += candidate.offset_count;
+        has_room
+    })
+}
+
+/// The groups of one coordinator in the order of importance. A census therefore never visits those beyond the limits.
+#[derive(Debug, Default)]
+pub(crate) struct Ranking {
+    by_id: BTreeMap<GroupId, (Candidate, &'static str)>,
+    by_class: [BTreeSet<Candidate>; Class::ALL.len()],
+    states: BTreeMap<&'static str, usize>,
+}
+
+impl Ranking {
+    /// Ranks a group as it is now. `footprint` is `None` if the group is gone, and `now` is `None` while the log is being read.
+    pub(crate) fn update(
+        &mut self,
+        id: &GroupId,
+        footprint: Option<&Footprint>,
+        now: Option<WallMillis>,
+    ) {
+        let old = self.by_id.get(id);
+        let new = footprint.map(|footprint| {
+            let earlier = old.map(|(candidate, _)| candidate);
+            (candidate(id, footprint, earlier, now), footprint.state)
+        });
+        if old == new.as_ref() {
+            return;
+        }
+        if let Some((candidate, state)) = self.by_id.remove(id) {
+            self.by_class[candidate.class as usize].remove(&candidate);
+            self.states.entry(state).and_modify(|count| *count -= 1);
+        }
+        if let Some((candidate, state)) = new {
+            self.by_class[candidate.class as usize].insert(candidate.clone());
+            *self.states.entry(state).or_default() += 1;
+            self.by_id.insert(id.clone(), (candidate, state));
+        }
+    }
+
+    pub(crate) fn census(&self) -> Census {
+        let classes = self.by_class.iter();
+        let candidates = classes.flat_map(|class| within_limits(class.iter()));
+        Census {
+            states: self.states.clone(),
+            candidates: candidates.cloned().collect(),
+        }
+    }
+}
+
+fn candidate(
+    id: &GroupId,
+    footprint: &Footprint,
+    earlier: Option<&Candidate>,
+    now: Option<WallMillis>,
+) -> Candidate {
+    let class = if footprint.member_count > 0 {
+        Class::WithMembers
+    } else if footprint.is_share {
+        Class::EmptyShare
+    } else {
+        Class::Empty
+    };
+    let was_left = class != Class::WithMembers && earlier.is_some_and(Candidate::has_members);
+    let left_at = now.filter(|_| was_left);
+    let known = earlier.and_then(|it| it.active_at.0);
+    Candidate {
+        class,
+        active_at: Reverse(footprint.last_commit.max(left_at).max(known)),
+        group: id.clone(),
+        offset_count: footprint.offset_count,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(member_count: usize, offset_count: usize, last_commit: i64) -> Footprint {
+        Footprint {
+            bytes: 0,
+            member_count,
+            member_bytes: 0,
+            offset_count,
+            last_commit: Some(WallMillis::from_millis(last_commit)),
+            state: if member_count > 0 { "Stable" } else { "Empty" },
+            is_share: false,
+        }
+    }
+
+    fn rank(ranking: &mut Ranking, id: &str, footprint: &Footprint) {
+        let now = WallMillis::from_millis(1_000_000);
+        ranking.update(&id.into(), Some(footprint), Some(now));
+    }
+
+    fn names(candidates: &[Candidate]) -> Vec<&str> {
+        candidates.iter().map(|it| it.group.as_str()).collect()
+    }
+
+    #[test]
+    fn groups_with_members_come_first_and_then_the_most_recently_active() {
+        let mut ranking = Ranking::default();
+        let queue = Footprint {
+            is_share: true,
+            last_commit: None,
+            ..group(0, 1, 0)
+        };
+        rank(&mut ranking, "a-queue", &queue);
+        rank(&mut ranking, "abandoned", &group(0, 1, 10));
+        rank(&mut ranking, "commits-alone", &group(0, 1, 5));
+        rank(&mut ranking, "commits-alone", &group(0, 1, 20));
+        rank(&mut ranking, "deleted", &group(0, 1, 30));
+        ranking.update(&"deleted".into(), None, None);
+        rank(&mut ranking, "just-died", &group(1, 1, 2));
+        rank(&mut ranking, "just-died", &group(0, 1, 2));
+        rank(&mut ranking, "just-died", &group(0, 1, 2));
+        rank(&mut ranking, "quiet", &group(1, 1, 1));
+        let census = ranking.census();
+        assert_eq!(
+            names(&select(census.candidates)),
+            [
+                "quiet",
+                "just-died",
+                "commits-alone",
+                "abandoned",
+                "a-queue"
+            ]
+        );
+        assert_eq!(census.states, [("Empty", 4), ("Stable", 1)].into());
+    }
+
+    #[test]
+    fn abandoned_groups_are_cut_off_at_either_limit_and_displace_no_live_one() {
+        // The offsets of each abandoned group, how many there are on each of two coordinators, and how many are measured.
+        let table = [
+            (1, 2_000, 4_000),
+            (1, 6_000, 5_000),
+            (1_000, 300, 100),
+            (500_000, 2, 1),
+        ];
+        for (offset_count, group_count, expected) in table {
+            let mut candidates = Vec::new();
+            for shard in 0..2 {
+                let mut ranking = Ranking::default();
+                rank(&mut ranking, &format!("live-{shard}"), &group(1, 1, 0));
+                for time in 1..=group_count {
+                    let id = format!("old-{time}-{shard}");
+                    rank(&mut ranking, &id, &group(0, offset_count, time));
+                }
+                let census = ranking.census();
+                assert!(census.candidates.len() <= 1 + expected);
+                candidates.extend(census.candidates);
+            }
+            let selected = select(candidates);
+            let newest = format!("old-{group_count}-0");
+            assert_eq!(names(&selected)[..3], ["live-0", "live-1", &newest]);
+            assert_eq!(selected.len(), 2 + expected);
+        }
+    }
+}
