@@ -13,6 +13,8 @@ mod caller;
 pub mod core;
 pub mod group;
 mod group_machine;
+#[cfg(test)]
+mod holdings_tests;
 mod runtime;
 pub mod share;
 pub mod transaction;

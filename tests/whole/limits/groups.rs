@@ -4,13 +4,15 @@ use std::borrow::Cow;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::delete_groups::DeleteGroupsRequest;
+use ottla::wire::messages::init_producer_id::InitProducerIdRequest;
+use ottla::wire::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla::wire::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 
-use crate::lab::Lab;
 use crate::lab::http::{http_address, shows};
 use crate::lab::problems::Health as _;
+use crate::lab::{Lab, until_answer};
 
 const FEW_PARTITIONS: [&str; 2] = [
     "offsets.topic.num.partitions=2",
@@ -87,4 +89,81 @@ fn abandoned_groups_are_counted_and_do_not_hide_the_lag_of_an_active_one() {
         ],
     );
     lab.until_cured("group-lag-incomplete");
+}
+
+/// The answer of a coordinator that has finished loading.
+fn once_served(ask: impl Fn() -> ErrorCode) -> ErrorCode {
+    let passing = [
+        ErrorCode::NotCoordinator,
+        ErrorCode::CoordinatorLoadInProgress,
+        ErrorCode::CoordinatorNotAvailable,
+    ];
+    until_answer(ask, |code| !passing.contains(code))
+}
+
+fn commit(lab: &Lab, group: &str) -> ErrorCode {
+    let request = commit_request(group);
+    once_served(|| {
+        lab.connect(1)
+            .call(8, &request, |it| it.topics[0].partitions[0].error_code)
+    })
+}
+
+fn init(lab: &Lab, id: &str) -> ErrorCode {
+    let request = InitProducerIdRequest {
+        transactional_id: Some(id.into()),
+        transaction_timeout_ms: 60_000,
+        ..InitProducerIdRequest::default()
+    };
+    once_served(|| lab.connect(1).call(4, &request, |it| it.error_code))
+}
+
+fn join(lab: &Lab, group: &str) -> ErrorCode {
+    let request = JoinGroupRequest {
+        group_id: group.into(),
+        session_timeout_ms: 10_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![JoinGroupRequestProtocol::default()],
+        ..JoinGroupRequest::default()
+    };
+    once_served(|| lab.connect(1).call(5, &request, |it| it.error_code))
+}
+
+/// Creates items until one is refused, and returns the names of the others.
+fn fill(create: impl Fn(&str) -> ErrorCode) -> Vec<String> {
+    let mut created = Vec::new();
+    loop {
+        let name = format!("run-{}", created.len());
+        match create(&name) {
+            ErrorCode::None => created.push(name),
+            ErrorCode::PolicyViolation => return created,
+            other => panic!("{name}: {other:?}"),
+        }
+        assert!(created.len() < 200, "nothing is refused");
+    }
+}
+
+#[test]
+fn the_largest_holder_gets_no_new_group_member_or_transactional_id_and_keeps_its_old_ones() {
+    let lab = Lab::with(&[&FEW_PARTITIONS[..], &["client.state.max.bytes=150000"]].concat());
+    lab.run("produce t --transactional-id early", "a\n");
+    commit_as_tool(&lab, "early");
+    assert_eq!(init(&lab, "own"), ErrorCode::None);
+
+    let groups = fill(|group| commit(&lab, group));
+    let ids = fill(|id| init(&lab, id));
+    assert_eq!(join(&lab, "run-0"), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(commit(&lab, "run-0"), ErrorCode::None);
+    assert_eq!(init(&lab, "own"), ErrorCode::None);
+    commit_as_tool(&lab, "late");
+    lab.run("produce t --transactional-id late", "b\n");
+    let gauge =
+        |kind: &str, count: usize| format!("ottla_client_state{{kind=\"{kind}\"}} {count}\n");
+    let group_gauge = gauge("groups", groups.len() + 2);
+    let id_gauge = gauge("transactional_ids", ids.len() + 3);
+    shows_metrics(&lab, &[&group_gauge, &id_gauge]);
+
+    delete(&lab, &groups);
+    shows_metrics(&lab, &[&gauge("groups", 2)]);
+    assert_eq!(join(&lab, "again"), ErrorCode::MemberIdRequired);
 }

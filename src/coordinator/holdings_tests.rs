@@ -1,0 +1,285 @@
+//! What both coordinators count in the ledger of clients' state, and what they refuse.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_metadata::MetadataImage;
+use ottla_storage::Offset;
+use ottla_storage::batch::BatchView;
+use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_telemetry::holdings::{Holdings, Kind, Pool, Size};
+
+use crate::core::{AskId, Cx, Event, TopicPartition};
+use crate::group::error::GroupError;
+use crate::group::request::{
+    Client, CommitOffsets, ConsumerHeartbeat, Identity, Join, NewOffset, Protocol, Request,
+    Response,
+};
+use crate::group::share::ShareHeartbeat;
+use crate::transaction::request::{self as txn, Init, Operation, TxnError};
+use crate::{Caller, GroupMachine, Machine, Output, TransactionMachine};
+
+/// Longer than any session, and than the retention of offsets and transactional ids.
+const LONG: Duration = Duration::from_hours(8 * 24);
+
+/// A machine whose log commits at once.
+#[derive(Default)]
+struct World<M: Machine<Settings: Default>> {
+    machine: M,
+    holdings: Arc<Holdings>,
+    settings: M::Settings,
+    elapsed: Duration,
+    log: Vec<Vec<u8>>,
+    ask_count: u64,
+}
+
+impl<M: Machine<Settings: Default>> World<M> {
+    fn new() -> Self {
+        let mut world = Self::default();
+        world.reload();
+        world
+    }
+
+    /// Returns the answers.
+    fn step(&mut self, act: impl FnOnce(&mut M, &Cx<'_, M::Settings>)) -> Vec<M::Response> {
+        let wall = WallMillis::ZERO.saturating_add(self.elapsed);
+        let cx = Cx {
+            now: MonoMillis::ZERO.saturating_add(self.elapsed),
+            wall,
+            expiry: wall,
+            image: &MetadataImage::default(),
+            settings: &self.settings,
+        };
+        act(&mut self.machine, &cx);
+        let mut answers = Vec::new();
+        loop {
+            let outputs = self.machine.flush(&cx).unwrap();
+            if outputs.is_empty() {
+                return answers;
+            }
+            for output in outputs {
+                match output {
+                    Output::Answer(_, response) => answers.push(response),
+                    Output::Work(work) => self.machine.work_done(&cx, work),
+                    Output::Append(batch) => {
+                        self.log.push(batch.bytes);
+                        let end = Offset::ZERO.saturating_add(self.log.len() as u64);
+                        self.machine.handle(&cx, Event::Appended(batch.id, end));
+                        self.machine.handle(&cx, Event::Committed(end));
+                    }
+                }
+            }
+        }
+    }
+
+    fn reload(&mut self) {
+        self.machine = M::counting_in(&self.holdings);
+        for bytes in &self.log {
+            let batch = BatchView::parse(bytes).unwrap();
+            self.machine.replay(&batch).unwrap();
+        }
+        self.step(|machine, cx| {
+            machine.start(cx);
+        });
+    }
+
+    /// Asks as this client, or as the node itself.
+    fn ask(&mut self, client: Option<&str>, request: M::Request) -> Vec<M::Response> {
+        self.ask_count += 1;
+        let ask = AskId(self.ask_count);
+        let caller = client.map(|id| Caller::new("User:a".into(), id, [127, 0, 0, 1].into()));
+        self.step(|machine, cx| machine.handle_request(cx, ask, request, caller.as_ref()))
+    }
+
+    fn wait_long(&mut self) {
+        for _ in 0..4 {
+            self.elapsed += LONG;
+            self.step(|machine, cx| machine.handle(cx, Event::Tick));
+        }
+    }
+
+    /// Leaves room for some more state, but not for a client that holds everything so far.
+    fn nearly_fill(&self) {
+        let used = self.holdings.used(Pool::Memory);
+        self.holdings.set_limit(Pool::Memory, used + used / 9);
+    }
+}
+
+impl World<GroupMachine> {
+    /// Whether the ledger refuses the request.
+    fn refuses(&mut self, client: Option<&str>, request: Request) -> bool {
+        self.ask(client, request).iter().any(|answer| {
+            matches!(
+                answer,
+                Response::CommitOffsets(Err(GroupError::NoRoomForGroup(_)))
+                    | Response::Join(Err(GroupError::NoRoomForMember(_)))
+                    | Response::ConsumerHeartbeat(Err(GroupError::NoRoomForMember(_)))
+                    | Response::ShareHeartbeat(Err(GroupError::NoRoomForMember(_)))
+            )
+        })
+    }
+}
+
+fn client() -> Client {
+    Client {
+        id: "c".into(),
+        host: "h".into(),
+    }
+}
+
+fn commit(group: &str, metadata: &str) -> Request {
+    Request::CommitOffsets(CommitOffsets {
+        group: group.into(),
+        by: Identity {
+            member: "".into(),
+            instance: None,
+            generation: -1,
+        },
+        knows_unknown_group: true,
+        retention: None,
+        offsets: vec![NewOffset {
+            of: TopicPartition {
+                topic: "t".into(),
+                partition: 0,
+            },
+            offset: 1,
+            leader_epoch: -1,
+            metadata: metadata.into(),
+        }],
+        transaction: None,
+    })
+}
+
+/// A static member, which comes without a member id after each restart.
+fn join_classic(group: &str, instance: &str) -> Request {
+    Request::Join(Join {
+        group: group.into(),
+        member: "".into(),
+        new_member: instance.into(),
+        must_know_id: true,
+        knows_skipped_assignment: true,
+        instance: Some(instance.into()),
+        client: client(),
+        session_timeout: Duration::from_secs(10),
+        rebalance_timeout: Duration::from_mins(1),
+        protocol_type: "consumer".into(),
+        protocols: vec![Protocol {
+            name: "range".into(),
+            metadata: Bytes::new(),
+        }],
+        reason: None,
+    })
+}
+
+fn join_consumer(group: &str, member: &str) -> Request {
+    Request::ConsumerHeartbeat(ConsumerHeartbeat {
+        group: group.into(),
+        member: member.into(),
+        epoch: 0,
+        instance: None,
+        rack: None,
+        rebalance_timeout: Some(Duration::from_mins(5)),
+        topics: Some(["t".into()].into()),
+        topics_regex: None,
+        assignor: None,
+        owned: Some(BTreeMap::new()),
+        client: client(),
+        sight: None,
+    })
+}
+
+fn join_share(group: &str, member: &str) -> Request {
+    Request::ShareHeartbeat(ShareHeartbeat {
+        group: group.into(),
+        member: member.into(),
+        epoch: 0,
+        rack: None,
+        topics: Some(["t".into()].into()),
+        client: client(),
+    })
+}
+
+#[test]
+fn only_a_new_member_of_the_largest_holder_is_refused_with_every_protocol() {
+    for join in [join_classic, join_consumer, join_share] {
+        let mut world = World::<GroupMachine>::new();
+        for index in 0..60 {
+            assert!(!world.refuses(Some("large"), join("g", &format!("m{index}"))));
+        }
+        assert_eq!(world.holdings.total(Kind::Members).count, 60);
+        world.nearly_fill();
+        assert!(world.refuses(Some("large"), join("g", "new")));
+        assert!(world.refuses(Some("large"), join("second", "new")));
+        assert!(!world.refuses(Some("large"), join("g", "m0")));
+        assert!(!world.refuses(Some("small"), join("other", "new")));
+        assert_eq!(world.holdings.total(Kind::Members).count, 61);
+        assert_eq!(world.holdings.total(Kind::Groups).count, 2);
+        world.wait_long();
+        assert_eq!(world.holdings.total(Kind::Members), Size::ZERO);
+    }
+}
+
+#[test]
+fn groups_are_loaded_beyond_the_limit_and_belong_to_the_client_that_uses_them_next() {
+    let mut world = World::<GroupMachine>::new();
+    let commit_all = |world: &mut World<GroupMachine>| {
+        for index in 0..60 {
+            assert!(!world.refuses(Some("large"), commit(&format!("g{index}"), "")));
+        }
+    };
+    commit_all(&mut world);
+    let before = world.holdings.total(Kind::Groups);
+    world.holdings.set_limit(Pool::Memory, 0);
+    world.reload();
+    assert_eq!(world.holdings.total(Kind::Groups), before);
+    assert!(!world.refuses(None, commit("mirrored", "")));
+
+    world.nearly_fill();
+    assert!(!world.refuses(Some("large"), commit("before-use", "")));
+    commit_all(&mut world);
+    assert!(world.refuses(Some("large"), commit("after-use", "")));
+    world.wait_long();
+    assert_eq!(world.holdings.used(Pool::Memory), 0);
+}
+
+#[test]
+fn the_size_of_a_group_follows_its_offsets_and_ends_with_its_coordinator() {
+    let mut world = World::<GroupMachine>::new();
+    let mut bytes_with = |metadata: &str| {
+        world.ask(Some("c"), commit("g", metadata));
+        world.holdings.total(Kind::Groups).bytes
+    };
+    let plain = bytes_with("");
+    assert_eq!(bytes_with(&"x".repeat(1000)), plain + 1000);
+    assert_eq!(bytes_with(""), plain);
+    drop(world.machine);
+    assert_eq!(world.holdings.used(Pool::Memory), 0);
+}
+
+#[test]
+fn only_a_new_transactional_id_is_refused_and_an_expired_one_leaves_nothing() {
+    let refuses = |world: &mut World<TransactionMachine>, client: &str, id: &str| {
+        let init = Operation::Init(Init {
+            timeout_ms: 1000,
+            continues: None,
+            spare_id: Some(7),
+        });
+        let answers = world.ask(Some(client), txn::Request::Of(id.into(), init));
+        answers == [Err(TxnError::NoRoom)]
+    };
+    let mut world = World::<TransactionMachine>::new();
+    for index in 0..60 {
+        assert!(!refuses(&mut world, "large", &format!("leaked-{index}")));
+    }
+    world.nearly_fill();
+    assert!(refuses(&mut world, "large", "new"));
+    assert!(!refuses(&mut world, "large", "leaked-0"));
+    assert!(!refuses(&mut world, "small", "other"));
+    world.reload();
+    assert_eq!(world.holdings.total(Kind::TransactionalIds).count, 61);
+    world.wait_long();
+    assert_eq!(world.holdings.used(Pool::Memory), 0);
+    assert!(!format!("{:?}", world.machine).contains("leaked"));
+}
