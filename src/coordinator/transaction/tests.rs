@@ -454,3 +454,55 @@ fn an_empty_id_and_a_record_that_fits_no_batch_are_refused() {
     assert_eq!(world.ask(add(producer(5))), Err(TooLarge));
     assert_eq!(world.last().unwrap().state, State::Empty);
 }
+
+/// A coordinator that has just loaded this many idle ids.
+fn with_idle_ids(count: usize) -> World {
+    let mut world = World::at_epoch(0);
+    let value = world.log.pop().unwrap().value;
+    let records = (0..count).map(|index| Record {
+        id: format!("idle-{index}").into(),
+        value: value.clone(),
+    });
+    world.log = records.collect();
+    world.move_on();
+    world
+}
+
+fn is_due(world: &World) -> bool {
+    let now = MonoMillis::from_millis(world.now);
+    world.shard.next_deadline().is_some_and(|at| at <= now)
+}
+
+/// The start set the deadline of every id in one step.
+#[test]
+fn loaded_ids_get_their_deadlines_in_several_steps() {
+    let mut world = with_idle_ids(2_000);
+    let mut step_count = 0;
+    while is_due(&world) {
+        world.pass(0);
+        step_count += 1;
+    }
+    assert!(step_count >= 4, "{step_count} steps");
+    assert_eq!(world.shard.id_count(), 2_000);
+    world.now += u64::try_from(world.settings.id_expiration.as_millis()).unwrap();
+    while is_due(&world) {
+        world.pass(0);
+    }
+    assert_eq!(world.shard.id_count(), 0);
+}
+
+/// Expiries were decided faster than the log took them. They filled the queue, and every producer was then refused.
+#[test]
+fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
+    let mut world = with_idle_ids(21_000);
+    world.now += u64::try_from(world.settings.id_expiration.as_millis()).unwrap();
+    while is_due(&world) {
+        world.event(Event::Tick);
+    }
+    let answer = world.ask(init(None, Some(PID)));
+    assert_eq!(answer, Ok(Answer::Producer(producer(0))));
+    while is_due(&world) {
+        world.pass(0);
+    }
+    assert_eq!(world.shard.id_count(), 1);
+}
