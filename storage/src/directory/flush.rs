@@ -9,7 +9,7 @@
 //! No log is in a group twice, because a group comes either from the queue of flushes or from the settle timers, and a log has at
 //! most one entry in each. Retries take the same two ways.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::events::LogEvent;
 use super::group::{Load, Threads};
@@ -33,13 +33,16 @@ pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threa
 }
 
 /// Flushes a log whose timer went off, in one group with others that are due, and marks those clean that are quiet.
-pub(crate) fn settle(directory: &Arc<Directory>, first: Arc<LogShared>, threads: Threads) {
+pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads: Threads) {
     let (mut group, mut load, now) = (Vec::new(), Load::default(), directory.now());
     let due = std::iter::from_fn(|| directory.queue.take_settle(now));
-    for log in std::iter::once(first).chain(due) {
+    let timers = std::iter::once(first).chain(due);
+    for log in timers.filter_map(|log| log.upgrade()) {
         if !load.admit(log.unsynced_bytes()) {
             // It starts the next group, after other work has had its turn.
-            directory.queue.at(MonoMillis::ZERO, Later::Settle(log));
+            directory
+                .queue
+                .at(MonoMillis::ZERO, Later::Settle(Arc::downgrade(&log)));
             break;
         }
         group.push(log);
@@ -102,7 +105,7 @@ fn run(
             // It took nothing away: the same flush is done again.
             Err(Failed::ForNow) if is_settling => {
                 let due = directory.now().saturating_add(RETRY_AFTER);
-                directory.queue.at(due, Later::Settle(log));
+                directory.queue.at(due, Later::Settle(Arc::downgrade(&log)));
             }
             Err(Failed::ForNow) => log.request_flush_later(),
             Err(Failed::Finally) => directory.events.partition(log.key, LogEvent::FlushFailed),

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use ottla_platform::sync::{Condvar, Mutex};
@@ -34,7 +34,7 @@ pub(crate) enum Work {
     /// Run these, which do not overlap.
     Group(Vec<LogJob>),
     /// A timer went off: flush this log and mark it clean if it is quiet.
-    Settle(Arc<LogShared>),
+    Settle(Weak<LogShared>),
 }
 
 /// A job in the queue.
@@ -48,7 +48,8 @@ pub(crate) enum Posted {
 /// What a timer starts.
 pub(crate) enum Later {
     Job(Job),
-    Settle(Arc<LogShared>),
+    /// Weak, so that the timer does not keep the files of a closed log open.
+    Settle(Weak<LogShared>),
 }
 
 /// The queue is full, try again later; or the directory is being stopped.
@@ -159,11 +160,11 @@ impl Queue {
     }
 
     /// Takes the next timer if it is due and settles a log.
-    pub(crate) fn take_settle(&self, now: MonoMillis) -> Option<Arc<LogShared>> {
+    pub(crate) fn take_settle(&self, now: MonoMillis) -> Option<Weak<LogShared>> {
         let mut state = self.lock();
         let timer = state.timers.first_entry()?;
         let log = match timer.get() {
-            Later::Settle(log) if timer.key().0 <= now => Arc::clone(log),
+            Later::Settle(log) if timer.key().0 <= now => Weak::clone(log),
             _ => return None,
         };
         timer.remove();

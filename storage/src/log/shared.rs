@@ -167,7 +167,7 @@ impl LogShared {
         self.is_closed.store(true, Ordering::Release);
         // Where no cleaner runs, nobody else would take it off the list.
         self.directory.remove_compacted(self.key);
-        // A timer may keep this value for another minute, and these would keep their descriptors.
+        // A queued job may keep this value for a while, and these would keep their descriptors.
         self.tails.lock().clear();
         self.leaving.lock().clear();
     }
@@ -274,7 +274,7 @@ impl LogShared {
             let due = self.directory.now().saturating_add(durable.settle_after);
             self.directory
                 .queue
-                .at(due, Later::Settle(Arc::clone(self)));
+                .at(due, Later::Settle(Arc::downgrade(self)));
         }
     }
 

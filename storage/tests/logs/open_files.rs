@@ -429,3 +429,16 @@ fn ranges_of_deleted_logs_leave_descriptors_for_writers() {
         assert!(range.read_to_vec().ok().is_none_or(|read| read == *bytes));
     }
 }
+
+/// The timer of a log's next flush kept its segments open for a minute after its topic was deleted.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn a_closed_log_holds_no_descriptor() {
+    let root = tempfile::tempdir().unwrap();
+    let bench = start_with(Arc::new(StdFs), root.path(), |_| ()).unwrap();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    append_many(&mut log, 1);
+    assert_eq!(descriptors(root.path()), 1);
+    bench.close(log);
+    assert_eq!(descriptors(root.path()), 0);
+}
