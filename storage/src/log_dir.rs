@@ -51,6 +51,7 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
+pub use crate::segment::open_files::SegmentFiles;
 pub use future::{FutureLog, MoveError, Pace};
 pub use identity::IdentityError;
 pub use remove::RemoveError;
@@ -95,7 +96,7 @@ pub struct Tuning {
     /// How often Kafka's text checkpoints are written.
     pub checkpoint_every: Duration,
     /// Segment files that may be open at once. Idle ones are closed from two thirds of this number on. The default is three
-    /// quarters of the process's descriptors, which several directories have to share.
+    /// quarters of the process's descriptors. A node sets its own limit through [`LogDir::segment_files`].
     pub open_files: usize,
     /// From this number of logs on, closing or recovering a small log writes no index and no snapshot. Reading such a log again
     /// takes less time than the syncs of those files.
@@ -274,6 +275,11 @@ impl LogDir {
     /// The path it was started with.
     pub fn path(&self) -> &std::path::Path {
         &self.directory.path
+    }
+
+    /// The descriptors that this directory's segments use.
+    pub fn segment_files(&self) -> SegmentFiles {
+        SegmentFiles(Arc::clone(&self.directory.open_files))
     }
 
     /// The broker epoch of the clean stop before this start; `None` if that stop was not clean, or there was none.

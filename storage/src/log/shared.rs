@@ -115,6 +115,12 @@ fn end_position(view: &LogView) -> (Offset, u64) {
     (view.active_base(), view.active.size)
 }
 
+impl Drop for LogShared {
+    fn drop(&mut self) {
+        self.directory.open_files.remove_log();
+    }
+}
+
 impl LogShared {
     pub(crate) fn new(
         key: LogKey,
@@ -138,6 +144,7 @@ impl LogShared {
             settle_after: opened.config.flush.settle_after(),
             is_settling: false,
         };
+        directory.open_files.add_log();
         Self {
             key,
             topic,

@@ -20,10 +20,32 @@ const LOOKS_MAX: usize = 64;
 /// Files may be pinned while fewer than this many are open, however low the limit is.
 const PINNED_MIN: usize = 16;
 
+/// Lets a node watch and change how many descriptors a directory's segments use. No call waits for the disk.
+#[derive(Clone, Debug)]
+pub struct SegmentFiles(pub(crate) Arc<OpenFiles>);
+
+impl SegmentFiles {
+    /// The number of open segment files.
+    pub fn open_count(&self) -> usize {
+        self.0.count()
+    }
+
+    /// The number of open logs.
+    pub fn log_count(&self) -> usize {
+        self.0.log_count.load(Ordering::Relaxed)
+    }
+
+    /// Replaces [`Tuning::open_files`](crate::log_dir::Tuning::open_files). Files above a lower limit are closed when others are opened.
+    pub fn set_limit(&self, limit: usize) {
+        self.0.limit.store(limit.max(1), Ordering::Relaxed);
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
-    limit: usize,
+    limit: AtomicUsize,
     count: AtomicUsize,
+    log_count: AtomicUsize,
     /// The open files in the order in which they are looked at, and some that have been dropped since.
     turns: Mutex<VecDeque<Weak<SegmentFile>>>,
 }
@@ -31,10 +53,15 @@ pub(crate) struct OpenFiles {
 impl OpenFiles {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
-            limit: limit.max(1),
+            limit: AtomicUsize::new(limit.max(1)),
             count: AtomicUsize::new(0),
+            log_count: AtomicUsize::new(0),
             turns: Mutex::default(),
         }
+    }
+
+    fn limit(&self) -> usize {
+        self.limit.load(Ordering::Relaxed)
     }
 
     fn count(&self) -> usize {
@@ -43,23 +70,25 @@ impl OpenFiles {
 
     /// The number of open files from which on idle ones are closed.
     fn target(&self) -> usize {
-        self.limit - self.limit / 3
+        let limit = self.limit();
+        limit - limit / 3
     }
 
     /// Whether so few files are open that every range may keep its descriptor.
     pub(super) fn has_plenty(&self) -> bool {
-        self.count() < self.limit / 3
+        self.count() < self.limit() / 3
     }
 
     /// Whether a file may be opened that stays open for as long as a reader likes. Such files must leave room for writers.
     pub(super) fn can_pin(&self) -> bool {
-        self.count() < PINNED_MIN.max(self.limit - self.limit / 6)
+        let limit = self.limit();
+        self.count() < PINNED_MIN.max(limit - limit / 6)
     }
 
     /// How far flushes are behind: 0 up to halfway between the target and the limit, and 100 at the limit.
     pub(crate) fn excess_percent(&self) -> usize {
-        let span = (self.limit / 6).max(1);
-        let left = self.limit.saturating_sub(self.count());
+        let span = (self.limit() / 6).max(1);
+        let left = self.limit().saturating_sub(self.count());
         span.saturating_sub(left) * 100 / span
     }
 
@@ -76,6 +105,14 @@ impl OpenFiles {
         self.count.fetch_sub(1, Ordering::Relaxed);
     }
 
+    pub(crate) fn add_log(&self) {
+        self.log_count.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn remove_log(&self) {
+        self.log_count.fetch_sub(1, Ordering::Relaxed);
+    }
+
     /// Takes the file whose turn it is.
     fn next(&self) -> Option<Arc<SegmentFile>> {
         let mut turns = self.turns.lock();
@@ -90,12 +127,12 @@ impl OpenFiles {
             }
             let Some(file) = self.next() else { break };
             let turn = Arc::downgrade(&file);
-            if file.close_if_idle(self.count() < self.limit) {
+            if file.close_if_idle(self.count() < self.limit()) {
                 self.note_closed();
             } else {
                 self.turns.lock().push_back(turn);
             }
         }
-        self.count() < self.limit
+        self.count() < self.limit()
     }
 }

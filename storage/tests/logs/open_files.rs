@@ -442,3 +442,22 @@ fn a_closed_log_holds_no_descriptor() {
     bench.close(log);
     assert_eq!(descriptors(root.path()), 0);
 }
+
+#[test]
+fn a_lower_limit_applies_to_a_running_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let mut crowd = Crowd::new(Arc::new(StdFs), root.path());
+    let files = crowd.bench.dir.segment_files();
+    files.set_limit(10 * LIMIT);
+    crowd.push_out();
+    assert!(files.open_count() >= 2 * LIMIT);
+
+    let log_count = files.log_count();
+    crowd.bench.close(crowd.others.pop().unwrap());
+    assert_eq!(files.log_count(), log_count - 1);
+
+    files.set_limit(LIMIT);
+    let mut log = crowd.bench.create(key(100), &small_config()).unwrap();
+    append_many(&mut log, 1);
+    assert!(files.open_count() <= LIMIT);
+}
