@@ -11,7 +11,7 @@ use super::Broker;
 
 pub use ottla_net::peers::{Called, Encode, Peers};
 
-pub(crate) const CLIENT_ID: &str = "ottla-broker";
+pub(crate) const CLIENT_ID: &str = ottla_net::peers::BROKER_CLIENT_ID;
 
 impl Broker {
     /// Whether another broker answers on the inter-broker listener.

@@ -281,7 +281,12 @@ impl<S: Service> Connection<S> {
             // started, so none that came before the end is lost. What has stalled holds a share that
             // others wait for.
             Some(
-                End::Left | End::LeftInFrame | End::Stalled { .. } | End::Idle | End::Socket(_),
+                End::Left
+                | End::LeftInFrame
+                | End::Stalled { .. }
+                | End::Idle
+                | End::Displaced
+                | End::Socket(_),
             ) => true,
             Some(End::Stopping | End::Frame(_) | End::Closed(_)) => {
                 self.slots.is_empty() && self.output.is_empty() && !self.stream.has_unsent()

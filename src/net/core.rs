@@ -21,6 +21,7 @@ use super::admit::Admission;
 use super::buffer::{Budget, Pool};
 use super::by_ip::OfIp;
 use super::connection::{Connection, ConnectionLimits, End, Shared};
+use super::descriptors::{Pass, Seated};
 use super::last_read;
 use super::listener::Guard;
 use crate::reply::{CloseReason, Service};
@@ -44,6 +45,7 @@ struct Dealt {
     /// How long it waits because its address opens connections too fast.
     delay: Duration,
     count: (Count, OfIp),
+    pass: Option<Pass>,
 }
 
 /// One connection of a core, as long as it lives.
@@ -121,6 +123,7 @@ impl CoreHandle {
         peer: SocketAddr,
         of_ip: OfIp,
         delay: Duration,
+        pass: Option<Pass>,
     ) -> bool {
         self.connections.fetch_add(1, Ordering::AcqRel);
         let count = (Count(self.connections.clone()), of_ip);
@@ -130,6 +133,7 @@ impl CoreHandle {
                 peer,
                 delay,
                 count,
+                pass,
             })
             .is_ok()
     }
@@ -164,6 +168,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
         peer,
         delay,
         count,
+        pass,
     }) = dealt.recv().await
     {
         // First listen, then look: a stop in between is seen one way or the other.
@@ -173,16 +178,19 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
         }
         match take_over(socket, config.guard.silence_max) {
             Ok(socket) => {
-                let life = live(
-                    (socket, peer, delay),
-                    service(peer),
-                    (admission.clone(), shared.clone()),
-                    stopping,
-                );
+                let service = Seated::new(service(peer), pass);
+                let admission = admission.clone();
+                let shared = shared.clone();
                 let unauthenticated = config.unauthenticated.clone();
                 let mut connections = connections.borrow_mut();
                 connections.spawn_local(async move {
-                    let (end, client_id) = life.await;
+                    let displaced = service.displaced();
+                    // The future is made in its place, because the task would keep room for each copy of it.
+                    let (end, client_id) = tokio::select! {
+                        biased;
+                        ended = live((socket, peer, delay), service, (admission, shared), stopping) => ended,
+                        () = displaced => (End::Displaced, None),
+                    };
                     unauthenticated.add(matches!(end, End::Closed(CloseReason::Refused(_))).into());
                     end.log(peer, client_id.as_deref());
                     drop(count);

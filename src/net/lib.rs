@@ -12,6 +12,7 @@ mod buffer;
 mod by_ip;
 pub mod connection;
 mod core;
+mod descriptors;
 pub mod dial;
 mod last_read;
 mod listener;
@@ -32,6 +33,7 @@ pub use bucket::Bucket;
 pub use by_ip::{ConnectionQuota, ConnectionRules};
 pub use connection::ConnectionLimits;
 pub use core::CoreStart;
+pub use descriptors::{Descriptors, Process};
 pub use listener::{
     ConnectionCounts, Guard, Listener, ListenerConfig, Server, SocketOptions, StartError,
 };

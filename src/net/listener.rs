@@ -2,6 +2,7 @@
 //!
 //! - No `SO_REUSEPORT`: a port in use is an error at start, not a second server.
 //! - Above `max.connections`, of all clients or of one address, a new connection is closed at once.
+//! - The listeners of a node also keep within its [`Descriptors`].
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener};
@@ -20,6 +21,7 @@ use super::buffer::{Budget, SMALL};
 use super::by_ip::{ByIp, ConnectionQuota, Rates};
 use super::connection::ConnectionLimits;
 use super::core::{CoreConfig, CoreHandle, CoreStart};
+use super::descriptors::{Descriptors, Entrance};
 
 /// How long to wait when the process can't accept (no descriptors left).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -102,6 +104,7 @@ pub struct Listener {
     name: String,
     socket: TcpListener,
     address: SocketAddr,
+    descriptors: Option<Arc<Descriptors>>,
 }
 
 impl Listener {
@@ -151,9 +154,20 @@ impl Listener {
                 name,
                 socket,
                 address,
+                descriptors: None,
             }),
             Err(source) => Err(StartError::Bind { address, source }),
         }
+    }
+
+    /// Makes the listener keep within the descriptors of its node.
+    pub fn set_descriptors(&mut self, descriptors: Arc<Descriptors>) {
+        self.descriptors = Some(descriptors);
+    }
+
+    /// `None` if the listener is not part of a node.
+    pub fn descriptors(&self) -> Option<&Descriptors> {
+        self.descriptors.as_deref()
     }
 
     /// The listener's name, as in `listeners=NAME://host:port`.
@@ -287,6 +301,7 @@ impl Server {
             quota: config.quota.clone(),
             by_ip: ByIp::new(config.quota.clone()),
             rates: Rates::default(),
+            entrance: listener.descriptors.map(Entrance::new),
             cores,
         };
         let thread = std::thread::Builder::new()
@@ -360,6 +375,7 @@ struct Dealer {
     quota: Arc<ConnectionQuota>,
     by_ip: Arc<ByIp>,
     rates: Rates,
+    entrance: Option<Entrance>,
     cores: Vec<CoreHandle>,
 }
 
@@ -395,8 +411,10 @@ impl Dealer {
         };
         let count = self.counts.open();
         let fewest = self.cores.iter().min_by_key(|core| core.connection_count());
+        let entrance = self.entrance.as_ref();
+        let pass = || entrance.map(|it| it.enter(peer.ip(), &self.counts.refused));
         let is_dealt = count < self.quota.count_max()
-            && fewest.is_some_and(|core| core.deal(socket, peer, of_ip, delay));
+            && fewest.is_some_and(|core| core.deal(socket, peer, of_ip, delay, pass()));
         if is_dealt {
             self.counts.accepted.add(1);
         } else {

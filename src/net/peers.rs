@@ -15,6 +15,11 @@ use tokio::runtime::Handle;
 
 use super::peer::{PeerConnection, PeerError, PeerLimits};
 
+/// The client ids of a node's requests to other nodes. A node that is full of connections recognises its peers by them.
+pub const BROKER_CLIENT_ID: &str = "ottla-broker";
+pub const CONTROLLER_CLIENT_ID: &str = "ottla-controller";
+pub const FOLLOWER_CLIENT_ID: &str = "ottla-follower";
+
 /// Longer than a broker waits for a record or a marker to be committed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
 const LIMITS: PeerLimits = PeerLimits {

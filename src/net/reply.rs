@@ -171,6 +171,9 @@ pub enum CloseReason {
     /// A forwarded request has no answer that this broker could complete.
     #[error("the controller's answer cannot be read")]
     UnreadableAnswer,
+    /// The node has too few descriptors left for another connection of this client.
+    #[error(transparent)]
+    NoRoom(ottla_telemetry::holdings::Refusal),
 }
 
 /// A finished request, and where its time went.

@@ -16,7 +16,7 @@ pub struct Strangers {
 }
 
 #[derive(Debug, Default)]
-struct Table {
+pub(crate) struct Table {
     /// By address, then by ticket. Dropping a sender closes its connection. No address has an empty map.
     waiting: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
     count: usize,
@@ -40,18 +40,7 @@ impl Strangers {
     /// A place, and what resolves if the connection loses it to another.
     pub fn enter(&self, address: IpAddr) -> (Place<'_>, oneshot::Receiver<()>) {
         let mut table = self.table.borrow_mut();
-        if table.count >= self.count_max {
-            let oldest = table.waiting.iter().filter_map(|(address, places)| {
-                Some((
-                    places.len(),
-                    Reverse(*places.first_key_value()?.0),
-                    *address,
-                ))
-            });
-            if let Some((_, Reverse(ticket), address)) = oldest.max() {
-                table.remove(address, ticket);
-            }
-        }
+        table.make_room(self.count_max);
         let (sender, displaced) = oneshot::channel();
         let ticket = table.insert(address, sender);
         (
@@ -66,7 +55,25 @@ impl Strangers {
 }
 
 impl Table {
-    fn insert(&mut self, address: IpAddr, sender: oneshot::Sender<()>) -> u64 {
+    /// Displaces a connection if there are `count_max` of them, and returns whether it did.
+    pub(crate) fn make_room(&mut self, count_max: usize) -> bool {
+        if self.count < count_max {
+            return false;
+        }
+        let oldest = self.waiting.iter().filter_map(|(address, places)| {
+            Some((
+                places.len(),
+                Reverse(*places.first_key_value()?.0),
+                *address,
+            ))
+        });
+        let Some((_, Reverse(ticket), address)) = oldest.max() else {
+            return false;
+        };
+        self.remove(address, ticket).is_some()
+    }
+
+    pub(crate) fn insert(&mut self, address: IpAddr, sender: oneshot::Sender<()>) -> u64 {
         self.last_ticket += 1;
         self.count += 1;
         self.waiting
@@ -76,7 +83,7 @@ impl Table {
         self.last_ticket
     }
 
-    fn remove(&mut self, address: IpAddr, ticket: u64) -> Option<oneshot::Sender<()>> {
+    pub(crate) fn remove(&mut self, address: IpAddr, ticket: u64) -> Option<oneshot::Sender<()>> {
         let places = self.waiting.get_mut(&address)?;
         let sender = places.remove(&ticket)?;
         if places.is_empty() {

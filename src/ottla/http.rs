@@ -32,14 +32,15 @@ use tokio_rustls::TlsAcceptor;
 use crate::config::{ConsoleMode, HttpConfig};
 use crate::console::Console;
 use crate::monitor::Monitor;
-use crate::net::Listener;
 use crate::net::strangers::Strangers;
+use crate::net::{Descriptors, Listener};
 use crate::security::{Security, tls};
 use crate::task;
 use guard::{Client, Guard};
 use hosts::Hosts;
 use routes::Routes;
 
+/// For a listener that is not part of a node, and so has no share of its descriptors.
 const CONNECTIONS_MAX: usize = 256;
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const HEAD_WITHIN: Duration = Duration::from_secs(5);
@@ -73,6 +74,9 @@ impl HttpServer {
             .thread_name("http-pages")
             .enable_all()
             .build()?;
+        let connections_max = listener
+            .descriptors()
+            .map_or(CONNECTIONS_MAX, Descriptors::http_connections_max);
         let (address, socket) = (listener.local_address(), listener.into_socket());
         socket.set_nonblocking(true)?;
         let socket = {
@@ -94,7 +98,7 @@ impl HttpServer {
         let run = move || {
             LocalSet::new().block_on(&runtime, async {
                 tokio::select! {
-                    () = accept(socket, routes) => {}
+                    () = accept(socket, routes, connections_max) => {}
                     _ = stopped => {}
                 }
             });
@@ -123,9 +127,9 @@ impl Drop for HttpServer {
     }
 }
 
-async fn accept(listener: TcpListener, routes: Arc<Routes>) {
+async fn accept(listener: TcpListener, routes: Arc<Routes>, connections_max: usize) {
     let mut connections = JoinSet::new();
-    let open = Rc::new(Strangers::new(CONNECTIONS_MAX));
+    let open = Rc::new(Strangers::new(connections_max));
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {

@@ -40,6 +40,7 @@ mod cleaner;
 mod connection_rules;
 mod controller_role;
 mod data_plane;
+mod descriptors;
 mod desk;
 pub(crate) mod directories;
 pub(crate) mod embedded;
@@ -308,8 +309,14 @@ impl Node {
         ));
         let systemd =
             Systemd::start(monitor.clone(), ending.owns_process).map_err(StartError::Thread)?;
-        let listeners = bind(&config, &ending)?;
-        let quorum_listener = identity::bind_quorum(&config, &*disks.storage, &ending)?;
+        let mut listeners = bind(&config, &ending)?;
+        let mut quorum_listener = identity::bind_quorum(&config, &*disks.storage, &ending)?;
+        let descriptors = descriptors::share(
+            &config,
+            &mut listeners,
+            quorum_listener.as_mut().map(|it| &mut it.listener),
+            counters.holdings.clone(),
+        );
         let first = listeners
             .iter()
             .chain(quorum_listener.iter().map(|it| &it.listener))
@@ -321,6 +328,7 @@ impl Node {
                 (&config, http.as_ref()),
                 (&monitor, &console),
                 &security,
+                &descriptors,
                 &ending,
             )
         };
@@ -328,6 +336,13 @@ impl Node {
         let endpoints = advertised(&config, &listeners);
         let map = Arc::new(ReplicaMap::default());
         let directories = Directories::start(&config, &disks.storage, &map)?;
+        descriptors.set_directories(
+            directories
+                .all()
+                .iter()
+                .map(|dir| dir.segment_files())
+                .collect(),
+        );
         let is_replaced = || identity::has_replaced_disk(&config, &directories, &security, &ending);
         if let Err(error) = crate::tiering::check_new_url(&config, &*disks.storage, is_replaced) {
             return Err(directories.unused(store_refusal(&config, &error)));

@@ -82,7 +82,6 @@ const GUARD: Guard = Guard {
     small_in_flight_bytes: Some(IN_FLIGHT_BYTES),
     silence_max: Some(Duration::from_secs(10)),
 };
-const CONNECTION_COUNT_MAX: usize = 10_000;
 
 /// Where the cluster that a disk belongs to is kept.
 pub trait ClusterIdentity: Send + Sync {
@@ -678,10 +677,8 @@ fn listener_config(policy: Arc<Policy>) -> ListenerConfig {
     ListenerConfig {
         policy,
         core_count: 1,
-        quota: Arc::new(ConnectionQuota::new(
-            CONNECTION_COUNT_MAX,
-            CONNECTION_COUNT_MAX,
-        )),
+        // The node's descriptors bound the connections. A fixed number would let leaked ones keep the other nodes out.
+        quota: Arc::new(ConnectionQuota::new(usize::MAX, usize::MAX)),
         in_flight_bytes: IN_FLIGHT_BYTES,
         connection: ConnectionLimits {
             frame_bytes: FRAME_BYTES,

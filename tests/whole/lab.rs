@@ -45,6 +45,8 @@ pub(crate) struct Lab {
     alone: Option<SocketAddr>,
     /// The `--listen` and `--config` flags that all nodes get.
     flags: Vec<String>,
+    /// The limit of open files that the nodes start with, if it is not the test's own.
+    pub(crate) open_files: Option<u32>,
     authority: Option<Authority>,
     /// Nodes that run inside the test, in place of the processes in `nodes`.
     embedded: Option<Cluster>,
@@ -105,6 +107,7 @@ impl Lab {
             quorum: quorum.to_vec(),
             alone,
             flags: Vec::new(),
+            open_files: None,
             authority: None,
             embedded: None,
             directory: tempfile::tempdir().unwrap(),
@@ -146,6 +149,9 @@ impl Lab {
                 &format!("LAB_MACHINE={}", machine.display()),
                 OTTLA,
             ])
+        } else if let Some(limit) = self.open_files {
+            let script = format!("ulimit -n {limit} && exec \"$@\"");
+            NodeCommand::new("sh").arguments(["-c", &script, "sh", OTTLA])
         } else {
             NodeCommand::new(OTTLA)
         };

@@ -26,6 +26,11 @@ pub(crate) enum End {
     Idle,
     #[error("the client stopped sending in the middle of a request, after {received} bytes")]
     Stalled { received: usize },
+    #[error(
+        "the client has sent no request, and the node is close to its limit of connections (which follows from its limit of \
+         open files, ulimit -n); `ottla cluster health` names the clients that hold the most"
+    )]
+    Displaced,
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -38,10 +43,13 @@ impl End {
     /// Whether the client broke the protocol, which an operator wants to know.
     fn is_fault(&self) -> bool {
         match self {
-            Self::LeftInFrame | Self::Stalled { .. } | Self::Frame(_) => true,
+            Self::LeftInFrame | Self::Stalled { .. } | Self::Displaced | Self::Frame(_) => true,
+            // The ledger logs its own refusals.
             Self::Closed(reason) => !matches!(
                 reason,
-                CloseReason::UnacknowledgedProduceFailed | CloseReason::SessionEnded
+                CloseReason::UnacknowledgedProduceFailed
+                    | CloseReason::SessionEnded
+                    | CloseReason::NoRoom(_)
             ),
             // TLS errors have this kind.
             Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,

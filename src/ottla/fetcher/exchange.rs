@@ -24,7 +24,7 @@ use crate::wire::messages::list_offsets::{
 };
 use crate::wire::reader::{DecodeError, Reader};
 
-const CLIENT_ID: &str = "ottla-follower";
+const CLIENT_ID: &str = crate::net::peers::FOLLOWER_CLIENT_ID;
 const BRIEF_WAIT: Duration = Duration::from_millis(10);
 const LATEST: i64 = -1;
 const EARLIEST_LOCAL: i64 = -4;

@@ -204,7 +204,7 @@ fn listener_config(
         .unwrap_or_else(|| in_flight_bytes(usable_bytes()));
     let in_flight_bytes = usize::try_from(in_flight_bytes).unwrap_or(usize::MAX);
     ListenerConfig {
-        core_count: network.cores.map_or_else(cpu_count, |count| count as usize),
+        core_count: core_count(network),
         quota,
         policy,
         in_flight_bytes,
@@ -218,8 +218,10 @@ fn listener_config(
     }
 }
 
-fn cpu_count() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
+/// The data cores of each listener.
+pub(super) fn core_count(network: &NetworkConfig) -> usize {
+    let cpu_count = || std::thread::available_parallelism().map_or(1, usize::from);
+    network.cores.map_or_else(cpu_count, |count| count as usize)
 }
 
 /// What requests in flight may take of the memory that there is: a part of it, and not so little that large requests

@@ -94,7 +94,6 @@ impl Directories {
             let threads = usize::try_from(config.storage.recovery_threads).unwrap_or(1);
             options.tuning = Tuning {
                 threads: threads.max(1),
-                open_files: options.tuning.open_files / paths.len(),
                 ..Tuning::default()
             };
             LogDir::start(options).map(Arc::new)

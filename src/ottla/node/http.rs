@@ -7,7 +7,7 @@ use crate::config::{Bracketed, HttpConfig, NodeConfig, registry};
 use crate::console::Console;
 use crate::http::HttpServer;
 use crate::monitor::Monitor;
-use crate::net::{Listener, SocketOptions};
+use crate::net::{Descriptors, Listener, SocketOptions};
 use crate::security::Security;
 
 const BACKLOG: i32 = 128;
@@ -51,6 +51,7 @@ pub(super) fn start(
     (config, http): (&NodeConfig, Option<&HttpConfig>),
     (monitor, console): (&Arc<Monitor>, &Arc<Console>),
     security: &Arc<Security>,
+    descriptors: &Arc<Descriptors>,
     endings: &Endings,
 ) -> Result<Http, StartError> {
     let Some(http) = http else {
@@ -72,11 +73,12 @@ pub(super) fn start(
         backlog: BACKLOG,
         ..SocketOptions::default()
     };
-    let listener = match Listener::bind("HTTP".to_owned(), address, options) {
+    let mut listener = match Listener::bind("HTTP".to_owned(), address, options) {
         Ok(listener) => listener,
         Err(source) if http.is_required => return Err(StartError::Bind { setting, source }),
         Err(reason) => return Ok(Http::Unbound(reason)),
     };
+    listener.set_descriptors(descriptors.clone());
     let own_peer = config
         .peers
         .iter()

@@ -110,7 +110,7 @@ async fn ask(endpoint: &EndpointRecord, peers: &dyn Peers) -> Result<Bytes, Stri
             api: API,
             version,
             correlation_id,
-            client_id: Some("ottla-controller".into()),
+            client_id: Some(crate::net::peers::CONTROLLER_CLIENT_ID.into()),
         };
         encode_request(&header, |writer| request.encode(writer, version))
     };

@@ -51,7 +51,8 @@ codes! {
         BrokerDown "broker-down"
             "start the nodes that are down, and read the logs of the others; `ottla broker decommission` removes one that is gone for good";
         BrokerUnreachable "broker-unreachable"
-            "open the broker's port in the firewall, or correct its advertised.listeners; if you stop it, other replicas take over";
+            "open the broker's port in the firewall, or correct its advertised.listeners, or raise max.connections if its log \
+             says so; if you stop it, other replicas take over";
         QuorumNoLeader "quorum-no-leader"
             "start a majority of the voters, and check that the nodes reach each other's quorum ports";
         VoterAwaited "voter-awaited"
@@ -89,7 +90,7 @@ codes! {
     }
     Warning {
         LeaderUnreachable "leader-unreachable"
-            "check the firewall, the leader's advertised.listeners and the credentials of the inter-broker listener";
+            "check the firewall, the leader's advertised.listeners and max.connections, and the credentials of the inter-broker listener";
         DiskLow "disk-low"
             "enlarge the disk, or lower retention.ms or retention.bytes of the largest topics";
         DiskStalled "disk-stalled"

@@ -1,0 +1,98 @@
+//! Stands between a connection and its service, to learn who the client is before the first request is served.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use ottla_security::principal;
+use ottla_telemetry::holdings::Refusal;
+use ottla_wire::private::PrivateRequest;
+
+use super::Pass;
+use super::shares::Caller;
+use crate::connection::client_id;
+use crate::reply::{CloseReason, Holding, Reply, Served, Service};
+
+pub(crate) struct Seated<S> {
+    service: S,
+    /// `None` on a listener that is not part of a node.
+    pass: Option<Rc<RefCell<Pass>>>,
+    is_settled: Cell<bool>,
+    principal: Option<Arc<str>>,
+    /// Of a request that came before the login.
+    early_client_id: Cell<Option<String>>,
+}
+
+impl<S: Service> Seated<S> {
+    pub(crate) fn new(service: S, pass: Option<Pass>) -> Self {
+        Self {
+            service,
+            pass: pass.map(|pass| Rc::new(RefCell::new(pass))),
+            is_settled: Cell::new(false),
+            principal: None,
+            early_client_id: Cell::new(None),
+        }
+    }
+
+    /// Resolves if a later connection displaces this one before its first request.
+    pub(crate) fn displaced(&self) -> impl Future<Output = ()> + use<S> {
+        let pass = self.pass.clone();
+        async move {
+            let receiver = pass
+                .as_ref()
+                .and_then(|it| it.borrow_mut().displaced.take());
+            if let Some(receiver) = receiver {
+                let _ = receiver.await;
+            }
+            if !pass.as_ref().is_some_and(|it| it.borrow().is_in_lobby()) {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    fn settle(&self, first_frame: &[u8]) -> Result<(), Refusal> {
+        let Some(pass) = &self.pass else {
+            return Ok(());
+        };
+        let principal = self.principal.as_deref().unwrap_or(principal::ANONYMOUS);
+        let client_id = client_id(first_frame).unwrap_or_default();
+        let is_private_call = PrivateRequest::decode(first_frame).is_ok();
+        let caller = Caller::of(principal, &client_id, is_private_call);
+        pass.borrow_mut().settle(caller, principal, &client_id)
+    }
+}
+
+impl<S: Service> Service for Seated<S> {
+    /// Only requests that come before the login start here.
+    fn start(&self, frame: BytesMut) -> Reply {
+        self.early_client_id.set(client_id(&frame));
+        self.service.start(frame)
+    }
+
+    fn start_holding(&self, frame: BytesMut, holding: Holding) -> Reply {
+        let is_first = !self.is_settled.replace(true);
+        if is_first && let Err(refusal) = self.settle(&frame) {
+            return Reply::Close(CloseReason::NoRoom(refusal));
+        }
+        self.service.start_holding(frame, holding)
+    }
+
+    fn finished(&self, served: &Served) {
+        self.service.finished(served);
+    }
+
+    fn authenticated(&mut self, principal: Arc<str>) {
+        if let Some(pass) = self.pass.as_ref().filter(|_| !self.is_settled.get()) {
+            let client_id = self.early_client_id.take().unwrap_or_default();
+            pass.borrow_mut().rename(&principal, &client_id);
+        }
+        self.principal = Some(principal.clone());
+        self.service.authenticated(principal);
+    }
+
+    fn throttle(&self) -> Option<Duration> {
+        self.service.throttle()
+    }
+}

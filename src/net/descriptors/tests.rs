@@ -1,0 +1,82 @@
+//! Who gets a descriptor on a node that is full.
+
+use ottla_wire::header::OWN_CLIENT_ID;
+use tokio::sync::oneshot::error::TryRecvError;
+
+use super::*;
+use crate::peers::FOLLOWER_CLIENT_ID;
+
+const HOST: [u8; 4] = [10, 0, 0, 1];
+
+fn entrance() -> Entrance {
+    let process = Process {
+        open_files_max: 1024,
+        memory_bytes: 1 << 30,
+        cores: 2,
+        listeners: 1,
+        http_listeners: 1,
+    };
+    Entrance::new(Descriptors::new(process, Arc::default()))
+}
+
+fn connect(entrance: &Entrance, principal: &str, client_id: &str) -> Option<Pass> {
+    let mut pass = entrance.enter(HOST.into(), &Counter::default());
+    let caller = Caller::of(principal, client_id, false);
+    let verdict = pass.settle(caller, principal, client_id);
+    verdict.is_ok().then_some(pass)
+}
+
+/// Opens connections until one is refused.
+fn leak(entrance: &Entrance, client_id: &str) -> Vec<Pass> {
+    let more = std::iter::from_fn(|| connect(entrance, principal::ANONYMOUS, client_id));
+    let leaked: Vec<_> = more.take(1024).collect();
+    assert!(leaked.len() < 1024, "{client_id} was never refused");
+    leaked
+}
+
+fn is_displaced(pass: &mut Pass) -> bool {
+    let receiver = pass.displaced.as_mut();
+    receiver.is_some_and(|it| it.try_recv() == Err(TryRecvError::Closed))
+}
+
+#[test]
+fn a_leak_is_refused_first_and_gets_its_room_back() {
+    let entrance = entrance();
+    let mut leaked = leak(&entrance, "leak");
+    assert!(leaked.len() > 512, "{}", leaked.len());
+    assert!(connect(&entrance, principal::ANONYMOUS, "other").is_some());
+    leaked.truncate(500);
+    assert!(connect(&entrance, principal::ANONYMOUS, "leak").is_some());
+}
+
+#[test]
+fn nodes_and_the_command_line_connect_to_a_full_node() {
+    let entrance = entrance();
+    let _leaked = ["a", "b", "c", "d", "e"].map(|id| leak(&entrance, id));
+    assert!(connect(&entrance, principal::ANONYMOUS, "other").is_none());
+    let shares = entrance.descriptors.shares;
+    let tools = leak(&entrance, OWN_CLIENT_ID);
+    let followers = leak(&entrance, FOLLOWER_CLIENT_ID);
+    assert_eq!(tools.len(), shares.tools);
+    assert_eq!(followers.len(), shares.nodes);
+    assert!(connect(&entrance, principal::NODE, "").is_some());
+}
+
+#[test]
+fn silent_connections_displace_their_own_and_leave_room() {
+    let entrance = entrance();
+    let refused = Counter::default();
+    let mut silent = Vec::new();
+    let mut elsewhere = None;
+    for number in 0..2000 {
+        silent.push(entrance.enter(HOST.into(), &refused));
+        if number == 1000 {
+            elsewhere = Some(entrance.enter([10, 0, 0, 2].into(), &refused));
+        }
+        silent.retain_mut(|pass| !is_displaced(pass));
+    }
+    assert!((512..768).contains(&silent.len()), "{}", silent.len());
+    assert_eq!(refused.get(), 2000 - silent.len() as u64);
+    assert!(!is_displaced(&mut elsewhere.unwrap()));
+    assert!(connect(&entrance, principal::ANONYMOUS, "other").is_some());
+}
