@@ -2,12 +2,15 @@
 //!
 //! - A buffer for large frames starts on a page: a block from the allocator lies 16 bytes past one,
 //!   which halves the speed of the copy out of the socket.
-//! - Buffers are used again: fresh pages cost more than the copy into them.
+//! - Buffers are used again: fresh pages cost more than the copy into them. Those that stay unused are freed.
 //! - W1: bytes in flight are counted against the connection's and the node's limit before they are read; who is above a
 //!   limit does not read. Of a frame that is still coming in counts what has come: a size that is announced costs nothing.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::sync::Notify;
@@ -20,12 +23,51 @@ pub(crate) const LARGE: usize = (1 << 20) + SMALL;
 const SMALL_COUNT_MAX: usize = 32;
 const LARGE_COUNT_MAX: usize = 8;
 const PAGE: usize = 4096;
+/// A buffer that nobody has taken for this long is freed.
+const UNUSED_FOR: Duration = Duration::from_secs(5);
 
 /// The receive buffers of one core that nobody uses just now.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
-    small: Vec<BytesMut>,
-    large: Vec<BytesMut>,
+    small: Shelf,
+    large: Shelf,
+    /// Whether [`free_unused`] is awake. It sleeps while the pool has nothing to free.
+    is_watched: bool,
+    grown: Rc<Notify>,
+}
+
+/// Buffers of one size. The last one is taken first.
+#[derive(Debug, Default)]
+struct Shelf {
+    buffers: Vec<BytesMut>,
+    /// How many have not been taken since the last shrinking.
+    unused: usize,
+}
+
+impl Shelf {
+    fn pop(&mut self) -> Option<BytesMut> {
+        let buffer = self.buffers.pop();
+        self.unused = self.unused.min(self.buffers.len());
+        buffer
+    }
+
+    fn shrink(&mut self, kept_min: usize) {
+        let spare = self.buffers.len().saturating_sub(kept_min);
+        self.buffers.drain(..self.unused.min(spare));
+        self.unused = self.buffers.len();
+    }
+}
+
+/// Frees the buffers that a burst has left in the pool. Runs as long as the core does.
+pub(crate) async fn free_unused(pool: &RefCell<Pool>) {
+    let grown = pool.borrow().grown.clone();
+    loop {
+        grown.notified().await;
+        while pool.borrow().is_watched {
+            tokio::time::sleep(UNUSED_FOR).await;
+            pool.borrow_mut().shrink();
+        }
+    }
 }
 
 impl Pool {
@@ -45,18 +87,34 @@ impl Pool {
     /// Takes a buffer back. One that requests still hold parts of, or of no common size, is let go.
     pub(crate) fn put(&mut self, mut buffer: BytesMut) {
         buffer.clear();
-        if self.large.len() < LARGE_COUNT_MAX && buffer.try_reclaim(LARGE + PAGE) {
+        if self.large.buffers.len() < LARGE_COUNT_MAX && buffer.try_reclaim(LARGE + PAGE) {
             if buffer.capacity() <= 2 * LARGE {
                 align(&mut buffer);
-                self.large.push(buffer);
+                self.large.buffers.push(buffer);
             }
-        } else if self.small.len() < SMALL_COUNT_MAX
+        } else if self.small.buffers.len() < SMALL_COUNT_MAX
             && buffer.try_reclaim(SMALL + PAGE)
             && buffer.capacity() <= 2 * SMALL
         {
             align(&mut buffer);
-            self.small.push(buffer);
+            self.small.buffers.push(buffer);
         }
+        if !self.is_watched && self.has_spare() {
+            self.is_watched = true;
+            self.grown.notify_one();
+        }
+    }
+
+    /// One small buffer stays, because every request needs it.
+    fn has_spare(&self) -> bool {
+        self.small.buffers.len() > 1 || !self.large.buffers.is_empty()
+    }
+
+    /// Frees the buffers that nobody has taken since the last call.
+    fn shrink(&mut self) {
+        self.small.shrink(1);
+        self.large.shrink(0);
+        self.is_watched = self.has_spare();
     }
 }
 
@@ -252,8 +310,29 @@ mod tests {
         buffer.extend_from_slice(&[7; 100]);
         let part = buffer.split_to(60);
         pool.put(buffer);
-        assert!(pool.small.is_empty());
+        assert!(pool.small.buffers.is_empty());
         assert_eq!(part[..], [7; 60]);
+    }
+
+    /// The pool kept the buffers of its busiest moment for ever.
+    #[test]
+    fn the_pool_shrinks_to_the_buffers_in_use() {
+        let mut pool = Pool::default();
+        let burst = [SMALL, SMALL, SMALL, LARGE, LARGE, LARGE].map(|size| pool.take(size));
+        for buffer in burst {
+            pool.put(buffer);
+        }
+        let counts = |pool: &Pool| (pool.small.buffers.len(), pool.large.buffers.len());
+        pool.shrink();
+        assert_eq!(counts(&pool), (3, 3));
+        let used = pool.take(LARGE);
+        pool.put(used);
+        pool.shrink();
+        assert_eq!(counts(&pool), (1, 1));
+        assert!(pool.is_watched);
+        pool.shrink();
+        assert_eq!(counts(&pool), (1, 0));
+        assert!(!pool.is_watched);
     }
 
     #[test]

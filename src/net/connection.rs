@@ -50,6 +50,8 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 const GROWTH: usize = 4;
 /// How much more than a short frame's expected length a read asks for. A read that returns less shows that the socket is empty.
 const READ_AHEAD: usize = 4 << 10;
+/// A connection without requests keeps its queues only if they have room for at most this many.
+const IDLE_SLOTS_MAX: usize = 16;
 
 /// What a connection may use.
 #[derive(Clone, Copy, Debug)]
@@ -267,9 +269,22 @@ impl<S: Service> Connection<S> {
                 Poll::Pending if progress => {}
                 Poll::Pending => match self.poll_timers(cx) {
                     Poll::Ready(()) => {}
-                    Poll::Pending => return Poll::Pending,
+                    Poll::Pending => {
+                        self.release_queues();
+                        return Poll::Pending;
+                    }
                 },
             }
+        }
+    }
+
+    /// Frees the room that a burst of pipelined requests has left.
+    fn release_queues(&mut self) {
+        let is_large = self.slots.capacity().max(self.sending.capacity()) > IDLE_SLOTS_MAX;
+        if is_large && self.slots.is_empty() && self.output.is_empty() {
+            self.slots.shrink_to_fit();
+            self.sending.shrink_to_fit();
+            self.output = Output::default();
         }
     }
 

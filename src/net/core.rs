@@ -18,7 +18,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::LocalSet;
 
 use super::admit::Admission;
-use super::buffer::{Budget, Pool};
+use super::buffer::{Budget, Pool, free_unused};
 use super::by_ip::OfIp;
 use super::connection::{Connection, ConnectionLimits, End, Shared};
 use super::descriptors::{Pass, Seated};
@@ -160,6 +160,8 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
         limits: config.limits,
         frame_within: config.guard.frame_within,
     });
+    let own = shared.clone();
+    tokio::task::spawn_local(async move { free_unused(&own.pool).await });
     let admission = Rc::new(Admission::new(config.policy, config.strangers_max));
     let service = start.start(config.index);
     let connections = Rc::new(RefCell::new(tokio::task::JoinSet::new()));

@@ -55,6 +55,7 @@ mod old_secrets;
 mod probe;
 pub(crate) mod quorum;
 mod systemd;
+mod trimming;
 
 use data_plane::DataPlane;
 use desk::Desk;

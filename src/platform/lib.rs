@@ -16,6 +16,7 @@
 
 pub mod collect;
 pub mod file;
+pub mod heap;
 pub mod memory;
 pub mod process;
 pub mod socket;

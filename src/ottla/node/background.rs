@@ -72,7 +72,7 @@ async fn keep_logs_intact(broker: Arc<Broker>) {
     );
 }
 
-/// Looks for problems, and starts the jobs that most nodes never need.
+/// Looks for problems, returns free memory, and starts the jobs that most nodes never need.
 async fn supervise(broker: Arc<Broker>, (mut mirrors, mut tiering): (Mirrors, tiering::Service)) {
     let runner = || Runner::new(broker.problem_list());
     let run_mirrors = async {
@@ -91,6 +91,7 @@ async fn supervise(broker: Arc<Broker>, (mut mirrors, mut tiering): (Mirrors, ti
         broker.clone().watch_problems(),
         broker.clone().attend_share_groups(),
         broker.attend_registry(crate::mirror::selects),
+        super::trimming::run(),
         run_mirrors,
         run_tiering
     );

@@ -1,0 +1,67 @@
+//! Returns the memory that a burst has left in the allocator to the system.
+
+mod rule;
+
+use std::time::Duration;
+
+use ottla_platform::heap;
+use ottla_platform::process::cpu_time;
+
+use self::rule::{Heap, Trimming};
+use crate::clock;
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_mins(2);
+/// Measuring and trimming lock the allocator, so the next pause is this many times as long as they took.
+const PAUSE_FACTOR: u32 = 1000;
+/// A node is busy if it uses more than this part of one processor.
+const BUSY_PART: u32 = 4;
+
+/// Runs until the node stops.
+pub(super) async fn run() {
+    let mut trimming = Trimming::default();
+    let mut pause = LOOK_EVERY;
+    loop {
+        let cpu_before = cpu_time();
+        tokio::time::sleep(pause).await;
+        let cpu = cpu_time().zip(cpu_before);
+        let is_busy =
+            cpu.is_some_and(|(now, before)| now.saturating_sub(before) > pause / BUSY_PART);
+        let began = clock::uptime();
+        look(&mut trimming, is_busy);
+        let spent = clock::uptime().saturating_sub(began);
+        pause = (spent * PAUSE_FACTOR).clamp(LOOK_EVERY, PAUSE_MAX);
+    }
+}
+
+fn look(trimming: &mut Trimming, is_busy: bool) {
+    let Some(resident) = heap::resident_bytes() else {
+        return;
+    };
+    if !trimming.measures(resident, is_busy) {
+        return;
+    }
+    let Some(allocated) = heap::allocated_bytes() else {
+        return;
+    };
+    if trimming.trims(
+        Heap {
+            resident,
+            allocated,
+        },
+        is_busy,
+    ) {
+        heap::trim();
+        if let Some(left) = heap::resident_bytes() {
+            tracing::debug!(
+                before = resident,
+                after = left,
+                "returned free memory to the system"
+            );
+            trimming.trimmed(Heap {
+                resident: left,
+                allocated,
+            });
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Decides when the allocator has enough free memory to be worth a trim. Pure.
+//!
+//! A busy node soon uses its free memory again, so it is measured seldom, and trimmed only if two measurements in a row agree.
+
+const SURPLUS_MIN: u64 = 8 << 20;
+/// A smaller part of the resident memory is not worth a trim.
+const SURPLUS_PART: u64 = 8;
+/// A busy node is measured once in this many looks.
+const BUSY_LOOKS: u32 = 12;
+
+/// In bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Heap {
+    pub(super) resident: u64,
+    pub(super) allocated: u64,
+}
+
+impl Heap {
+    /// Negative if much is allocated and has never been touched.
+    fn unused(self) -> i128 {
+        i128::from(self.resident) - i128::from(self.allocated)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Trimming {
+    /// The least unused memory since the last trim. Stacks and partly used pages cannot be returned.
+    floor: i128,
+    skipped_looks: u32,
+    had_surplus: bool,
+}
+
+impl Trimming {
+    /// Whether to ask the allocator how much is allocated.
+    pub(super) fn measures(&mut self, resident: u64, is_busy: bool) -> bool {
+        self.skipped_looks = self.skipped_looks.saturating_add(1);
+        let is_due = !is_busy || self.skipped_looks >= BUSY_LOOKS;
+        if !is_due || resident < SURPLUS_MIN {
+            return false;
+        }
+        self.skipped_looks = 0;
+        true
+    }
+
+    pub(super) fn trims(&mut self, heap: Heap, is_busy: bool) -> bool {
+        self.floor = self.floor.min(heap.unused());
+        let worthwhile = SURPLUS_MIN.max(heap.resident / SURPLUS_PART);
+        let has_surplus = heap.unused() - self.floor >= i128::from(worthwhile);
+        let had_surplus = std::mem::replace(&mut self.had_surplus, has_surplus);
+        has_surplus && (had_surplus || !is_busy)
+    }
+
+    pub(super) fn trimmed(&mut self, heap: Heap) {
+        self.floor = heap.unused();
+        self.had_surplus = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mib(resident: u64, allocated: u64) -> Heap {
+        Heap {
+            resident: resident << 20,
+            allocated: allocated << 20,
+        }
+    }
+
+    #[test]
+    fn a_burst_is_trimmed_once_after_it_has_ended() {
+        let mut trimming = Trimming::default();
+        assert!(!trimming.trims(mib(400, 390), false), "it is in use");
+        assert!(trimming.trims(mib(400, 40), false));
+        trimming.trimmed(mib(70, 40));
+        assert!(!trimming.trims(mib(70, 40), false), "nothing more returns");
+        assert!(trimming.trims(mib(70, 20), false));
+    }
+
+    #[test]
+    fn a_busy_node_is_measured_seldom_and_trimmed_for_a_lasting_surplus() {
+        let mut trimming = Trimming::default();
+        let measured = (0..2 * BUSY_LOOKS).filter(|_| trimming.measures(400 << 20, true));
+        assert_eq!(measured.count(), 2);
+        let heaps = [mib(400, 40), mib(400, 390), mib(400, 40), mib(400, 40)];
+        let trims = heaps.map(|heap| trimming.trims(heap, true));
+        assert_eq!(trims, [false, false, false, true]);
+    }
+}
