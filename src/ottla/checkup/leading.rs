@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
+use ottla_raft::Term;
 use ottla_raft::members::Order;
 use ottla_storage::time::MonoMillis;
 use tokio::task::JoinHandle;
@@ -26,9 +27,10 @@ const PAUSE_PER_NODE: Duration = Duration::from_millis(10);
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 const NAMED_LINKS_MAX: usize = 4;
 
-/// What a node remembers while it leads.
+/// What a node remembers while it leads in one term.
 #[derive(Default)]
 struct Reign {
+    term: Option<Term>,
     charts: BTreeMap<(BrokerId, Option<BrokerEpoch>), Chart>,
     successor: Lasting<BrokerId>,
     broken_links: [Lasting<()>; 2],
@@ -48,6 +50,13 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
             continue;
         };
         let (metrics, image) = (checkups.raft.metrics(), checkups.broker.metadata.image());
+        // A node can win the election that it has called for its successor. It must try again before the brokers' sessions end.
+        if reign.term != Some(metrics.term) {
+            reign = Reign {
+                term: Some(metrics.term),
+                ..Reign::default()
+            };
+        }
         let mut by = BTreeMap::from([(checkups.broker.id, own)]);
         by.extend(
             checkups
