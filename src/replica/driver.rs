@@ -1,7 +1,7 @@
 //! The one writer of a partition: runs the core over the queue's events and carries out its effects.
 //!
 //! - The order of a turn is: change the log, publish the view, answer.
-//! - What is asked before the log is open waits here, in order, and no longer than its asker does: then it is dropped.
+//! - What the log cannot take yet waits here, in order, and no longer than its asker does: then it is dropped.
 //! - Nothing here decides: what happens to a request or a log is what the core said.
 
 use std::collections::HashMap;

@@ -27,6 +27,7 @@ use super::view::{Change, Led};
 use super::*;
 
 mod agenda;
+mod backlog;
 mod damage;
 mod directories;
 mod directory_moves;

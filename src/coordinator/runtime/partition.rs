@@ -495,9 +495,9 @@ fn is_damaged(log: &LogView) -> bool {
 
 /// Whether a log that did not take a batch may take it a moment later, with nothing else in between.
 fn may_pass(error: &RequestError) -> bool {
-    use PrepareError::{Backlogged, DiskFull, Truncating};
+    use PrepareError::{DiskFull, Truncating};
     match error {
-        RequestError::Prepare(error) => matches!(error, Backlogged | DiskFull | Truncating),
+        RequestError::Prepare(error) => matches!(error, DiskFull | Truncating),
         RequestError::Write(failure) => *failure != WriteFailure::Disk,
         RequestError::Refused(_) | RequestError::UsedSequence => false,
     }

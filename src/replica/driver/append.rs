@@ -2,6 +2,7 @@
 //!
 //! - Prepare each, write once, commit; a failed or short write fails the group, and no producer of it hears of
 //!   success.
+//! - A batch that the log cannot take before its disk has caught up waits, and so does everything behind it.
 
 use ottla_storage::batch::{BatchView, TimestampType};
 use ottla_storage::log::{LeaderAppend, PartitionLog, PrepareError, Prepared};
@@ -12,7 +13,7 @@ use ottla_storage::{LeaderEpoch, Offset};
 use ottla_telemetry::traffic::ReplicaTraffic;
 
 use super::super::core::effect::{self, Acks, Refusal, Ticket};
-use super::super::request::{Batch, Done, RequestError, Writer};
+use super::super::request::{Batch, Done, Produce, Request, RequestError, Writer};
 use super::{Driver, Log, Turn};
 
 /// A batch that is to be appended with its neighbours.
@@ -42,6 +43,10 @@ impl Driver {
                 &mut self.turn,
                 &self.traffic,
             );
+            if count == 0 {
+                self.hold_back(now, appends.split_off(start));
+                break;
+            }
             let log_start = log.log_start();
             self.moved(now);
             for append in rest.iter_mut().take(count) {
@@ -57,6 +62,19 @@ impl Driver {
         }
         appends.clear();
         self.turn.appends = appends;
+    }
+
+    /// Turns batches back into requests. The core admits them again later, because this broker may not lead by then.
+    fn hold_back(&mut self, now: MonoMillis, appends: Vec<ToAppend>) {
+        let requests = appends.into_iter().filter_map(|append| {
+            Some(Request::Produce(Produce {
+                by: self.asked.remove(&append.ticket)?.by,
+                batch: append.batch,
+                acks: append.acks,
+                deadline: append.deadline,
+            }))
+        });
+        self.waiting.put_back(now, requests.collect());
     }
 
     fn appended(&mut self, now: MonoMillis, append: &mut ToAppend, log_start: Offset) {
@@ -114,7 +132,7 @@ fn is_repeat(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
 
 /// Prepares as many batches from the front as one group takes, writes and commits them; how many.
 ///
-/// Each that was taken has a result afterwards.
+/// Each that was taken has a result afterwards. None is taken if the first one has to wait for the disk.
 fn append_one_group(
     log: &mut PartitionLog,
     appends: &mut [ToAppend],
@@ -162,6 +180,7 @@ fn append_one_group(
         };
         match log.prepare(&mut group, leader_append) {
             Err(PrepareError::GroupFull) if count > 0 => break,
+            Err(PrepareError::Backlogged) => break,
             result => append.result = Some(result.map_err(RequestError::from)),
         }
         count += 1;

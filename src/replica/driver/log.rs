@@ -266,6 +266,8 @@ impl Driver {
                 }
                 _ => {}
             },
+            // Every turn ends with a look at the requests that wait.
+            LogEvent::CaughtUp => {}
             LogEvent::CleanerWaits => {
                 if let Log::Open(log) = &mut self.log {
                     self.turn.is_changed |= log.serve_cleaner();

@@ -1,4 +1,4 @@
-//! What is asked of a partition whose log is not open yet: in order, bounded, and each until its deadline.
+//! What is asked of a partition whose log is not open yet, or whose disk is behind: in order, bounded, and each until its deadline.
 //!
 //! - Whoever waits is told at the deadline, and what was asked is never carried out after that: a client that tries again
 //!   would have it twice.
@@ -10,7 +10,7 @@ use ottla_storage::time::MonoMillis;
 use super::super::combining::Limits;
 use super::super::core::effect::Refusal;
 use super::super::request::Request;
-use super::Driver;
+use super::{Driver, Log};
 
 /// Requests that wait for the log.
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub(super) struct Waiting {
     next_deadline: Option<MonoMillis>,
     /// A turn is asked for that goes on with them.
     is_resuming: bool,
+    /// The log has refused the first of them, because it may not roll before its disk has caught up.
+    is_held_back: bool,
 }
 
 impl Waiting {
@@ -34,6 +36,16 @@ impl Waiting {
     pub(super) fn add(&mut self, now: MonoMillis, request: Request) {
         self.expire(now);
         self.push(now, request);
+    }
+
+    /// Lets requests wait for the disk, in front of those that came later.
+    pub(super) fn put_back(&mut self, now: MonoMillis, earlier: Vec<Request>) {
+        self.is_held_back = true;
+        let later = std::mem::take(&mut self.requests);
+        self.bytes = 0;
+        for request in earlier.into_iter().chain(later) {
+            self.push(now, request);
+        }
     }
 
     fn push(&mut self, now: MonoMillis, request: Request) {
@@ -61,11 +73,16 @@ impl Waiting {
     }
 
     /// Takes out what has waited longest, as much as one turn takes.
+    ///
+    /// Only batches follow a batch, because it may be put back, and another request would then overtake it.
     fn take_turn(&mut self) -> Vec<Request> {
         let mut turn = Vec::new();
         let mut bytes = 0;
+        let is_batch = |request: &Request| matches!(request, Request::Produce(_));
         while bytes < self.limits.turn_bytes
-            && let Some(request) = self.requests.pop_front()
+            && let Some(request) = self
+                .requests
+                .pop_front_if(|next| is_batch(next) || !turn.last().is_some_and(is_batch))
         {
             // One without bytes still counts, so that a turn ends.
             bytes += request.size().max(1);
@@ -82,10 +99,18 @@ impl Driver {
         self.log.is_awaited() || !self.waiting.requests.is_empty()
     }
 
-    /// Once the log is open, has the waiting requests carried out in a later turn: the thread that opened the log has other
+    /// Whether the requests that wait cannot be carried out yet. A broker that no longer leads refuses them at once.
+    fn is_blocked(&self) -> bool {
+        match &self.log {
+            Log::Open(log) => self.waiting.is_held_back && self.leads() && log.is_backlogged(),
+            log => log.is_awaited(),
+        }
+    }
+
+    /// Once the log is ready, has the waiting requests carried out in a later turn: the thread that opened the log has other
     /// partitions to see to.
     pub(super) fn resume_later(&mut self) {
-        let is_due = !self.log.is_awaited() && !self.waiting.requests.is_empty();
+        let is_due = !self.waiting.requests.is_empty() && !self.is_blocked();
         if is_due
             && !self.waiting.is_resuming
             && let Some(replica) = self.replica.upgrade()
@@ -100,13 +125,11 @@ impl Driver {
         if self.waiting.requests.iter().any(Request::is_write) {
             self.make_if_led(now);
         }
-        if self.log.is_awaited() {
+        if self.is_blocked() {
             return;
         }
+        self.waiting.is_held_back = false;
         for request in self.waiting.take_turn() {
-            if !matches!(request, Request::Produce(_)) {
-                self.append_group(now);
-            }
             self.ask(now, request);
         }
     }

@@ -64,6 +64,8 @@ pub enum LogEvent {
     /// must be [salvaged](crate::log_dir::Repair::Salvage). An index only has to be
     /// [rebuilt](crate::log::PartitionLog::rebuild_indexes).
     Damaged,
+    /// The log is no longer [backlogged](crate::log::PartitionLog::is_backlogged), so it may roll again.
+    CaughtUp,
 }
 
 /// What can happen to a directory.

@@ -72,7 +72,7 @@ pub enum PrepareError {
     /// The disk is full: appends are possible again after `DirectoryEvent::SpaceBack`.
     #[error("no space left on the disk")]
     DiskFull,
-    /// The disk is so far behind with file work that the log may not roll; try again later.
+    /// The disk is so far behind with file work that the log may not roll. The batch is unchanged: try again after `LogEvent::CaughtUp`.
     #[error("the data directory has too many pending disk operations")]
     Backlogged,
     /// The directory is offline for good.
@@ -258,6 +258,9 @@ impl PartitionLog {
             .ok_or(PrepareError::OffsetsExhausted)?;
         if group.entries.is_empty() && self.is_roll_due(incoming, 0, now) {
             if self.is_backlogged() {
+                // Validation has set the timestamps, and would refuse the batch if it saw them as the client's.
+                let kind = claimed.attributes().timestamp_type();
+                BatchMut::parse(batch)?.set_timestamps(kind, claimed.max_timestamp());
                 return Err(PrepareError::Backlogged);
             }
             self.roll(now);

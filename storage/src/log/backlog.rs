@@ -1,13 +1,15 @@
 //! Back-pressure from a log's outstanding file jobs: sealing segments, deleting them, truncations.
 //!
 //! The kernel lets a writer use all of a disk. Each sync of the I/O thread then takes a second, deletions fall behind, and the disk
-//! fills up whatever retention says. So writers are slowed down first, more with each job, and refused only if that does not help.
+//! fills up whatever retention says. So writers are slowed down first, more with each job. If that does not help, a batch that would
+//! begin a segment has to wait for [`LogEvent::CaughtUp`].
 //! The same holds for writers that need another descriptor while the directory's open files wait for their flush.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::PartitionLog;
+use super::{LogShared, PartitionLog};
+use crate::directory::events::LogEvent;
 use crate::segment::Segment;
 use crate::segment::open_files::OpenFiles;
 use crate::view::LogView;
@@ -22,9 +24,21 @@ const PAUSE_NANOS: u64 = 1;
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl PartitionLog {
-    /// Whether so much file work is outstanding that more would only pile up.
-    pub(super) fn is_backlogged(&self) -> bool {
+    /// Whether so much file work is outstanding that more would only pile up. [`LogEvent::CaughtUp`] announces the end of that.
+    pub fn is_backlogged(&self) -> bool {
         self.shared.jobs() >= JOBS_MAX
+    }
+}
+
+impl LogShared {
+    /// Counts a job as done. On the I/O thread only.
+    pub(super) fn finish_job(&self) {
+        let before = self.home.jobs.fetch_sub(1, Ordering::AcqRel);
+        if before == JOBS_MAX {
+            self.directory
+                .events
+                .partition(self.key, LogEvent::CaughtUp);
+        }
     }
 }
 

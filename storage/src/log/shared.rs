@@ -540,7 +540,7 @@ impl LogShared {
         let shared = Arc::clone(self);
         self.directory.queue.post(Box::new(move |directory| {
             job(directory, &shared);
-            shared.home.jobs.fetch_sub(1, Ordering::AcqRel);
+            shared.finish_job();
         }));
     }
 
@@ -555,7 +555,7 @@ impl LogShared {
         self.directory.after(RETRY_AFTER, move |directory| {
             shared.retries.fetch_sub(1, Ordering::AcqRel);
             job(directory, &shared);
-            shared.home.jobs.fetch_sub(1, Ordering::AcqRel);
+            shared.finish_job();
         });
     }
 

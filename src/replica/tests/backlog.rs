@@ -1,0 +1,51 @@
+//! Batches that arrive faster than the disk finishes their segments.
+
+use super::*;
+
+/// More rolls than a log lets pile up.
+const BATCH_COUNT: usize = 100;
+
+/// The clock passes `segment.ms` before each batch, and the I/O thread does nothing meanwhile.
+fn produce_rolling(world: &World, wait: Duration) -> Vec<usize> {
+    let produce = |_| {
+        world.clock.wall.fetch_add(2000, Ordering::Relaxed);
+        world.produce(Acks::Leader, wait)
+    };
+    (0..BATCH_COUNT).map(produce).collect()
+}
+
+fn world() -> World {
+    World::opened(&[
+        ("log.roll.ms", "1000"),
+        ("log.message.timestamp.type", "LogAppendTime"),
+    ])
+}
+
+/// From the 65th roll on, producers got `KAFKA_STORAGE_ERROR` although the disk was healthy.
+#[test]
+fn batches_wait_in_order_until_the_disk_has_caught_up() {
+    let world = world();
+    let batches = produce_rolling(&world, LONG);
+    let delete = world.delete_before(None);
+    let last = world.produce(Acks::Leader, LONG);
+    assert_eq!(world.heard(batches[BATCH_COUNT - 1]), None);
+    world.run_io();
+    for (offset, part) in batches.into_iter().enumerate() {
+        assert_eq!(world.heard(part), said(&format!("at {offset} from 0")));
+    }
+    assert_eq!(world.heard(delete), said("at 0 from 100"));
+    assert_eq!(world.heard(last), said("at 100 from 100"));
+}
+
+#[test]
+fn a_batch_that_timed_out_waiting_for_the_disk_is_never_appended() {
+    let world = world();
+    let batches = produce_rolling(&world, LONG);
+    let end = world.led().log.log_end();
+    world.clock.skip(LONG * 2);
+    world.replica().tick();
+    let timed_out = RequestError::from(Refusal::TimedOut).to_string();
+    assert_eq!(world.heard(batches[BATCH_COUNT - 1]), Some(timed_out));
+    world.run_io();
+    assert_eq!(world.led().log.log_end(), end);
+}
