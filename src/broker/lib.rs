@@ -16,6 +16,7 @@ mod audit;
 pub mod authorize;
 pub mod backlog;
 pub mod client_metrics;
+mod cold_reads;
 pub mod compaction_floor;
 pub mod contact;
 pub mod context;
@@ -74,6 +75,7 @@ use activity::Activity;
 use admin::Admin;
 use aside::Aside;
 use client_metrics::ClientMetrics;
+use cold_reads::ColdReads;
 use contact::Contact;
 use fetch_session::{Room, SessionCache};
 use metrics::Metrics;
@@ -154,6 +156,7 @@ pub struct Broker {
     shares: share::Shares,
     schemas: registry::Schemas,
     workers: Workers,
+    cold_reads: ColdReads,
     aside: Aside,
     backlog_lookups: Arc<Semaphore>,
     recently_live: RecentlyLive,
@@ -227,6 +230,7 @@ impl Broker {
             last_fetches: Room::default(),
             shares: share::Shares::default(),
             workers: Workers::default(),
+            cold_reads: ColdReads::default(),
             aside: Aside::default(),
             backlog_lookups: Arc::new(Semaphore::new(backlog::LOOKUPS_MAX)),
             recently_live: RecentlyLive::default(),

@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, MutexGuard};
 use std::thread;
+use std::time::Duration;
 
 use ottla_platform::sync::{Condvar, Mutex};
 use tokio::sync::oneshot;
@@ -23,9 +24,12 @@ const LONG_COUNT: usize = 4;
 /// How much the threads for long work leave to others (nice(2)).
 const LONG_NICENESS: i32 = 5;
 
+/// A thread that has had no job for so long exits, which frees its stack and its descriptors.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The threads of a broker. They start when there is work, and end with this.
+/// The threads of a broker. They start when there is work, and exit when there has been none for a while.
 #[derive(Debug)]
 pub(super) struct Workers {
     short: Line,
@@ -67,7 +71,7 @@ impl Workers {
 
 /// Jobs in the order of their arrival, and the threads that do them.
 #[derive(Debug)]
-struct Line {
+pub(crate) struct Line {
     name: &'static str,
     thread_count_max: usize,
     niceness: i32,
@@ -98,7 +102,7 @@ impl std::fmt::Debug for State {
 }
 
 impl Line {
-    fn new(name: &'static str, thread_count_max: usize, niceness: i32) -> Self {
+    pub(crate) fn new(name: &'static str, thread_count_max: usize, niceness: i32) -> Self {
         let shared = Arc::default();
         Self {
             name,
@@ -108,7 +112,7 @@ impl Line {
         }
     }
 
-    fn push(&self, job: Job) {
+    pub(crate) fn push(&self, job: Job) {
         let mut state = self.shared.state();
         state.jobs.push_back(job);
         if state.jobs.len() > state.idle_count && state.thread_count < self.thread_count_max {
@@ -166,8 +170,13 @@ impl Shared {
                 return;
             } else {
                 state.idle_count += 1;
-                state = self.pushed.wait(state);
+                let is_idle = |state: &mut State| state.jobs.is_empty() && !state.is_closed;
+                state = self.pushed.wait_timeout_while(state, IDLE_MAX, is_idle);
                 state.idle_count -= 1;
+                if state.jobs.is_empty() {
+                    state.thread_count -= 1;
+                    return;
+                }
             }
         }
     }

@@ -37,6 +37,7 @@ pub use ids::{DirectoryId, LeaderEpoch, LogId, Offset, ProducerEpoch, ProducerId
 pub use directory::DirectoryFailure;
 pub use directory::events::{Clock, DirectoryEvent, LogEvent, LogEvents};
 pub use directory::queue::QueueFull;
+pub use directory::watched_fs::watch_reads_of_this_thread;
 pub use recovery::OpenError;
 pub use segment::scan::ScanError;
 pub use view::{

@@ -61,6 +61,7 @@ struct Faults {
     /// Calls that may still open something.
     opens_left: Option<u64>,
     before_write: Option<Hook>,
+    before_read: Option<Hook>,
     before_sync: Option<Hook>,
     are_syncs_held: bool,
     are_writes_refused: bool,
@@ -182,6 +183,11 @@ impl SimDisk {
     /// Syncs block the calling thread until [`SimDisk::release_syncs`], a kill or a crash.
     pub fn hold_syncs(&self) {
         self.lock().faults.are_syncs_held = true;
+    }
+
+    /// Runs `hook` inside the next read.
+    pub fn during_next_read(&self, hook: impl FnOnce() + Send + 'static) {
+        self.lock().faults.before_read = Some(Hook(Box::new(hook)));
     }
 
     /// Runs `hook` inside the next write, before any byte is written.
@@ -469,6 +475,7 @@ impl SimFile {
 
     /// Reads up to `buf.len()` bytes and says how many there were.
     pub fn read_some_at(&self, position: u64, buf: &mut [u8]) -> io::Result<usize> {
+        self.run_hook(|faults| faults.before_read.take())?;
         if self.fs.state()?.faults.are_reads_failing {
             return Err(Errno::IO.into());
         }

@@ -20,16 +20,15 @@
 //!   them, so none starves.
 
 mod answer;
-pub(crate) mod cold;
 mod park;
 pub mod read;
+mod steps;
 mod targets;
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage, TopicId};
-use ottla_storage::FileRange;
 use ottla_telemetry::clock;
 use ottla_wire::Uuid;
 use ottla_wire::messages::fetch::{FetchRequest, FetchResponse};
@@ -45,6 +44,7 @@ use crate::partitions;
 use crate::reply::Reply;
 use answer::{answer, refuse};
 use read::Reading;
+use steps::Progress;
 use targets::Target;
 
 pub use targets::standing;
@@ -183,25 +183,13 @@ fn serve(cx: Context, admitted: Admitted) -> Reply {
 
 /// Reads at once, or when the records have come from the disk.
 fn take_turn(cx: Context, mut admitted: Admitted) -> Reply {
-    if !cold::is_expected(&cx) {
-        let reading = read::locate(&admitted);
-        let is_from_disk = cold::distrust_if_from_disk(&reading);
-        if !(is_from_disk && reading.ranges().any(FileRange::has_more)) {
-            let reading = if reading.is_checked() && !is_from_disk {
-                reading
-            } else {
-                read::read(&admitted)
-            };
-            return answer_or_park(cx, admitted, reading);
-        }
-        cold::expect_more(&cx);
+    let mut reading = Reading::new(&admitted);
+    let progress = steps::on_core(&cx, &admitted, &mut reading);
+    if progress == Progress::Done {
+        return answer_or_park(cx, admitted, reading);
     }
     Reply::waiting(async move {
-        cold::load(&cx, admitted.clone()).await;
-        if admitted.is_overtaken() {
-            admitted.find_targets(&cx);
-        }
-        let reading = read::read(&admitted);
+        let reading = steps::finish(&cx, &mut admitted, reading, progress).await;
         answer_or_park(cx, admitted, reading)
     })
 }

@@ -26,7 +26,7 @@ const CONSUMER: i32 = -1;
 const DEBUGGER: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
-/// Partitions that are looked up at once, because each may wait for the object store.
+/// Partitions that are looked up at once, because each may wait for the disk or the object store.
 const LOOKUPS_MAX: usize = 16;
 /// From here on clients know `OFFSET_NOT_AVAILABLE`.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;

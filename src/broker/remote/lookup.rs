@@ -95,9 +95,10 @@ impl Broker {
             };
             (!matches!(found, Err(ReadError::Longer))).then_some(found)
         };
-        let found = match search(CORE_WORK) {
+        let first = search.clone();
+        let found = match self.cold_reads.run(move || first(CORE_WORK)).await {
             Some(found) => found,
-            // A batch takes too long to decompress on a data core.
+            // Only a few threads decompress large batches, which limits their memory.
             None => self.workers.finish(search).await,
         };
         found.map_err(|error| {

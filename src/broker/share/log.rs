@@ -15,8 +15,8 @@ use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimi
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
+use crate::cold_reads::{self, DiskReads};
 use crate::context::Context;
-use crate::handler::fetch::cold;
 use crate::reply::FileSlice;
 use crate::{Broker, ToErrorCode as _};
 
@@ -37,6 +37,20 @@ pub(super) struct Wanted {
     pub(super) records: i64,
     pub(super) bytes: u64,
     pub(super) skips_aborted: bool,
+}
+
+impl Wanted {
+    fn start(&self) -> Offset {
+        Offset::from_wire(self.from).unwrap_or_default()
+    }
+
+    fn limits(&self) -> ReadLimits {
+        ReadLimits {
+            bytes_max: self.bytes.min(BYTES_MAX),
+            upper_bound: self.end,
+            is_one_batch_due: true,
+        }
+    }
 }
 
 /// Neighbouring batches of a log.
@@ -172,7 +186,7 @@ pub(super) async fn read(
     led: &Led,
     wanted: Wanted,
 ) -> Result<Option<Found>, ErrorCode> {
-    let from = Offset::from_wire(wanted.from).unwrap_or_default();
+    let from = wanted.start();
     let is_remote = from < led.log.log_start();
     let log = if is_remote {
         cx.broker.remote.view_at(replica.key(), from)
@@ -180,39 +194,51 @@ pub(super) async fn read(
         Some(led.log.clone())
     };
     let Some(log) = log else { return Ok(None) };
-    if cold::is_expected(cx) {
-        let log = log.clone();
-        cold::on_thread(
-            cx,
-            Box::new(move || {
-                find(&log, wanted).is_ok_and(|(found, is_from_disk)| {
-                    is_from_disk
-                        || (found.bytes().is_ok()
-                            && cold::distrust_range_if_from_disk(&found.range))
-                })
-            }),
-        )
-        .await;
-    }
-    let (mut found, is_from_disk) = find(&log, wanted).map_err(|error| error.code())?;
-    if is_from_disk && found.has_more {
-        cold::expect_more(cx);
-    }
+    let found = match find_on_core(cx, &log, wanted).transpose() {
+        Some(found) => found,
+        None => cx.broker.cold_reads.run(move || load(&log, wanted)).await,
+    };
+    let mut found = found.map_err(|error| error.code())?;
     found.has_more |= is_remote;
     Ok((!found.batches.is_empty()).then_some(found))
 }
 
-/// Also returns whether the read needed the disk.
-fn find(log: &LogView, wanted: Wanted) -> Result<(Found, bool), ReadError> {
-    let from = Offset::from_wire(wanted.from).unwrap_or_default();
-    let limits = ReadLimits {
-        bytes_max: wanted.bytes.min(BYTES_MAX),
-        upper_bound: wanted.end,
-        is_one_batch_due: true,
+/// Returns `None` if the batches may need the disk.
+fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Found>, ReadError> {
+    if cold_reads::is_expected(cx) {
+        return Ok(None);
+    }
+    let Some(range) = cold_reads::read_if_warm(log, wanted.start(), wanted.limits())? else {
+        return Ok(None);
     };
-    let range = log.locate(from, limits)?;
+    let found = walk(log, wanted, range)?;
+    if cold_reads::has_core_read_from_disk() {
+        found.range.distrust();
+        cold_reads::expect_more(cx);
+        return Ok(None);
+    }
+    Ok(Some(found))
+}
+
+/// Verifies and caches only the batches that the fetch takes.
+fn load(log: &LogView, wanted: Wanted) -> Result<Found, ReadError> {
+    let before = DiskReads::now();
+    let found = walk(log, wanted, log.locate(wanted.start(), wanted.limits())?)?;
+    if before.have_grown() {
+        found.range.distrust();
+    }
+    let taken = ReadLimits {
+        bytes_max: found.size(),
+        ..wanted.limits()
+    };
+    cold_reads::load(log, wanted.start(), taken)?;
+    Ok(found)
+}
+
+/// Reads batch headers of `range` until a limit is reached.
+fn walk(log: &LogView, wanted: Wanted, range: FileRange) -> Result<Found, ReadError> {
     let mut aborted = if wanted.skips_aborted {
-        log.aborted_in(from, &range)?
+        log.aborted_in(wanted.start(), &range)?
     } else {
         Vec::new()
     };
@@ -246,25 +272,12 @@ fn find(log: &LogView, wanted: Wanted) -> Result<(Found, bool), ReadError> {
         });
         count < wanted.records && batches.len() < BATCHES_MAX && sparse_bytes < SPARSE_BYTES_MAX
     })?;
-    let is_from_disk = cold::distrust_range_if_from_disk(&range);
-    if is_from_disk || !range.is_checked() {
-        log.read(
-            from,
-            ReadLimits {
-                bytes_max: size,
-                ..limits
-            },
-        )?;
-    }
     let has_more = range.has_more() || size < range.len() || count >= wanted.records;
-    Ok((
-        Found {
-            batches,
-            has_more,
-            bounds,
-            sparse,
-            range,
-        },
-        is_from_disk,
-    ))
+    Ok(Found {
+        batches,
+        has_more,
+        bounds,
+        sparse,
+        range,
+    })
 }

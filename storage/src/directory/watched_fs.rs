@@ -1,10 +1,11 @@
 //! A file system whose slow calls are known to be under way, and whose failures take the directory offline.
 //!
 //! - Everything that may wait for a disk is watched. Reads and page-cache writes are not: the cores make them inline,
-//!   and a core that hangs in one stops publishing its own tick.
-//! - A sync begins to age once a slow disk would have written its bytes.
+//!   and a core that hangs in one stops publishing its own tick. Threads that read in a core's place have their reads watched.
+//! - A sync begins to age once a slow disk would have written its bytes, and a read once it would have served the reads ahead of it.
 //! - A failing disk is noticed here also when a client's read meets it: else clients would be sent back to it for ever.
 
+use std::cell::Cell;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
@@ -18,10 +19,21 @@ use super::watch::Watch;
 use crate::fs::{DirEntry, File, FileStat, Fs, OpenMode, Space};
 use crate::time::WallMillis;
 
-/// What a disk that works is expected to write at least: 32 MB/s.
+/// What a disk that works is expected to write or read at least: 32 MB/s.
 const BYTES_PER_MILLISECOND: u64 = 32_000;
 /// The kernel may have written most of the bytes long ago, and a disk that hangs must still be noticed.
 const ALLOWANCE_MAX: Duration = Duration::from_secs(10);
+/// A read may have to wait for those of all other watched threads: 64 reads of a megabyte each.
+const BYTES_AHEAD_OF_READ: u64 = 64_000_000;
+
+thread_local! {
+    static ARE_READS_WATCHED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// From now on, a read of the calling thread that does not return counts as a sign that its directory hangs.
+pub fn watch_reads_of_this_thread() {
+    ARE_READS_WATCHED.set(true);
+}
 
 #[derive(Debug)]
 pub(crate) struct WatchedFs {
@@ -38,11 +50,11 @@ struct Watcher {
 
 impl Watcher {
     fn during<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        self.while_writing(0, call)
+        self.while_moving(0, call)
     }
 
-    /// Watches a call that has so many bytes to bring to the disk.
-    fn while_writing<T>(&self, bytes: u64, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    /// Watches a call that has to wait until the disk has moved so many bytes.
+    fn while_moving<T>(&self, bytes: u64, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND).min(ALLOWANCE_MAX);
         let due = self.clock.mono().saturating_add(allowance);
         self.judged(self.watch.during(due, call))
@@ -86,6 +98,10 @@ impl WatchedFs {
 
 impl File for WatchedFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        if ARE_READS_WATCHED.get() {
+            let read = || self.inner.read_at(buf, position);
+            return self.watcher.while_moving(BYTES_AHEAD_OF_READ, read);
+        }
         self.watcher.judged(self.inner.read_at(buf, position))
     }
 
@@ -97,14 +113,13 @@ impl File for WatchedFile {
 
     fn sync(&self) -> io::Result<()> {
         let bytes = self.unsynced.swap(0, Ordering::Relaxed);
-        self.watcher.while_writing(bytes, || self.inner.sync())
+        self.watcher.while_moving(bytes, || self.inner.sync())
     }
 
     fn start_sync(&self) -> io::Result<()> {
         // The call waits while the disk's queue is full.
         let bytes = self.unsynced.load(Ordering::Relaxed);
-        self.watcher
-            .while_writing(bytes, || self.inner.start_sync())
+        self.watcher.while_moving(bytes, || self.inner.start_sync())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

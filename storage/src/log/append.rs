@@ -372,7 +372,9 @@ impl PartitionLog {
         let base = segment.base();
         let position = self.active.size;
         if let Some(now) = segment.home().now() {
-            self.active.written.note(&segment.trust, position, now);
+            self.active
+                .written
+                .note(&segment.trust, position, self.bounds.log_end, now);
         }
         let result = self.open_for_write(&segment).and_then(|file| {
             let written = write_slices_at(&*file, slices, position);

@@ -40,7 +40,14 @@ pub(crate) struct Verified {
 
 /// The positions from which on the active segment was written lately. The newer one replaces the older one every half period.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Written([Option<(u64, Stamp)>; 2]);
+pub(crate) struct Written([Option<Mark>; 2]);
+
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    position: u64,
+    offset: Offset,
+    stamp: Stamp,
+}
 
 impl Trust {
     pub(crate) fn revoke(&self) {
@@ -72,17 +79,28 @@ impl Trust {
 }
 
 impl Written {
-    /// Notes a write at `position`.
-    pub(crate) fn note(&mut self, trust: &Trust, position: u64, now: MonoMillis) {
+    /// Notes a write at `position`, where the log ends at `offset`.
+    pub(crate) fn note(&mut self, trust: &Trust, position: u64, offset: Offset, now: MonoMillis) {
         let [_, newer] = self.0;
-        if !newer.is_some_and(|(_, stamp)| trust.holds(stamp, now, LATELY / 2)) {
-            self.0 = [newer, Some((position, trust.stamp(now)))];
+        if !newer.is_some_and(|mark| trust.holds(mark.stamp, now, LATELY / 2)) {
+            let mark = Mark {
+                position,
+                offset,
+                stamp: trust.stamp(now),
+            };
+            self.0 = [newer, Some(mark)];
         }
     }
 
     /// Whether everything from `position` on was written lately.
     pub(crate) fn covers(&self, trust: &Trust, position: u64, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
-        marks.any(|(from, stamp)| *from <= position && trust.holds(*stamp, now, LATELY))
+        marks.any(|mark| mark.position <= position && trust.holds(mark.stamp, now, LATELY))
+    }
+
+    /// Whether everything from `offset` on was written lately.
+    pub(crate) fn covers_offset(&self, trust: &Trust, offset: Offset, now: MonoMillis) -> bool {
+        let mut marks = self.0.iter().flatten();
+        marks.any(|mark| mark.offset <= offset && trust.holds(mark.stamp, now, LATELY))
     }
 }

@@ -18,6 +18,20 @@ pub(super) struct Start {
 }
 
 impl LogView {
+    /// Whether this process has lately written all records from `offset` on, so that they are very likely in the page cache.
+    /// The answer needs no file.
+    pub fn is_lately_written(&self, offset: Offset) -> bool {
+        let Some(segment) = self.active_segment().filter(|it| it.base() <= offset) else {
+            return false;
+        };
+        let now = segment.home().now();
+        now.is_some_and(|now| {
+            self.active
+                .written
+                .covers_offset(&segment.trust, offset, now)
+        })
+    }
+
     /// Whether `range`, which was found for `offset`, is known to be right. With `verifies` it is read if necessary.
     pub(super) fn check(
         &self,

@@ -64,6 +64,27 @@ fn a_sync_ages_only_after_the_time_that_its_bytes_take() {
     }
 }
 
+/// A read that only waited behind those of other readers counted as a disk that hangs.
+#[test]
+fn a_watched_read_ages_only_after_the_time_that_other_reads_take() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = open(&disk, &Arc::default());
+    append_many(&mut log, 1);
+    let age_after = |seconds| {
+        let watchman = Arc::clone(&bench);
+        let (tell, age) = sync_channel(1);
+        disk.during_next_read(move || {
+            watchman.clock.advance(Duration::from_secs(seconds));
+            tell.send(watchman.dir.oldest_call_age()).unwrap();
+        });
+        contents(&log);
+        age.try_recv().unwrap().as_secs()
+    };
+    assert_eq!(age_after(5), 0, "a core's reads are not watched");
+    ottla_storage::watch_reads_of_this_thread();
+    assert_eq!([2, 5].map(age_after), [0, 3]);
+}
+
 /// At the disk's limit a flush covers several segments, and each of them has jobs. With one job for each flush they pile up,
 /// until appends are refused or the disk is full.
 #[test]

@@ -8,12 +8,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ottla_replica::OPEN_PAUSE;
+use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
 use super::answer::{answer, refuse};
-use super::read::{self, Reading};
-use super::{Admitted, take_turn};
+use super::read::Reading;
+use super::{Admitted, steps, take_turn};
 use crate::authorize::has_authorizer;
 use crate::context::Context;
 use crate::purgatory::Place;
@@ -48,29 +49,53 @@ pub(super) async fn wait(
     mut place: Place,
 ) -> Reply {
     let start = clock::mono();
-    let deadline = start.saturating_add(admitted.fetch.max_wait);
-    let deadline_to_open = start.saturating_add(admitted.fetch.max_wait.max(OPENING_WAIT_MIN));
-    let (mut first, mut timer) = (Some(first), None);
-    let mut reading = std::future::poll_fn(|task| {
-        let first = first.take().filter(|_| !admitted.is_overtaken());
-        let reading = first.unwrap_or_else(|| look(&cx, &mut admitted));
-        let waits_to_open = reading.waits_to_open(&admitted.fetch);
-        let until = if waits_to_open {
-            deadline_to_open
-        } else {
-            deadline
-        };
-        if reading.is_due(&admitted.fetch) {
-            return Poll::Ready(reading);
+    let mut reading = first;
+    let mut must_look = admitted.is_overtaken();
+    loop {
+        if must_look {
+            reading = look(&cx, &mut admitted).await;
         }
-        let missing = admitted.fetch.min_bytes.saturating_sub(reading.bytes);
-        let missing = if waits_to_open { 1 } else { missing };
+        must_look = !reading.is_due(&admitted.fetch)
+            && sleep(&cx, &admitted, &reading, &mut place, start).await;
+        if !must_look {
+            break;
+        }
+    }
+    drop(place);
+    if has_authorizer(&cx) && cx.broker.metadata.load().version() != admitted.judged_by {
+        admitted.find_targets(&cx);
+        reading = steps::read(&cx, &mut admitted).await;
+    }
+    answer(&cx, &admitted, reading)
+}
+
+/// Sleeps until another look may find more than `reading`. Returns false at once if the wait, which began at `start`, is over.
+async fn sleep(
+    cx: &Context,
+    admitted: &Admitted,
+    reading: &Reading,
+    place: &mut Place,
+    start: MonoMillis,
+) -> bool {
+    let fetch = &admitted.fetch;
+    let mut until = start.saturating_add(fetch.max_wait);
+    let mut missing = fetch.min_bytes.saturating_sub(reading.bytes);
+    if reading.waits_to_open(fetch) {
+        until = until.max(start.saturating_add(OPENING_WAIT_MIN));
+        missing = 1;
+    }
+    let mut timer = None;
+    std::future::poll_fn(|task| {
+        let has_slept = timer.is_some();
+        if has_slept {
+            return Poll::Ready(true);
+        }
         let now = clock::mono();
         let is_over = now >= until || place.closing.as_mut().poll(task).is_ready();
         let session = admitted.visit.open();
         let session = session.filter(|session| !is_over && session.may_wait());
         match session.map(|session| session.partitions.poll_news(missing, task.waker())) {
-            None => return Poll::Ready(reading),
+            None => return Poll::Ready(false),
             Some(Poll::Ready(())) => task.waker().wake_by_ref(),
             Some(Poll::Pending) => {}
         }
@@ -89,24 +114,21 @@ pub(super) async fn wait(
         timer = Some(cx.core.timer(next, task.waker().clone()));
         Poll::Pending
     })
-    .await;
-    drop((timer, place));
-    if has_authorizer(&cx) && cx.broker.metadata.load().version() != admitted.judged_by {
-        admitted.find_targets(&cx);
-        reading = read::read(&admitted);
-    }
-    answer(&cx, &admitted, reading)
+    .await
 }
 
 /// Reads again, also the partitions that have woken meanwhile.
-fn look(cx: &Context, admitted: &mut Admitted) -> Reading {
+async fn look(cx: &Context, admitted: &mut Admitted) -> Reading {
     let unknown = |admitted: &Admitted| admitted.targets.iter().filter(|it| it.is_unknown).count();
     let unknown_before = unknown(admitted);
-    let session = admitted.visit.open();
-    if session.is_some_and(|mut session| session.partitions.gather()) || admitted.is_overtaken() {
+    let has_woken = admitted
+        .visit
+        .open()
+        .is_some_and(|mut session| session.partitions.gather());
+    if has_woken || admitted.is_overtaken() {
         admitted.find_targets(cx);
     }
-    let mut reading = read::read(admitted);
+    let mut reading = steps::read(cx, admitted).await;
     // A partition that is deleted during the wait ends it.
     reading.is_urgent |= unknown(admitted) > unknown_before;
     reading

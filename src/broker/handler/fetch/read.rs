@@ -35,6 +35,8 @@ pub struct PartitionRead {
     is_at_end: bool,
     /// Where the records end, if they belong to a stream.
     sent: Option<Sent>,
+    /// There are records for the reader, but this look has not read them.
+    pub(super) is_put_off: bool,
 }
 
 /// What a partition shows to readers, whether this broker leads it or follows.
@@ -97,18 +99,55 @@ pub(super) struct Reading {
     pub(super) is_opening: bool,
     /// Some partition waits for the object store. The number counts the downloads that had ended before the first miss.
     pub(super) missed_at: Option<u64>,
+    /// Some read has waited for the disk.
+    pub(super) has_needed_disk: bool,
 }
 
 impl Reading {
+    /// A reading that has not looked at any partition yet.
+    pub(super) fn new(admitted: &Admitted) -> Self {
+        Self {
+            partitions: Vec::with_capacity(admitted.targets.len()),
+            bytes: 0,
+            awaited_count: admitted.resting_count,
+            is_urgent: false,
+            is_opening: false,
+            missed_at: None,
+            has_needed_disk: false,
+        }
+    }
+
+    /// The partitions that are still to be read, in their order.
+    pub(super) fn unread<'a>(&self, admitted: &'a Admitted) -> &'a [Target] {
+        admitted
+            .targets
+            .get(self.partitions.len()..)
+            .unwrap_or_default()
+    }
+
+    pub(super) fn is_complete(&self, admitted: &Admitted) -> bool {
+        self.unread(admitted).is_empty()
+    }
+
+    /// Takes in what the next partition has.
+    pub(super) fn add(&mut self, target: &Target, found: PartitionRead) {
+        if !target.is_unknown {
+            self.awaited_count += 1;
+            self.bytes += found.range.as_ref().map_or(0, FileRange::len);
+            // Waiting brings no more of a partition whose answer is as full as it gets.
+            self.is_urgent |=
+                found.is_put_off || found.range.as_ref().is_some_and(FileRange::has_more);
+            self.is_urgent |= found.error_code.is_error() && !is_opening(&found)
+                || found.diverging_epoch != EpochEndOffset::default()
+                || found.nearby.is_some();
+        }
+        self.partitions.push(found);
+    }
+
     pub(super) fn ranges(&self) -> impl Iterator<Item = &FileRange> {
         self.partitions
             .iter()
             .filter_map(|read| read.range.as_ref())
-    }
-
-    /// Whether all records may go to the reader as they are.
-    pub(super) fn is_checked(&self) -> bool {
-        self.ranges().all(FileRange::is_checked)
     }
 
     /// Whether this is what the client wants to hear now.
@@ -175,47 +214,13 @@ impl PartitionRead {
             must_tell_start: false,
             is_at_end: false,
             sent: None,
+            is_put_off: false,
         }
     }
 }
 
-/// How far a look at a log goes: [`LogView::read`] or [`LogView::locate`].
-type Look = fn(&LogView, Offset, ReadLimits) -> Result<FileRange, ReadError>;
-
-/// Reads every partition that is awake as it is now, within the request's bytes.
-pub(super) fn read(admitted: &Admitted) -> Reading {
-    look_at(admitted, LogView::read)
-}
-
-/// Like [`read`], but verifies no records. The result may be sent only if [`Reading::is_checked`] says so.
-pub(super) fn locate(admitted: &Admitted) -> Reading {
-    look_at(admitted, LogView::locate)
-}
-
-fn look_at(admitted: &Admitted, look: Look) -> Reading {
-    let mut reading = Reading {
-        partitions: Vec::with_capacity(admitted.targets.len()),
-        bytes: 0,
-        awaited_count: admitted.resting_count,
-        is_urgent: false,
-        is_opening: false,
-        missed_at: None,
-    };
-    for target in &admitted.targets {
-        let found = read_target(target, admitted, &mut reading, look);
-        if !target.is_unknown {
-            reading.awaited_count += 1;
-            reading.bytes += found.range.as_ref().map_or(0, FileRange::len);
-            // Waiting brings no more of a partition whose answer is as full as it gets.
-            reading.is_urgent |= found.range.as_ref().is_some_and(FileRange::has_more);
-            reading.is_urgent |= found.error_code.is_error() && !is_opening(&found)
-                || found.diverging_epoch != EpochEndOffset::default()
-                || found.nearby.is_some();
-        }
-        reading.partitions.push(found);
-    }
-    reading
-}
+/// Reads a log as [`LogView::read`] does, or puts the read off by returning `None`.
+pub(super) type Look = fn(&LogView, Offset, ReadLimits) -> Result<Option<FileRange>, ReadError>;
 
 /// The answer to a wait that ends before the log is open: retriable, and not a change of leader.
 const OPENING: ErrorCode = ErrorCode::OffsetNotAvailable;
@@ -224,7 +229,7 @@ fn is_opening(read: &PartitionRead) -> bool {
     read.error_code == OPENING
 }
 
-fn read_target(
+pub(super) fn read_target(
     target: &Target,
     admitted: &Admitted,
     reading: &mut Reading,
@@ -285,7 +290,8 @@ fn read_target(
 /// # Errors
 /// The code that the fetch of the partition is answered with.
 pub fn read_led(led: &Led, ask: &PartitionAsk, reader: Reader) -> Result<PartitionRead, ErrorCode> {
-    read_moment(&led.into(), &ask.continued(), reader, LogView::read)
+    let look: Look = |log, offset, limits| log.read(offset, limits).map(Some);
+    read_moment(&led.into(), &ask.continued(), reader, look)
 }
 
 fn read_moment(
@@ -323,6 +329,9 @@ fn read_moment(
     };
     read.is_at_end = offset >= limits.upper_bound;
     let found = look(log, offset, limits).and_then(|range| {
+        let Some(range) = range else {
+            return Ok(None);
+        };
         if reader.is_read_committed && !reader.is_follower {
             read.aborted = log.aborted_in(offset, &range)?;
         }
@@ -332,7 +341,7 @@ fn read_moment(
                 last_epoch: LeaderEpoch::to_wire(log.epoch_at(end.saturating_sub(1))),
             });
         }
-        Ok(range)
+        Ok(Some(range))
     });
     // A follower waits at the leader's hole. The answer tells it that its log agrees so far, so it may lend what it has.
     if reader.is_follower && matches!(found, Err(ReadError::Lost { .. })) {
@@ -349,7 +358,8 @@ fn read_moment(
         }
         code
     })?;
-    read.range = Some(range);
+    read.is_put_off = range.is_none();
+    read.range = range;
     Ok(read)
 }
 

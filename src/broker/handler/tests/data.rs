@@ -1,5 +1,6 @@
 //! The data path over a real log on a simulated disk: frames in, frames out, in every version.
 
+mod cold;
 mod fetch;
 mod groups;
 mod offsets;

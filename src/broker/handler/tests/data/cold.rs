@@ -1,0 +1,88 @@
+//! Records that were not lately written are read by another thread.
+
+use std::pin::pin;
+
+use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_replica::view::View;
+use ottla_wire::messages::fetch::FetchRequest;
+use ottla_wire::messages::produce::ProduceRequest;
+use ottla_wire::records::Records;
+
+use super::fetch::{is_waiting, partition, request};
+use super::*;
+
+async fn write(world: &World, index: i32, batch: &[u8]) {
+    let mut request = produce::request("t", world.topic_id("t"), -1, batch);
+    request.topic_data[0].partition_data[0].index = index;
+    let bytes = world.client().call(&request, 9).await;
+    let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
+    assert_eq!(
+        response.responses[0].partition_responses[0].error_code,
+        ErrorCode::None
+    );
+}
+
+/// Has the same effect as ten seconds without a write.
+fn cool(world: &World, index: i32) {
+    let topic = TopicId::new(world.topic_id("t"));
+    let index = PartitionIndex::from_wire(index).unwrap();
+    let view = world
+        .broker
+        .replicas
+        .find(topic, index)
+        .unwrap()
+        .view_owned();
+    let View::Led(led) = &*view else {
+        panic!("not led");
+    };
+    led.log.distrust();
+}
+
+/// The bytes of records that each partition of an answer has.
+async fn sizes(answer: impl Future<Output = Ended>) -> Vec<usize> {
+    let bytes = answer.await.unwrap().unwrap();
+    let response = decoded::<FetchRequest<'_>>(&bytes, 12);
+    let partitions = response.responses[0].partitions.iter();
+    let records = partitions.map(|it| it.records.as_ref().and_then(Records::as_slice));
+    records.map(|it| it.unwrap().len()).collect()
+}
+
+/// The core verified small partitions itself, and waited for the disk once for each of them.
+#[test]
+fn a_fetch_goes_on_from_its_first_cold_partition_on_another_thread() {
+    with_world(&[], |world| async move {
+        world.create("t", 4).await;
+        let batch = batch_of(1, 100);
+        for index in 0..4 {
+            write(&world, index, &batch).await;
+        }
+        cool(&world, 1);
+        let mut ask = request(&world, (0..4).map(|index| partition(index, 0)).collect());
+        ask.max_bytes = i32::try_from(3 * batch.len()).unwrap();
+        let reply = world.client().start(&ask, 12);
+        assert!(matches!(reply, Reply::Waiting(_)), "{reply:?}");
+        let size = batch.len();
+        assert_eq!(sizes(ended(reply)).await, [size, size, size, 0]);
+
+        let at_end = request(&world, vec![partition(1, 1)]);
+        let reply = world.client().start(&at_end, 12);
+        assert!(matches!(reply, Reply::Ready(_)), "{reply:?}");
+    });
+}
+
+#[test]
+fn a_fetch_with_too_few_cold_records_is_woken_by_new_ones() {
+    with_world(&[], |world| async move {
+        world.create("t", 1).await;
+        let batch = batch_of(1, 100);
+        write(&world, 0, &batch).await;
+        cool(&world, 0);
+        let mut ask = request(&world, vec![partition(0, 0)]);
+        ask.max_wait_ms = i32::MAX;
+        ask.min_bytes = i32::try_from(2 * batch.len()).unwrap();
+        let mut waiting = pin!(ended(world.client().start(&ask, 12)));
+        is_waiting(&mut waiting).await;
+        write(&world, 0, &batch).await;
+        assert_eq!(sizes(waiting).await, [2 * batch.len()]);
+    });
+}
