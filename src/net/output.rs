@@ -6,9 +6,11 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use ottla_wire::writer::Piece;
+use tokio::time::Instant;
 
 use super::stream::Stream;
 use super::{sendfile, tls};
@@ -18,6 +20,8 @@ use crate::reply::{FileSlice, Holding, Response};
 const SLICES_MAX: usize = 32;
 /// What one turn writes.
 const TURN_BYTES: u64 = 1 << 20;
+/// A turn also ends after this time, because the file ranges of a response may have left the page cache since they were found.
+const TURN_TIME: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 enum Item {
@@ -36,7 +40,7 @@ pub(crate) enum Progress {
     Done,
     /// The socket takes no more for now.
     Blocked,
-    /// The turn's bytes are spent.
+    /// The turn's bytes or its time are spent.
     Yield,
 }
 
@@ -87,11 +91,12 @@ impl Output {
         self.response_count += 1;
     }
 
-    /// Writes until the socket is full, nothing is left, or the turn's bytes are spent.
+    /// Writes until the socket is full, nothing is left, or the turn is over.
     pub(super) fn write(&mut self, stream: &mut Stream) -> io::Result<Progress> {
         let mut turn = TURN_BYTES;
+        let end = Instant::now() + TURN_TIME;
+        self.drop_finished();
         loop {
-            self.drop_finished();
             let step = match (self.items.front_mut(), stream.plain()) {
                 (None, _) => return Ok(Progress::Done),
                 (Some(Item::File(slice)), Some(socket)) if sendfile::is_sendable(slice) => {
@@ -100,7 +105,7 @@ impl Output {
                     turn = turn.saturating_sub(u64::from(before - slice.len));
                     sent
                 }
-                (Some(_), socket) => self.load(socket.is_some()).and_then(|()| {
+                (Some(_), socket) => self.load(socket.is_some(), end).and_then(|()| {
                     let before = self.size;
                     let written = self.write_bytes(stream);
                     let count = u64::try_from(before - self.size).unwrap_or(u64::MAX);
@@ -108,8 +113,10 @@ impl Output {
                     written
                 }),
             };
+            self.drop_finished();
             match step {
                 Ok(()) if turn == 0 => return Ok(Progress::Yield),
+                Ok(()) if !self.is_empty() && Instant::now() >= end => return Ok(Progress::Yield),
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     return Ok(Progress::Blocked);
@@ -133,7 +140,7 @@ impl Output {
     }
 
     /// Reads the file ranges among the first pieces that are too short for `sendfile`, or go through TLS.
-    fn load(&mut self, is_plain: bool) -> io::Result<()> {
+    fn load(&mut self, is_plain: bool, end: Instant) -> io::Result<()> {
         let (piece, most) = if is_plain {
             (sendfile::CHUNK_MAX, TURN_BYTES)
         } else {
@@ -150,7 +157,8 @@ impl Output {
                 loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             }
             if let Item::File(slice) = item {
-                if is_plain && sendfile::is_sendable(slice) {
+                let is_late = index > 1 && Instant::now() >= end;
+                if is_late || (is_plain && sendfile::is_sendable(slice)) {
                     break;
                 }
                 let bytes = sendfile::read(slice, piece)?;
