@@ -232,6 +232,8 @@ fn route(cx: Context, body: Body) -> Reply {
 
 /// Bytes of a request that names so many things that a core has no time for all of them at once.
 const LONG_REQUEST_SIZE: usize = 8 << 10;
+/// The same for `JoinGroup`, whose answer to the leader repeats such a request for each member of the group.
+const LONG_JOIN_SIZE: usize = 1 << 10;
 
 pub(super) fn here_or_aside(cx: Context, body: Body) -> Reply {
     if cx.api == ApiKey::CallRegistry {
@@ -267,11 +269,17 @@ fn is_long(cx: &Context, body: &Body) -> bool {
         | ApiKey::DescribeTransactions
         | ApiKey::ListTransactions
         | ApiKey::ListGroups
+        | ApiKey::ListConfigResources
+        | ApiKey::ListPartitionReassignments
+        | ApiKey::ElectLeaders
+        | ApiKey::DeleteAcls
+        | ApiKey::ReadProducers
         | ApiKey::DescribeMirrors
         // These match patterns, decompress, and share a lock with the page of metrics.
         | ApiKey::GetTelemetrySubscriptions
         | ApiKey::PushTelemetry => true,
         _ if body.frame.len() >= LONG_REQUEST_SIZE => true,
+        ApiKey::JoinGroup => body.frame.len() >= LONG_JOIN_SIZE,
         ApiKey::Metadata => handler::metadata::is_long(cx, body),
         ApiKey::OffsetFetch => {
             let request =

@@ -48,6 +48,8 @@ const IDS_ANSWERED_SINCE: i16 = 12;
 
 /// More topics than a core tells of at once.
 const TOPIC_COUNT_MAX: usize = 200;
+/// The same for partitions.
+const PARTITION_COUNT_MAX: usize = 2000;
 /// Answers that are kept: clients of several versions may ask.
 const KEPT_COUNT_MAX: usize = 16;
 
@@ -109,9 +111,31 @@ pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<Made> {
 
 /// Whether the answer is long, and nobody has made it yet.
 pub(crate) fn is_long(cx: &Context, body: &Body) -> bool {
-    let topics = cx.broker.metadata.load();
-    let has_many = topics.topics().iter().nth(TOPIC_COUNT_MAX).is_some();
-    has_many && all_topics(cx, body).is_some_and(|made| !made.initialized())
+    let image = cx.broker.metadata.load();
+    let topics = image.topics();
+    let has_many_partitions = topics.partition_count() > PARTITION_COUNT_MAX;
+    if !has_many_partitions && topics.iter().nth(TOPIC_COUNT_MAX).is_none() {
+        return false;
+    }
+    match all_topics(cx, body) {
+        Some(made) => !made.initialized(),
+        None => has_many_partitions && named_partition_count(cx, body) > PARTITION_COUNT_MAX,
+    }
+}
+
+/// How many partitions the topics have that a request names.
+fn named_partition_count(cx: &Context, body: &Body) -> usize {
+    let image = cx.broker.metadata.load();
+    let request = MetadataRequest::decode(&mut body.reader(), cx.version);
+    let named = request.ok().and_then(|it| it.topics).unwrap_or_default();
+    let known = named.iter().filter_map(|topic| {
+        let by_name = topic
+            .name
+            .as_ref()
+            .and_then(|it| image.topics().by_name(it));
+        by_name.or_else(|| image.topics().by_id(TopicId::new(topic.topic_id)))
+    });
+    known.map(|topic| topic.partition_count()).sum()
 }
 
 /// Answers a request that is about all topics.

@@ -58,6 +58,9 @@ use checks::{Checks, ToCheck};
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
 /// Timers count milliseconds: a shorter pause would be many times too long.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
+/// A request for more partitions than this lets the core's other connections have a turn after [`APPEND_TIME`].
+const APPENDS_AT_ONCE: usize = 16;
+const APPEND_TIME: Duration = Duration::from_millis(2);
 /// Versions in which the client knows zstd, and topics have ids instead of names.
 const ZSTD_SINCE: i16 = 7;
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -340,6 +343,7 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
     let wait = Wait::new(plan.parts.len());
     let image = cx.broker.metadata.load();
     let mut left = Vec::new();
+    let turn_end = (plan.parts.len() > APPENDS_AT_ONCE).then(|| clock::uptime() + APPEND_TIME);
     for batch in checks.into_batches() {
         let part = batch.part;
         let Some(
@@ -380,8 +384,9 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
         };
         transaction::submitted(&cx, asked, &wait);
         let mut submission = Submission::from(Request::Produce(produce));
-        // Without room in the queue the rest waits its turn: batches of one partition keep their order.
+        // Without room in the queue, or time on the core, the rest waits its turn: batches of one partition keep their order.
         let is_in = left.is_empty()
+            && turn_end.is_none_or(|end| clock::uptime() < end)
             && replica
                 .poll_submit(&mut submission, Waker::noop())
                 .is_ready();
@@ -404,15 +409,22 @@ fn is_stopping(cx: &Context, image: &MetadataImage) -> bool {
     registration.is_some_and(|it| it.in_controlled_shutdown)
 }
 
-/// Submits the rest as room comes, until `deadline`; what is left then has timed out.
+/// Submits the rest in turns, as room comes. If there is no room at `deadline`, what is left has timed out.
 async fn submit(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
-    let submit_all = async {
-        for (replica, mut submission) in left {
-            std::future::poll_fn(|task| replica.poll_submit(&mut submission, task.waker())).await;
+    let mut turn_end = Duration::ZERO;
+    for (replica, mut submission) in left {
+        if clock::uptime() >= turn_end {
+            tokio::task::yield_now().await;
+            turn_end = clock::uptime() + APPEND_TIME;
         }
-    };
-    let patience = deadline.since(clock::mono());
-    let _ = tokio::time::timeout(patience, submit_all).await;
+        let room = std::future::poll_fn(|task| replica.poll_submit(&mut submission, task.waker()));
+        if tokio::time::timeout(deadline.since(clock::mono()), room)
+            .await
+            .is_err()
+        {
+            return;
+        }
+    }
 }
 
 /// Answers if everything is decided, or waits for it without holding up later requests.

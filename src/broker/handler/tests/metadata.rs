@@ -309,3 +309,28 @@ fn a_leader_without_the_clients_listener_is_told_apart() {
         }
     });
 }
+
+/// Only the number of topics counted, so a core described any number of partitions in one step.
+#[test]
+fn a_short_request_about_many_partitions_is_long() {
+    with_world(&[], |world| async move {
+        world.create("wide", 2001).await;
+        world.create("small", 1).await;
+        for (name, is_long) in [(Some("wide"), true), (None, true), (Some("small"), false)] {
+            let topic = |name: &'static str| MetadataRequestTopic {
+                name: Some(name.into()),
+                ..MetadataRequestTopic::default()
+            };
+            let request = MetadataRequest {
+                topics: name.map(|name| vec![topic(name)]),
+                ..MetadataRequest::default()
+            };
+            let mut writer = ottla_wire::writer::Writer::new();
+            request.encode(&mut writer, 12);
+            let frame = writer.finish().unwrap().into_bytes().unwrap().into();
+            let cx = world.context(ApiKey::Metadata, 12);
+            let found = crate::handler::metadata::is_long(&cx, &Body { frame, start: 0 });
+            assert_eq!(found, is_long, "{name:?}");
+        }
+    });
+}
