@@ -5,6 +5,7 @@
 //!
 //! Asking and holding are two steps, so threads that ask at the same moment can pass a limit by one request each.
 
+mod caches;
 mod client;
 mod report;
 mod rule;
@@ -34,6 +35,7 @@ pub struct Holdings {
     total: Tally,
     refusals: [Counter; Kind::ALL.len()],
     limits: [AtomicU64; Pool::ALL.len()],
+    full_caches: caches::FullCaches,
 }
 
 /// A client's account. It lasts as long as a `Holder` or a [`Hold`] refers to it.
@@ -87,6 +89,7 @@ impl Default for Holdings {
             accounts: Mutex::default(),
             total: Tally::default(),
             refusals: Default::default(),
+            full_caches: caches::FullCaches::default(),
             limits: Pool::ALL.map(|_| AtomicU64::new(u64::MAX)),
         }
     }
@@ -225,6 +228,10 @@ impl Hold {
         self.resize(Size::ZERO);
         self.holder = holder.clone();
         self.resize(size);
+    }
+
+    pub fn holder(&self) -> &Holder {
+        &self.holder
     }
 
     /// Whether no client has used this state since it was loaded or replicated.

@@ -17,11 +17,15 @@ pub struct Refusal(String);
 impl Refusal {
     /// The text has no figure that changes, so the log recognises a repetition.
     pub(super) fn new(client: &Client, kind: Kind, limit: u64) -> Self {
+        let limit = format!("its limit of {}", described_limit(kind.pool(), limit));
+        Self::naming(client, kind, &limit)
+    }
+
+    pub(super) fn naming(client: &Client, kind: Kind, limit: &str) -> Self {
         Self(format!(
-            "the broker accepts no more {} from {client}, because it is close to its limit of {}; `ottla cluster health` names \
-             the clients that hold the most",
+            "the broker accepts no more {} from {client}, because it is close to {limit}; `ottla cluster health` names the \
+             clients that hold the most",
             kind.name(),
-            described_limit(kind.pool(), limit),
         ))
     }
 }
@@ -42,7 +46,7 @@ fn described_limit(pool: Pool, limit: u64) -> String {
     format!("{} ({setting})", amount(pool, limit))
 }
 
-fn cure(kind: Kind) -> &'static str {
+pub(super) fn cure(kind: Kind) -> &'static str {
     match kind {
         Kind::Connections => "make the application close its connections, or restart it",
         Kind::ProducerIds => {
@@ -64,11 +68,11 @@ fn cure(kind: Kind) -> &'static str {
 }
 
 impl Holder {
-    fn count(&self, kind: Kind) -> u64 {
+    pub(super) fn count(&self, kind: Kind) -> u64 {
         self.0.held.of(kind).count
     }
 
-    fn described(&self, kind: Kind) -> String {
+    pub(super) fn described(&self, kind: Kind) -> String {
         let count = self.count(kind);
         format!("{} holds {count} {}", self.0.client, kind.name())
     }
@@ -81,12 +85,18 @@ impl Holder {
 }
 
 impl Holdings {
-    /// The pools that are half full, and the clients that hold unusually much.
+    /// The pools that are half full, the clients that hold unusually much, and the smaller limits that have lately refused a client.
     pub fn problems(&self) -> Vec<Problem> {
         let holders = self.holders();
         let of_pools = Pool::ALL.map(|pool| self.of_pool(pool, &holders));
         let of_kinds = Kind::ALL.map(|kind| of_kind(kind, &holders));
-        of_pools.into_iter().chain(of_kinds).flatten().collect()
+        let of_caches = self.full_caches.problems(&holders);
+        of_pools
+            .into_iter()
+            .chain(of_kinds)
+            .flatten()
+            .chain(of_caches)
+            .collect()
     }
 
     fn of_pool(&self, pool: Pool, holders: &[Holder]) -> Option<Problem> {
@@ -133,7 +143,7 @@ fn of_kind(kind: Kind, holders: &[Holder]) -> Option<Problem> {
 }
 
 /// The few holders with the most, among those that have at least `least`.
-fn largest<'a>(
+pub(super) fn largest<'a>(
     holders: &'a [Holder],
     measure: &dyn Fn(&Holder) -> u64,
     least: u64,

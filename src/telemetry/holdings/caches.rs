@@ -1,0 +1,67 @@
+//! Some state also has a small limit of its own, such as the slots for fetch sessions. Its owner enforces that limit, and
+//! reports each refusal here. One client may use all of such a limit.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_platform::sync::Mutex;
+use ottla_storage::time::MonoMillis;
+
+use super::report::{Refusal, cure, largest};
+use super::{Holder, Kind};
+use crate::clock;
+use crate::problems::{Code, Problem};
+
+/// How long a refusal stays a problem: the default time between two pushes of a client's metrics, and a little more.
+const REPORTED_FOR: Duration = Duration::from_mins(6);
+
+/// The last refusal for each limit.
+#[derive(Debug, Default)]
+pub(super) struct FullCaches(Mutex<BTreeMap<&'static str, Refused>>);
+
+#[derive(Debug)]
+struct Refused {
+    kind: Kind,
+    at: MonoMillis,
+}
+
+impl Holder {
+    /// Counts, logs and reports that this client was refused because of `limit`, which names the limit and its setting.
+    pub fn report_refusal(&self, kind: Kind, limit: &'static str) {
+        let account = &self.0;
+        account.ledger.refusals[kind as usize].add(1);
+        let refusal = Refusal::naming(&account.client, kind, limit);
+        tracing::warn!("{refusal}");
+        let refused = Refused {
+            kind,
+            at: clock::mono(),
+        };
+        account.ledger.full_caches.0.lock().insert(limit, refused);
+    }
+}
+
+impl FullCaches {
+    pub(super) fn problems(&self, holders: &[Holder]) -> Vec<Problem> {
+        let mut all = self.0.lock();
+        all.retain(|_, it| clock::mono().since(it.at) < REPORTED_FOR);
+        all.iter()
+            .map(|(limit, it)| it.problem(limit, holders))
+            .collect()
+    }
+}
+
+impl Refused {
+    fn problem(&self, limit: &str, holders: &[Holder]) -> Problem {
+        let largest = largest(holders, &|it| it.count(self.kind), 1);
+        let mut message = format!(
+            "the broker has refused {} because of {limit}",
+            self.kind.name()
+        );
+        for holder in &largest {
+            message += "; ";
+            message += &holder.described(self.kind);
+        }
+        let problem = Problem::new(Code::ClientLimitNear, message).with_cure(cure(self.kind));
+        problem.affecting("client", largest.iter().map(|it| &it.0.client))
+    }
+}
