@@ -4,6 +4,7 @@
 //! - A payload is decompressed and decoded without the lock.
 //! - All of it is in this node's memory only. A client that goes on at another node starts its sums from 0 there.
 
+mod account;
 mod instances;
 mod otlp;
 mod series;
@@ -21,6 +22,7 @@ use ottla_platform::sync::Mutex;
 use ottla_security::shortened;
 use ottla_telemetry::clients::ClientInstance;
 use ottla_telemetry::clock;
+use ottla_telemetry::holdings::{Holder, Kind, Size};
 
 use instances::Instances;
 pub(super) use instances::{Push, Refusal};
@@ -81,7 +83,12 @@ impl ClientMetrics {
     }
 
     /// Takes a client's metrics in.
-    pub(super) fn push(&self, client: Client, push: &Push<'_>) -> Result<(), Refusal> {
+    pub(super) fn push(
+        &self,
+        client: Client,
+        holder: &Holder,
+        push: &Push<'_>,
+    ) -> Result<(), Refusal> {
         let key = client.key();
         let terms = {
             let mut instances = self.instances.lock();
@@ -89,10 +96,22 @@ impl ClientMetrics {
             instances.admit(clock::mono(), &subscriptions, client, push, self.size_max)?
         };
         let (points, unread_count) = otlp::points(push, self.size_max, &terms)?;
-        let dropped_count = unread_count + self.instances.lock().store(clock::wall(), &key, points);
+        let account = Box::new(holder.hold(Kind::MetricSeries, Size::ZERO));
+        let dropped_count = unread_count
+            + self
+                .instances
+                .lock()
+                .store(clock::wall(), &key, points, account);
         self.dropped_count
             .fetch_add(dropped_count, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Forgets what has expired, also when no client pushes and nobody scrapes. Not for a data core.
+    pub(super) fn expire(&self) {
+        self.instances
+            .lock()
+            .sweep(clock::mono(), &self.subscriptions.load());
     }
 
     /// The clients that have metrics here, by instance id. Not for a data core.

@@ -17,6 +17,7 @@ use ottla_metadata::quota::QuotaKey;
 use ottla_replica::ReplicaKey;
 use ottla_security::principal;
 use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+use ottla_telemetry::holdings::Holder;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::frame;
@@ -190,6 +191,17 @@ impl Context {
             )
         };
         (!self.is_own_work()).then(caller)
+    }
+
+    /// The client's account in the ledger of clients' state. This takes a lock.
+    pub(crate) fn holder(&self) -> Holder {
+        let client_id = self.client_id.as_deref().unwrap_or_default();
+        let holdings = &self.broker.replicas.counters().holdings;
+        holdings.holder(
+            &self.connection.principal,
+            client_id,
+            self.connection.peer.ip(),
+        )
     }
 
     /// Waits for the controller's answer as long as the client does, unless the cluster is read-only for this request.

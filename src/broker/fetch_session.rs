@@ -10,6 +10,7 @@
 //!   starves none.
 //! - Sessions are bounded in number and in the memory that they take; to create none is always legal. One that grows
 //!   beyond its bounds is gone, and its client begins with a full request, as after an eviction.
+//! - One client's sessions leave room for those of others (decision 0053). Followers are exempt.
 //! - Partitions that nobody knows are kept like others, as in Kafka: the client hears of it when they come to be.
 //! - A session watches its partitions between fetches, and a fetch looks only at those that have changed: see [`Partitions`].
 //!
@@ -27,6 +28,7 @@ use std::time::Duration;
 use ottla_metadata::TopicId;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::holdings::{Hold, Holder, Kind, Size, exceeds_share};
 
 pub(crate) use last_fetch::{LastFetch, Room};
 pub use line::Grant;
@@ -36,6 +38,14 @@ pub use partitions::{Offsets, Partitions, Place, Viewpoint};
 /// How long a session must be idle, or old, before another may take its place.
 const EVICTION_AFTER: Duration = Duration::from_mins(2);
 
+/// A client's session that has been idle so long is closed. Its consumer has probably exited without closing it.
+const EXPIRY_AFTER: Duration = Duration::from_mins(10);
+/// What a refusal calls the limits of the cache.
+const LIMIT_NAME: &str =
+    "the size of its cache of fetch sessions (max.incremental.fetch.session.cache.slots)";
+
+/// What a session takes without its partitions, about.
+const SESSION_BYTES: usize = 1024;
 /// What a partition takes in a session, about, besides the name of its topic.
 const PARTITION_BYTES: usize = 320;
 /// What one session may take in a small cluster: some 130 000 partitions.
@@ -249,6 +259,27 @@ struct Slot {
     is_follower: bool,
     partition_count: usize,
     size: usize,
+    /// A follower's session has none.
+    hold: Option<Hold>,
+}
+
+impl Slot {
+    fn held_size(&self) -> Size {
+        Size::one((SESSION_BYTES + self.size) as u64)
+    }
+
+    fn update_hold(&mut self) {
+        let size = self.held_size();
+        if let Some(hold) = &mut self.hold {
+            hold.resize(size);
+        }
+    }
+
+    fn is_of(&self, holder: &Holder) -> bool {
+        self.hold
+            .as_ref()
+            .is_some_and(|hold| hold.holder() == holder)
+    }
 }
 
 /// What sessions may take.
@@ -346,6 +377,7 @@ impl SessionCache {
         partitions.end_wait();
         self.size = self.size - slot.size + partitions.size();
         (slot.partition_count, slot.size) = (partitions.count(), partitions.size());
+        slot.update_hold();
         (slot.next_epoch, slot.last_used) = (epoch_after(ask.session_epoch), now);
         let number = session.line.join(ask.grant);
         drop(session);
@@ -367,10 +399,22 @@ impl SessionCache {
         now: MonoMillis,
         ask: &SessionAsk,
         visit: &Visit,
+        candidate: impl FnMut() -> u32,
+    ) -> i32 {
+        self.create_for(None, now, ask, visit, candidate)
+    }
+
+    /// Like [`SessionCache::create`], and the session counts for `holder`.
+    pub(crate) fn create_for(
+        &mut self,
+        holder: Option<&Holder>,
+        now: MonoMillis,
+        ask: &SessionAsk,
+        visit: &Visit,
         mut candidate: impl FnMut() -> u32,
     ) -> i32 {
         let session = visit.session.lock();
-        let slot = Slot {
+        let mut slot = Slot {
             session: visit.session.clone(),
             next_epoch: 1,
             uses_topic_ids: ask.uses_topic_ids,
@@ -380,11 +424,20 @@ impl SessionCache {
             is_follower: ask.is_follower,
             partition_count: session.partitions.count(),
             size: session.partitions.size(),
+            hold: None,
         };
         drop(session);
-        if slot.partition_count == 0 || !self.make_room(now, &slot) {
+        if slot.partition_count == 0 || self.limits.slot_count == 0 {
             return 0;
         }
+        let has_room = match holder {
+            Some(holder) => self.make_room_for(holder, now, &slot),
+            None => self.make_room(now, &slot),
+        };
+        if !has_room {
+            return 0;
+        }
+        slot.hold = holder.map(|holder| holder.hold(Kind::Sessions, slot.held_size()));
         let id = loop {
             let id = i32::try_from(candidate() >> 1).unwrap_or(0);
             if id > 0 && !self.slots.contains_key(&id) {
@@ -396,10 +449,48 @@ impl SessionCache {
         id
     }
 
+    /// Closes the sessions of clients that have long been idle.
+    pub(crate) fn expire(&mut self, now: MonoMillis) {
+        let is_expired =
+            |slot: &Slot| !slot.is_follower && now.since(slot.last_used) > EXPIRY_AFTER;
+        let expired = self.slots.iter().filter(|(_, slot)| is_expired(slot));
+        let expired: Vec<_> = expired.map(|(id, _)| *id).collect();
+        for id in expired {
+            self.close(id);
+        }
+    }
+
+    /// Like [`SessionCache::make_room`], within the client's share. A refusal is reported.
+    fn make_room_for(&mut self, holder: &Holder, now: MonoMillis, new: &Slot) -> bool {
+        if holder.admit(Kind::Sessions, new.held_size()).is_err() {
+            return false;
+        }
+        while self.is_share_used_up(holder)
+            && let Some(idle) = self.idle_victim(now)
+        {
+            self.close(idle);
+        }
+        let has_room = !self.is_share_used_up(holder) && self.make_room(now, new);
+        if !has_room {
+            holder.report_refusal(Kind::Sessions, LIMIT_NAME);
+        }
+        has_room
+    }
+
+    fn is_share_used_up(&self, holder: &Holder) -> bool {
+        let own = self.slots.values().filter(|slot| slot.is_of(holder));
+        let own_bytes: usize = own.clone().map(|slot| slot.size).sum();
+        let exceeds = |limit: usize, used: usize, held: usize| {
+            exceeds_share(limit as u64, used.min(limit) as u64, held as u64)
+        };
+        exceeds(self.limits.slot_count, self.slots.len(), own.count())
+            || exceeds(self.limits.cache_bytes, self.size, own_bytes)
+    }
+
     /// Evicts sessions that must go for `new` and may go; whether there is room.
     fn make_room(&mut self, now: MonoMillis, new: &Slot) -> bool {
         let (size, limits) = (new.size, self.limits);
-        if size > limits.session_bytes || size > limits.cache_bytes || limits.slot_count == 0 {
+        if size > limits.session_bytes || size > limits.cache_bytes {
             return false;
         }
         while self.slots.len() >= limits.slot_count || self.size + size > limits.cache_bytes {
@@ -421,10 +512,14 @@ impl SessionCache {
         }
     }
 
+    /// The session that has been idle longest, if any other may take its place.
+    fn idle_victim(&self, now: MonoMillis) -> Option<i32> {
+        let (id, idlest) = self.slots.iter().min_by_key(|(_, slot)| slot.last_used)?;
+        (now.since(idlest.last_used) > EVICTION_AFTER).then_some(*id)
+    }
+
     /// The session that is the first to go for `new`, if any may.
     fn victim(&self, now: MonoMillis, new: &Slot) -> Option<i32> {
-        let idlest = self.slots.iter().min_by_key(|(_, slot)| slot.last_used);
-        let idle = idlest.filter(|(_, slot)| now.since(slot.last_used) > EVICTION_AFTER);
         let value = |slot: &Slot| (slot.is_follower, slot.partition_count);
         let lesser = || {
             let evictable = self.slots.iter().filter(|(_, slot)| {
@@ -432,9 +527,11 @@ impl SessionCache {
                 let yields_to_follower = new.is_follower && !slot.is_follower;
                 (is_old || yields_to_follower) && value(slot) < value(new)
             });
-            evictable.min_by_key(|(_, slot)| value(slot))
+            evictable
+                .min_by_key(|(_, slot)| value(slot))
+                .map(|(id, _)| *id)
         };
-        idle.or_else(lesser).map(|(id, _)| *id)
+        self.idle_victim(now).or_else(lesser)
     }
 }
 

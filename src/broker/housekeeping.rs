@@ -1,11 +1,15 @@
-//! The periodic work of the replicas: retention, the expiry of producers, and the removal of lagging followers from the ISR.
+//! The periodic work of the replicas: retention, the expiry of producers, and the removal of lagging followers from the ISR. Idle
+//! fetch sessions and clients' metrics expire here too.
 //!
 //! One task does it for all partitions, on the thread that also applies metadata, so that no core waits for it. A round visits only
 //! the replicas that have put themselves on the agenda, so an idle partition costs nothing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_replica::Chore;
+use ottla_telemetry::clock;
+use ottla_telemetry::holdings::Kind;
 
 use super::Broker;
 
@@ -15,7 +19,10 @@ const TURN_COUNT: usize = 16;
 /// The longest wait for retention after a start, as in Kafka: a node that restarts often deletes what is due, too.
 const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(broker: &Broker) {
+/// How often the state of clients that have gone is looked for.
+const CLIENT_EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
+
+pub(super) async fn run(broker: &Arc<Broker>) {
     let storage = &broker.config.storage;
     // So a follower is let go after one and a half times the lag at the latest.
     let isr_check_interval = broker.config.replica.lag_max / 2;
@@ -34,7 +41,23 @@ pub(super) async fn run(broker: &Broker) {
             (expiration_interval, expiration_interval),
             Chore::ExpireProducers
         ),
+        expire_clients(broker),
     );
+}
+
+async fn expire_clients(broker: &Arc<Broker>) {
+    let holdings = &broker.replicas.counters().holdings;
+    loop {
+        tokio::time::sleep(CLIENT_EXPIRY_INTERVAL).await;
+        broker.sessions.lock().expire(clock::mono());
+        if holdings.total(Kind::MetricSeries).count > 0 {
+            let own = broker.clone();
+            broker
+                .aside
+                .run(move |_| async move { own.client_metrics.expire() })
+                .await;
+        }
+    }
 }
 
 async fn every(broker: &Broker, (first, interval): (Duration, Duration), chore: Chore) {

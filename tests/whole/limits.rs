@@ -4,4 +4,5 @@
 mod cold_reads;
 mod connections;
 mod groups;
+mod sessions;
 mod steps;

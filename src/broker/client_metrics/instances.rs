@@ -53,6 +53,14 @@ pub(crate) struct Push<'a> {
     pub(crate) payload: &'a [u8],
 }
 
+/// Counts the series of one instance for its client, until it is dropped.
+pub(super) trait Account: std::fmt::Debug + Send {
+    /// Whether the client may have `growth` more bytes of series, when those of all clients have `size`.
+    fn admits(&self, growth: usize, size: usize) -> bool;
+
+    fn count(&mut self, series: &Series);
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Instances {
     by_key: BTreeMap<Key, Instance>,
@@ -75,6 +83,8 @@ struct Instance {
     is_terminating: bool,
     series: Arc<Series>,
     pushed_at: WallMillis,
+    /// From its first push on.
+    account: Option<Box<dyn Account>>,
 }
 
 /// What decides whether a request comes too early.
@@ -150,19 +160,35 @@ impl Instances {
         admitted
     }
 
-    /// Keeps the points of a push that was admitted; how many of them had no room.
-    pub(super) fn store(&mut self, now: WallMillis, key: &Key, mut points: Vec<Point>) -> u64 {
+    /// Keeps the points of a push that was admitted; how many of them had no room. A client that may have no more series
+    /// goes on with those that it has.
+    pub(super) fn store(
+        &mut self,
+        now: WallMillis,
+        key: &Key,
+        mut points: Vec<Point>,
+        mut account: Box<dyn Account>,
+    ) -> u64 {
         let Some(instance) = self.by_key.get_mut(key) else {
             return 0;
         };
         // Its terms may have changed while the payload was read.
         points.retain(|point| instance.terms.wants(&point.id.name));
+        let pushed_count = points.len();
+        let new = points.iter().filter(|it| !instance.series.contains(&it.id));
+        let growth: usize = new.map(|it| instance.client.size() + it.id.size()).sum();
+        if growth > 0 && !account.admits(growth.min(INSTANCE_SIZE_MAX), self.size) {
+            points.retain(|point| instance.series.contains(&point.id));
+        }
+        let refused_count = (pushed_count - points.len()) as u64;
         let of_others = self.size - instance.series.size();
         let room = (SIZE_MAX - of_others).min(INSTANCE_SIZE_MAX);
         let (series, dropped_count) = instance.series.after(points, instance.client.size(), room);
         self.size = of_others + series.size();
+        account.count(&series);
+        instance.account = Some(account);
         (instance.series, instance.pushed_at) = (Arc::new(series), now);
-        dropped_count
+        refused_count + dropped_count
     }
 
     /// Those that have series, with the time of their last push.
@@ -202,6 +228,7 @@ impl Instances {
             is_terminating: false,
             series: Arc::default(),
             pushed_at: WallMillis::ZERO,
+            account: None,
         });
         (instance.connection, instance.seen_at) = (connection, now);
         self.size -= instance.follow(subscriptions);
@@ -219,7 +246,7 @@ impl Instances {
     }
 
     /// Forgets instances that have expired, and series that nobody wants any more.
-    fn sweep(&mut self, now: MonoMillis, subscriptions: &Subscriptions) {
+    pub(super) fn sweep(&mut self, now: MonoMillis, subscriptions: &Subscriptions) {
         self.swept_at = now;
         self.by_key.retain(|_, instance| {
             let is_kept = now.since(instance.seen_at) < instance.lifetime();
@@ -250,6 +277,9 @@ impl Instance {
         let (terms, size) = (Terms::new(subscriptions, &self.client), self.series.size());
         if terms.metrics != self.terms.metrics {
             self.series = Arc::new(self.series.only(|name| terms.wants(name)));
+            if let Some(account) = &mut self.account {
+                account.count(&self.series);
+            }
         }
         (self.terms, self.version) = (Arc::new(terms), subscriptions.version);
         self.pace = Pace::default();

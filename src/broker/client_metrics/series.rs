@@ -22,7 +22,7 @@ pub(super) struct SeriesId {
 }
 
 impl SeriesId {
-    fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         let labels = self.labels.iter();
         let labels = labels.map(|(name, value)| OVERHEAD_SIZE + name.len() + value.len());
         OVERHEAD_SIZE + self.name.len() + labels.sum::<usize>()
@@ -55,6 +55,14 @@ pub(super) struct Series {
 impl Series {
     pub(super) const fn size(&self) -> usize {
         self.size
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.samples.len()
+    }
+
+    pub(super) fn contains(&self, id: &SeriesId) -> bool {
+        self.samples.contains_key(id)
     }
 
     /// The series after a push, within `room` bytes, and how many points were dropped. Each series counts for `client_size` more.

@@ -3,6 +3,7 @@
 use ottla_metadata::ImageVersion;
 use ottla_storage::batch::{Compression, CompressionLevels};
 use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_telemetry::holdings::{Holdings, Pool};
 use proptest::prelude::*;
 use prost::Message as _;
 
@@ -20,6 +21,7 @@ struct World {
     subscriptions: Subscriptions,
     now_ms: u64,
     connection: Arc<()>,
+    ledger: Arc<Holdings>,
 }
 
 impl World {
@@ -85,7 +87,10 @@ impl World {
     fn store(&mut self, id: &str, points: Vec<Point>) -> u64 {
         self.push(id, &self.proper(id)).unwrap();
         let key = self.client(id).key();
-        self.instances.store(WallMillis::ZERO, &key, points)
+        let holder = self.ledger.holder("User:a", id, [127, 0, 0, 1].into());
+        let account = Box::new(holder.hold(Kind::MetricSeries, Size::ZERO));
+        self.instances
+            .store(WallMillis::ZERO, &key, points, account)
     }
 
     /// `instance name=value` of every series.
@@ -210,9 +215,10 @@ fn another_principal_does_not_get_at_an_instance_by_its_id() {
         ..world.proper("a")
     };
     world.admit(other.clone(), &last).unwrap();
+    let account = Box::new(world.ledger.unknown().hold(Kind::MetricSeries, Size::ZERO));
     world
         .instances
-        .store(WallMillis::ZERO, &other.key(), Vec::new());
+        .store(WallMillis::ZERO, &other.key(), Vec::new(), account);
     assert_eq!(world.shown(), ["a m=1"]);
     world.now_ms = 1000;
     assert_eq!(world.push("a", &world.proper("a")), Ok(()));
@@ -278,6 +284,29 @@ fn the_bytes_of_an_instance_and_of_all_are_bounded_and_come_back() {
     assert_eq!(world.store("late", points()), 3);
     world.now_ms = 60_000;
     assert_eq!(world.store("late", points()), 1);
+}
+
+/// The instances of one application took all 32 MiB, and the metrics of all others were dropped without a word.
+#[test]
+fn one_client_may_use_all_bytes_and_a_refusal_names_it() {
+    let mut world = World::with(&[["*", "1000", ""]]);
+    let large = |value| gauge(&"m".repeat(1 << 20), value);
+    for number in 0..31 {
+        assert_eq!(world.store(&format!("leak-{number}"), vec![large(1.0)]), 0);
+    }
+    assert_eq!(world.ledger.problems(), []);
+    assert_eq!(world.store("other", vec![large(1.0)]), 1);
+    let problem = world.ledger.problems().remove(0).message;
+    assert!(problem.contains("\"leak\" of User:a holds 31"), "{problem}");
+
+    world.ledger.set_limit(Pool::Memory, 1 << 20);
+    world.now_ms = 1000;
+    let pushed = vec![gauge("new", 1.0), large(2.0)];
+    assert_eq!(world.store("leak-0", pushed), 1, "it keeps its old series");
+    assert!(world.shown()[0].ends_with("m=2"));
+    world.configure(&[["n", "1000", ""]]);
+    assert!(world.shown().is_empty());
+    assert_eq!(world.ledger.total(Kind::MetricSeries), Size::ZERO);
 }
 
 #[test]

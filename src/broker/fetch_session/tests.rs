@@ -511,3 +511,35 @@ proptest! {
         }
     }
 }
+
+/// Creates sessions for a client until one is refused, and returns how many it got.
+fn create_all(cache: &mut SessionCache, holder: &Holder, now: MonoMillis) -> usize {
+    let first = ask(0, 0, &[0]);
+    let create =
+        |_: &usize| cache.create_for(Some(holder), now, &first, &Visit::first(&first), ids()) != 0;
+    (0..1000).take_while(create).count()
+}
+
+/// A client that leaked consumers took every slot, and nothing told the operator.
+#[test]
+fn one_client_may_use_every_slot_and_a_refusal_names_it() {
+    let ledger = Arc::<ottla_telemetry::holdings::Holdings>::default();
+    let holder = |name| ledger.holder("User:a", name, [127, 0, 0, 1].into());
+    let mut cache = SessionCache::new(90);
+    assert_eq!(create_all(&mut cache, &holder("leak"), at(0)), 90);
+    let problem = ledger.problems().remove(0).message;
+    assert!(problem.contains("cache.slots"), "{problem}");
+    assert!(
+        problem.contains("\"leak\" of User:a holds 90 sessions"),
+        "{problem}"
+    );
+    assert_eq!(
+        create_all(&mut cache, &holder("other"), at(121)),
+        90,
+        "idle sessions make room"
+    );
+    cache.expire(at(121 + 600));
+    assert_eq!(ledger.total(Kind::Sessions).count, 90);
+    cache.expire(at(121 + 601));
+    assert_eq!(ledger.total(Kind::Sessions), Size::ZERO);
+}

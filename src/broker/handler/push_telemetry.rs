@@ -27,7 +27,10 @@ pub(crate) async fn handle(
     let error_code = if instance.as_u128() <= RESERVED_ID_MAX {
         ErrorCode::InvalidRequest
     } else {
-        let pushed = cx.broker.client_metrics.push(client(cx, instance), &push);
+        let pushed = cx
+            .broker
+            .client_metrics
+            .push(client(cx, instance), &cx.holder(), &push);
         pushed.map_or_else(ErrorCode::from, |()| ErrorCode::None)
     };
     PushTelemetryResponse {

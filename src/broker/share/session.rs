@@ -11,6 +11,7 @@ use ottla_coordinator::group::names::{GroupId, MemberId};
 use ottla_platform::sync::Mutex;
 use ottla_replica::Replica;
 use ottla_security::shortened;
+use ottla_telemetry::holdings::{Hold, Holder, Kind, Size, exceeds_share};
 use ottla_wire::error_code::ErrorCode;
 
 use super::inbox::Inbox;
@@ -24,6 +25,12 @@ pub(crate) const CLOSE: i32 = -1;
 /// How many more partitions than the cluster has a session may name. Its member may know of new topics before this broker does.
 const UNKNOWN_PARTITIONS_MAX: usize = 1000;
 
+/// What a session takes in memory, and each partition in it, about.
+const SESSION_BYTES: u64 = 1024;
+const PARTITION_BYTES: u64 = 256;
+/// What a refusal calls the limit on sessions.
+const LIMIT_NAME: &str = "its limit of share sessions (group.share.max.share.sessions)";
+
 pub(crate) type Name = (GroupId, MemberId);
 pub(super) type Sessions = Mutex<BTreeMap<Name, Arc<Session>>>;
 
@@ -34,6 +41,7 @@ pub(crate) struct Session {
     pub(super) client_id: String,
     pub(super) peer: SocketAddr,
     pub(super) inbox: Arc<Inbox>,
+    holder: Holder,
     sessions: Weak<Sessions>,
     state: Mutex<State>,
 }
@@ -49,6 +57,8 @@ struct State {
     lenders: BTreeMap<Key, Arc<Lender>>,
     /// The partitions in which the member may hold records.
     borrowed: BTreeSet<Key>,
+    /// `None` once the session has ended.
+    hold: Option<Hold>,
 }
 
 /// What a member holds on this broker.
@@ -75,22 +85,23 @@ impl Session {
     /// Opens a session. It replaces the member's previous one, and as in Kafka the member keeps its records.
     pub(crate) fn open(cx: &Context, name: Name) -> Result<Arc<Self>, Refusal> {
         let all = &cx.broker.shares.sessions;
+        let holder = cx.holder();
         let mut sessions = all.lock();
-        let max = cx.broker.config.group.share.sessions_max;
-        let lenders = match sessions.get(&name) {
-            Some(previous) => previous.end(),
-            None if sessions.len() < max => BTreeMap::new(),
-            None => {
-                let message = format!(
-                    "This broker already has {max} share sessions. Stop some members, or raise group.share.max.share.sessions."
-                );
-                return Err(Refusal::new(ErrorCode::ShareSessionLimitReached, message));
-            }
+        let lenders = if let Some(previous) = sessions.get(&name) {
+            previous.end()
+        } else {
+            admit(
+                &sessions,
+                cx.broker.config.group.share.sessions_max,
+                &holder,
+            )?;
+            BTreeMap::new()
         };
         let (group, member) = name.clone();
         let state = Mutex::new(State {
             epoch: Some(1),
             lenders,
+            hold: Some(holder.hold(Kind::Sessions, Size::one(SESSION_BYTES))),
             ..State::default()
         });
         let session = Arc::new(Self {
@@ -99,6 +110,7 @@ impl Session {
             client_id: shortened(cx.client_id.as_deref().unwrap_or_default()).to_owned(),
             peer: cx.connection.peer,
             inbox: Arc::default(),
+            holder,
             sessions: Arc::downgrade(all),
             state,
         });
@@ -151,6 +163,10 @@ impl Session {
             self.close();
             let message = "The share session was closed because it names too many partitions that do not exist.";
             return Err(Refusal::new(ErrorCode::ShareSessionNotFound, message));
+        }
+        let bytes = SESSION_BYTES + PARTITION_BYTES * state.fetched.len() as u64;
+        if let Some(hold) = &mut state.hold {
+            hold.resize(Size::one(bytes));
         }
         let rules = super::rules(&cx.broker, &self.group);
         if state
@@ -272,6 +288,28 @@ impl Session {
     pub(super) fn while_open<T>(&self, act: impl FnOnce() -> Option<T>) -> Option<T> {
         self.state.lock().epoch.and_then(|_| act())
     }
+}
+
+/// Whether the client may have one more session.
+fn admit(
+    sessions: &BTreeMap<Name, Arc<Session>>,
+    max: usize,
+    holder: &Holder,
+) -> Result<(), Refusal> {
+    let refused = |message: String| Refusal::new(ErrorCode::ShareSessionLimitReached, message);
+    if sessions.len() >= max {
+        holder.report_refusal(Kind::Sessions, LIMIT_NAME);
+        return Err(refused(format!(
+            "This broker already has {max} share sessions. Stop some members, or raise group.share.max.share.sessions."
+        )));
+    }
+    let held = sessions.values().filter(|it| it.holder == *holder).count();
+    if exceeds_share(max as u64, sessions.len() as u64, held as u64) {
+        let refusal = holder.report_refusal(Kind::Sessions, LIMIT_NAME);
+        return Err(refused(refusal.to_string()));
+    }
+    let admitted = holder.admit(Kind::Sessions, Size::one(SESSION_BYTES));
+    admitted.map_err(|refusal| refused(refusal.to_string()))
 }
 
 fn partitions_max(cx: &Context) -> usize {

@@ -18,6 +18,7 @@ impl<T: Read + Write + Send> Transport for T {}
 pub(crate) struct Client {
     socket: Box<dyn Transport>,
     correlation_id: i32,
+    id: &'static str,
 }
 
 impl Client {
@@ -36,7 +37,13 @@ impl Client {
         Self {
             socket: Box::new(wrap(socket)),
             correlation_id: 0,
+            id: "test",
         }
+    }
+
+    /// Sets the client id of its requests.
+    pub(crate) fn named(self, id: &'static str) -> Self {
+        Self { id, ..self }
     }
 
     /// Sends bytes as they are.
@@ -80,7 +87,7 @@ impl Client {
             api: R::API,
             version,
             correlation_id: self.correlation_id,
-            client_id: Some("test".into()),
+            client_id: Some(self.id.into()),
         };
         let frame = frame::encode_request(&header, |writer| request.encode(writer, version));
         self.send(&frame.unwrap().into_bytes().unwrap());

@@ -151,7 +151,14 @@ fn count(target: &Target, read: &PartitionRead, is_follower: bool) {
 
 fn create_session(cx: &Context, admitted: &Admitted) -> i32 {
     let (ask, visit) = (&admitted.fetch.session, &admitted.visit);
-    let id = sessions(cx).create(clock::mono(), ask, visit, rand::random::<u32>);
+    let holder = (!ask.is_follower).then(|| cx.holder());
+    let id = sessions(cx).create_for(
+        holder.as_ref(),
+        clock::mono(),
+        ask,
+        visit,
+        rand::random::<u32>,
+    );
     if id != 0 {
         cx.connection.learned.last_fetch.forget(visit);
     }
