@@ -9,6 +9,7 @@ pub mod classic;
 pub mod consumer;
 pub mod effects;
 pub mod error;
+mod expiry;
 pub mod groups;
 mod heap;
 pub(crate) mod kept;

@@ -82,6 +82,7 @@ impl Machine for GroupMachine {
 
     fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
         let (shard, attributes) = (&mut self.shard, batch.header().attributes());
+        let written_at = batch.header().max_timestamp();
         match batch.header().producer_id() {
             Some(producer) if attributes.is_control() => {
                 if let Some(marker) = batch::marker(batch)? {
@@ -91,7 +92,7 @@ impl Machine for GroupMachine {
             Some(producer) if attributes.is_transactional() => {
                 batch::replay(batch, &mut |record| shard.replay_pending(producer, record))?;
             }
-            _ => batch::replay(batch, &mut |record| shard.replay(record))?,
+            _ => batch::replay(batch, &mut |record| shard.replay_at(record, written_at))?,
         }
         self.recount(None);
         Ok(())
@@ -144,6 +145,7 @@ impl Machine for GroupMachine {
 
     fn flush(&mut self, cx: &Cx<'_>) -> Result<Vec<Output<Self>>, UnwritableError> {
         self.shard.flush(&mut self.actions);
+        log_expiries(self.shard.take_expiries(false));
         self.recount(Some(cx.wall));
         let (mut outputs, mut crowd) = (Vec::new(), Vec::new());
         for action in self.actions.drain(..) {
@@ -198,8 +200,15 @@ impl Machine for GroupMachine {
         both.into_iter().flatten().min()
     }
 
-    fn end(self) -> Vec<(AskId, Response)> {
+    fn end(mut self) -> Vec<(AskId, Response)> {
+        log_expiries(self.shard.take_expiries(true));
         self.crowd.rest().into()
+    }
+}
+
+fn log_expiries(expiries: Option<String>) {
+    if let Some(expiries) = expiries {
+        tracing::info!("consumer groups: committed offsets expired: {expiries}");
     }
 }
 

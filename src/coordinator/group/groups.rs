@@ -6,20 +6,22 @@
 
 pub(crate) mod footprint;
 mod restored;
+mod walk;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
-use ottla_metadata::{MetadataImage, TopicId};
+use bytes::Bytes;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::feature::Feature;
 use ottla_storage::ProducerId;
-use ottla_storage::time::MonoMillis;
+use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::classic::{ClassicGroup, Subscribed};
 use super::consumer::{self, ConsumerGroup, MayCommit};
 use super::effects::{Cx, Effects};
 use super::error::GroupError;
-use super::kept;
+use super::kept::{self, Homes};
 use super::names::GroupId;
 use super::offsets::{Expiry, Offsets, Written};
 use super::record::{Fact, OffsetValue, Record};
@@ -30,9 +32,10 @@ use super::request::{
 use super::share::{DescribeShare, FetchShareOffsets, ShareFact, ShareGroup, StoreShare};
 use crate::core::deadlines::Deadlines;
 use crate::share::Stored;
+use walk::Walk;
 
-/// Groups whose offsets are looked through before something else may have its turn.
-const SWEEP_COUNT: usize = 256;
+/// A group with more offsets than this is deleted in parts of this size.
+const DELETION_PART: usize = 4096;
 
 /// A group's members, in the words of its protocol.
 #[derive(Clone, Debug)]
@@ -82,6 +85,7 @@ impl Kind {
     fn offsets_expire(&self) -> Expiry {
         match self {
             Self::Classic(group) => group.offsets_expire(),
+            Self::Consumer(group) if group.is_empty() => Expiry::SinceEmpty(None),
             Self::Consumer(_) | Self::Share(_) => Expiry::SinceCommit,
         }
     }
@@ -112,6 +116,13 @@ struct Group {
     /// Its offsets were deleted by hand, or with their topic: as in Kafka it is there until the next sweep, so that whoever
     /// deletes the offsets first and the group after finds it.
     is_kept: bool,
+    /// The time of the last record about its members. For an empty consumer group that is the epoch that began when its last
+    /// member left, which compaction keeps with its timestamp.
+    members_changed_at: Option<WallMillis>,
+    /// The number of changes of the metadata that it knows of.
+    metadata_changes: u64,
+    /// While it is deleted in parts, nobody may use it until this moment.
+    closed_until: MonoMillis,
 }
 
 impl Group {
@@ -120,23 +131,38 @@ impl Group {
             kind: Kind::none(id),
             offsets: Offsets::default(),
             is_kept: false,
+            members_changed_at: None,
+            metadata_changes: 0,
+            closed_until: MonoMillis::ZERO,
         }
     }
 
-    fn surveyed(&self, image: &MetadataImage) -> Surveyed {
+    /// Tells the group that the metadata have changed, if they have since it was last told.
+    fn follow_metadata(&mut self, changes: u64) {
+        if std::mem::replace(&mut self.metadata_changes, changes) == changes {
+            return;
+        }
+        match &mut self.kind {
+            Kind::Classic(_) => {}
+            Kind::Consumer(consumer) => consumer.metadata_changed(),
+            Kind::Share(share) => share.metadata_changed(),
+        }
+    }
+
+    fn surveyed(&self, homes: Homes<'_>) -> Surveyed {
         let (member_count, epoch) = match &self.kind {
             Kind::Classic(group) => group.size_and_epoch(),
             Kind::Consumer(group) => group.size_and_epoch(),
             Kind::Share(group) => group.size_and_epoch(),
         };
-        let offsets = self.offsets.all_shown(image);
+        let offsets = self.offsets.all_shown(homes);
         let offsets = offsets.map(|(of, value)| (of, value.offset));
         Surveyed {
             listed: self.kind.listed(),
             member_count,
             epoch,
             offsets: match &self.kind {
-                Kind::Share(share) => share.start_offsets(image),
+                Kind::Share(share) => share.start_offsets(homes.image),
                 _ => offsets.collect(),
             },
         }
@@ -158,6 +184,7 @@ impl Group {
         write_all(id, self.kind.tombstones(), fx);
         self.kind = Kind::none(id);
         self.is_kept = false;
+        self.closed_until = MonoMillis::ZERO;
     }
 }
 
@@ -175,6 +202,22 @@ fn forget(group: &GroupId, all: impl IntoIterator<Item = TopicPartition>, fx: &m
     write_all(group, facts.collect(), fx);
 }
 
+/// The group whose members or offsets a request works with.
+fn group_of(request: &Request) -> Option<&GroupId> {
+    match request {
+        Request::Join(it) => Some(&it.group),
+        Request::Sync(it) => Some(&it.group),
+        Request::Heartbeat(it) => Some(&it.group),
+        Request::Leave(it) => Some(&it.group),
+        Request::ConsumerHeartbeat(it) => Some(&it.group),
+        Request::ShareHeartbeat(it) => Some(&it.group),
+        Request::CommitOffsets(it) => Some(&it.group),
+        Request::FetchOffsets(it) => Some(&it.group),
+        Request::RestorePositions(it) => Some(&it.group),
+        _ => None,
+    }
+}
+
 /// What came of an event, for each group that it concerned.
 pub type Outcomes = Vec<(GroupId, Effects)>;
 
@@ -183,22 +226,13 @@ pub type Outcomes = Vec<(GroupId, Effects)>;
 pub struct Groups {
     all: BTreeMap<GroupId, Group>,
     deadlines: Deadlines<GroupId>,
-    sweep: Sweep,
+    walk: Walk,
+    /// How often the metadata have changed. A group learns of it when it is next used.
+    metadata_changes: u64,
     /// The groups whose footprint may have changed.
     touched: BTreeSet<GroupId>,
     /// The groups in which each open transaction has offsets.
     transactions: BTreeMap<ProducerId, BTreeSet<GroupId>>,
-    /// Offsets of open transactions that may belong to a deleted topic, and move once their transaction has ended.
-    unsettled: BTreeSet<(GroupId, TopicPartition)>,
-}
-
-/// When the offsets are looked through for what has aged too long.
-#[derive(Clone, Debug, Default)]
-struct Sweep {
-    /// The next look, once there is one.
-    next: Option<MonoMillis>,
-    /// The last group that was looked at, if a look is under way.
-    after: Option<GroupId>,
 }
 
 impl Groups {
@@ -259,6 +293,13 @@ impl Groups {
         }
     }
 
+    /// A record about the group's members has this timestamp: one of the log, or one that was written.
+    pub(super) fn members_changed(&mut self, id: &GroupId, at: WallMillis) {
+        if let Some(group) = self.all.get_mut(id) {
+            group.members_changed_at = Some(at);
+        }
+    }
+
     /// A committed record of a producer's transaction: of the log, or one that was written.
     pub fn add_pending(&mut self, producer: ProducerId, record: Record) {
         let Record {
@@ -291,38 +332,40 @@ impl Groups {
     /// The log is replayed: sessions begin.
     pub fn start(&mut self, cx: &Cx<'_>) -> Outcomes {
         let interval = cx.settings.offsets_retention_check_interval;
-        self.sweep.next = Some(cx.now.saturating_add(interval));
+        self.walk.next_sweep = Some(cx.now.saturating_add(interval));
+        self.walk.is_wanted = true;
         let mut outcomes = Outcomes::new();
         for (id, group) in &mut self.all {
             let mut fx = Effects::default();
-            forget(id, group.offsets.orphaned(cx.image), &mut fx);
+            group.members_changed_at.get_or_insert(cx.wall);
             match &mut group.kind {
                 Kind::Classic(classic) => classic.start(cx, &mut fx),
                 Kind::Consumer(consumer) => consumer.start(cx),
-                Kind::Share(share) => {
-                    share.start(cx);
-                    share.follow_level(cx.image, &mut outcomes);
-                }
+                Kind::Share(share) => share.start(cx),
             }
-            outcomes.push((id.clone(), fx));
+            if group.kind.has_members() || !fx.records.is_empty() {
+                outcomes.push((id.clone(), fx));
+            }
         }
         // Under another policy some were left consumer groups.
         for (id, fx) in &mut outcomes {
             self.downgrade(cx, id, fx);
         }
-        let mut outcomes = self.noted(outcomes);
-        let groups = self.all.iter();
-        let offsets = groups.flat_map(|(id, group)| {
-            let all = group.offsets.all().into_iter();
-            all.map(|of| (id.clone(), of, None))
-        });
-        outcomes.extend(self.relocate(cx.image, offsets.collect()));
-        outcomes
+        self.noted(outcomes)
     }
 
     /// Somebody asks. Listings and surveys are about no single group.
     pub fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
         let mut fx = Effects::default();
+        if let Some(id) = group_of(&request)
+            && let Some(group) = self.all.get_mut(id)
+        {
+            if cx.now < group.closed_until {
+                fx.answer(ask, request.refused(GroupError::NotAvailable));
+                return vec![(id.clone(), fx)];
+            }
+            group.follow_metadata(self.metadata_changes);
+        }
         let id = match request {
             Request::Join(join) => {
                 self.join(cx, ask, &join, &mut fx);
@@ -423,13 +466,16 @@ impl Groups {
                 GroupId::from("")
             }
             Request::Survey(_) => {
-                let all = self.all.values().map(|group| group.surveyed(cx.image));
+                let all = self
+                    .all
+                    .values()
+                    .map(|group| group.surveyed(self.homes(cx.image)));
                 fx.answer(ask, Response::Survey(Ok(all.collect())));
                 GroupId::from("")
             }
             Request::SurveyGroups(wanted) => {
                 let found = wanted.0.iter().filter_map(|id| self.all.get(id));
-                let surveyed = found.map(|group| group.surveyed(cx.image));
+                let surveyed = found.map(|group| group.surveyed(self.homes(cx.image)));
                 fx.answer(ask, Response::SurveyGroups(Ok(surveyed.collect())));
                 GroupId::from("")
             }
@@ -442,6 +488,9 @@ impl Groups {
     /// What is due in one group; `None`: in none.
     pub fn tick(&mut self, cx: &Cx<'_>) -> Option<(GroupId, Effects)> {
         let id = self.deadlines.pop_due(cx.now)?;
+        if let Some(group) = self.all.get_mut(&id) {
+            group.follow_metadata(self.metadata_changes);
+        }
         let mut fx = Effects::default();
         match self.all.get_mut(&id).map(|group| &mut group.kind) {
             Some(Kind::Classic(classic)) => classic.tick(cx, &mut fx),
@@ -455,102 +504,34 @@ impl Groups {
 
     /// When [`Groups::tick`] or [`Groups::sweep`] has something to do.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
-        let both = [self.deadlines.next(), self.sweep.next];
+        let both = [self.next_tick(), self.walk.next_deadline()];
         both.into_iter().flatten().min()
     }
 
+    /// When [`Groups::tick`] has something to do.
+    pub(super) fn next_tick(&self) -> Option<MonoMillis> {
+        self.deadlines.next()
+    }
+
     /// The cluster's metadata have changed, and the topics that had these names in the offsets' keys no longer have them.
+    ///
+    /// This visits no group and has no outcomes. [`Groups::sweep`] writes what follows from the change.
     pub fn metadata_changed(&mut self, image: &MetadataImage, deleted: &[Arc<str>]) -> Outcomes {
-        let (mut outcomes, mut moving) = (Outcomes::new(), Vec::new());
-        let deleted = deleted.iter();
-        let deleted: Vec<_> = deleted
-            .map(|topic| (topic, kept::last_deleted(image, topic)))
-            .collect();
-        for (id, group) in &mut self.all {
-            match &mut group.kind {
-                Kind::Classic(_) => {}
-                Kind::Consumer(consumer) => consumer.metadata_changed(),
-                Kind::Share(share) => {
-                    share.metadata_changed();
-                    share.follow_level(image, &mut outcomes);
-                }
-            }
-            let mut fx = Effects::default();
-            for (topic, last) in &deleted {
-                let offsets = group.offsets.of_topic(topic);
-                if last.is_some() || kept::is_name(topic) {
-                    moving.extend(offsets.into_iter().map(|of| (id.clone(), of, *last)));
-                } else {
-                    forget(id, offsets, &mut fx);
-                }
-            }
-            // Of many groups few are concerned.
-            if !fx.records.is_empty() {
-                group.is_kept = true;
-                outcomes.push((id.clone(), fx));
-            }
-        }
-        let mut outcomes = self.noted(outcomes);
-        outcomes.extend(self.relocate(image, moving));
-        outcomes
+        self.metadata_changes += 1;
+        let is_traceless = |name: &&Arc<str>| kept::last_deleted(image, name).is_none();
+        let dropped = deleted.iter().filter(|name| !kept::is_name(name));
+        self.walk
+            .dropped
+            .extend(dropped.filter(is_traceless).cloned());
+        self.walk.is_wanted |= !deleted.is_empty()
+            || image.read_only().is_some()
+            || image.needs_upgrade_for(Feature::ShareRetries);
+        Outcomes::new()
     }
 
-    /// Removes all members of all groups. A group's removals may not fit in one batch, so they are several outcomes.
-    pub(super) fn dismiss_members(&mut self, cx: &Cx<'_>) -> Outcomes {
-        let mut outcomes = Outcomes::new();
-        for (id, group) in &mut self.all {
-            while group.kind.has_members() {
-                let mut fx = Effects::default();
-                match &mut group.kind {
-                    Kind::Classic(classic) => classic.dismiss_all(cx, &mut fx),
-                    Kind::Consumer(consumer) => consumer.dismiss_one(cx, &mut fx),
-                    Kind::Share(share) => share.dismiss_one(&mut fx),
-                }
-                if !group.kind.has_members() {
-                    fx.note(format_args!(
-                        "all members were removed, because the cluster is read-only"
-                    ));
-                }
-                outcomes.push((id.clone(), fx));
-            }
-        }
-        self.noted(outcomes)
-    }
-
-    /// Moves the offsets that had to wait for their transaction.
-    pub(super) fn relocate_unsettled(&mut self, image: &MetadataImage) -> Outcomes {
-        let unsettled = std::mem::take(&mut self.unsettled).into_iter();
-        self.relocate(image, unsettled.map(|(id, of)| (id, of, None)).collect())
-    }
-
-    /// Moves offsets to where they belong. Each move is an outcome of its own, so that its records share a batch.
-    fn relocate(
-        &mut self,
-        image: &MetadataImage,
-        mut offsets: Vec<(GroupId, TopicPartition, Option<TopicId>)>,
-    ) -> Outcomes {
-        // The offsets of a kept topic leave its name before those of a restored topic take it.
-        offsets.sort_by_cached_key(|(id, of, assumed)| {
-            let group = self.all.get(id);
-            !group.is_some_and(|group| group.offsets.is_of_kept_topic(image, of, *assumed))
-        });
-        let mut outcomes = Outcomes::new();
-        for (id, of, assumed) in offsets {
-            let Some(group) = self.all.get_mut(&id) else {
-                continue;
-            };
-            let facts = group.offsets.relocation(image, &of, assumed);
-            if group.offsets.is_in_transaction(&of) {
-                self.unsettled.insert((id.clone(), of));
-            }
-            if !facts.is_empty() {
-                group.is_kept = true;
-                let mut fx = Effects::default();
-                write_all(&id, facts, &mut fx);
-                outcomes.extend(self.noted(vec![(id, fx)]));
-            }
-        }
-        outcomes
+    fn homes<'a>(&'a self, image: &'a MetadataImage) -> Homes<'a> {
+        let dropped = &self.walk.dropped;
+        Homes { image, dropped }
     }
 
     /// A record about an offset that was written outside of a transaction is committed.
@@ -590,7 +571,7 @@ impl Groups {
                 (&record.fact, self.all.get_mut(&record.group))
             {
                 let written = if is_in_transaction {
-                    Written::InTransaction
+                    Written::InTransaction(value.as_ref().and_then(|it| it.topic))
                 } else {
                     Written::Plain(value.clone())
                 };
@@ -633,6 +614,13 @@ impl Groups {
         {
             write_all(id, consumer.tombstones(), fx);
             group.kind = Kind::none(id);
+            // The join may never complete. Without a record, the offsets would then age from their commit.
+            if !group.offsets.is_empty() {
+                let members = Vec::new();
+                let empty =
+                    ClassicGroup::of_members(cx, id.clone(), 0, members, |_, _| Bytes::new(), fx);
+                group.kind = Kind::Classic(Box::new(empty));
+            }
         }
         match &mut group.kind {
             Kind::Classic(classic) => classic.join(cx, ask, join, fx),
@@ -846,13 +834,17 @@ impl Groups {
             }
         };
         let expires_at = commit.retention.map(|wait| cx.wall.saturating_add(wait));
+        let homes = Homes {
+            image: cx.image,
+            dropped: &self.walk.dropped,
+        };
         let noted = commit.offsets.into_iter().map(|new| {
             if is_longer(&new.metadata, cx.settings.offset_metadata_bytes_max) {
                 return Err(GroupError::OffsetMetadataTooLarge);
             }
             let topic = cx.image.topics().by_name(&new.of.topic).map(|t| t.id());
             // The handler saw a topic that this image lacks, so it is not known which of two topics the offset belongs to.
-            if topic.is_none() && kept::last_deleted(cx.image, &new.of.topic).is_some() {
+            if topic.is_none() && homes.was_deleted(&new.of.topic) {
                 return Err(GroupError::NotAvailable);
             }
             may_commit.check(topic, new.of.partition)?;
@@ -884,7 +876,7 @@ impl Groups {
         }
         let none = Offsets::default();
         let known = group.map_or(&none, |it| &it.offsets);
-        let mut offsets = known.fetch(image, fetch.of.as_deref(), fetch.require_stable);
+        let mut offsets = known.fetch(self.homes(image), fetch.of.as_deref(), fetch.require_stable);
         // Only tools ask for all offsets.
         if fetch.of.is_some() {
             restored::hold_awaited(image, &mut offsets, fetch.require_stable)?;
@@ -928,6 +920,20 @@ impl Groups {
         Ok(())
     }
 
+    /// Deletes a part of the offsets of a group that has too many to delete in one step. `None` if [`Self::delete`] is to decide.
+    pub(super) fn delete_part(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
+        let group = self.all.get_mut(id)?;
+        if group.kind.has_members() || group.offsets.after(None).nth(DELETION_PART).is_none() {
+            return None;
+        }
+        let mut fx = Effects::default();
+        let part = group.offsets.after(None).take(DELETION_PART);
+        forget(id, part.map(|it| it.key()), &mut fx);
+        // The request waits no longer than this for the part to be committed.
+        group.closed_until = cx.now.saturating_add(cx.settings.commit_timeout);
+        Some(self.noted(vec![(id.clone(), fx)]))
+    }
+
     /// The groups that pass the filter.
     pub(super) fn list(&self, filter: &ListFilter) -> Vec<Listed> {
         let is_in = |set: &BTreeSet<String>, name: &str| {
@@ -937,55 +943,9 @@ impl Groups {
         all.filter(|one| is_in(&filter.states, one.state) && is_in(&filter.types, one.kind))
             .collect()
     }
-
-    /// If it is time, looks through the offsets of some groups, and of the next ones the next time.
-    pub fn sweep(&mut self, cx: &Cx<'_>) -> Outcomes {
-        if self.sweep.next.is_none_or(|next| next > cx.now) {
-            return Outcomes::new();
-        }
-        let after = self.sweep.after.take();
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut outcomes = Outcomes::new();
-        let mut last = None;
-        for (id, group) in self
-            .all
-            .range_mut((from, Bound::Unbounded))
-            .take(SWEEP_COUNT)
-        {
-            let mut fx = Effects::default();
-            expire(cx, id, group, &mut fx);
-            outcomes.push((id.clone(), fx));
-            last = Some(id.clone());
-        }
-        if outcomes.len() < SWEEP_COUNT {
-            let interval = cx.settings.offsets_retention_check_interval;
-            self.sweep.next = Some(cx.now.saturating_add(interval));
-        } else {
-            self.sweep.after = last;
-        }
-        self.noted(outcomes)
-    }
 }
 
 /// Whether a text is longer than so many of the units that Kafka counts, those of UTF-16.
 fn is_longer(text: &str, max: usize) -> bool {
     text.len() > max && text.encode_utf16().count() > max
-}
-
-/// Lets offsets go that have aged too long, and the group if it has nothing more.
-fn expire(cx: &Cx<'_>, id: &GroupId, group: &mut Group, fx: &mut Effects) {
-    if let Kind::Share(share) = &mut group.kind {
-        return share.sweep(cx.image, fx);
-    }
-    let (expiry, retention) = (group.kind.offsets_expire(), cx.settings.offsets_retention);
-    let mut expired = group.offsets.expired(cx.expiry, expiry, retention);
-    if group.kind.has_members() && !expired.is_empty() {
-        let renewed = group.kind.subscribed();
-        expired.retain(|of| !renewed.contains(&of.topic));
-    }
-    if !group.kind.has_members() && group.offsets.are_all(&expired) {
-        group.delete(id, fx);
-    } else {
-        forget(id, expired, fx);
-    }
 }

@@ -2,8 +2,9 @@
 //!
 //! The key of an offset holds the topic's name, which a new topic may take. The offsets of a kept topic therefore move to a name
 //! that no topic can have, and they move back when it is restored. Where an offset belongs follows from its topic id and the
-//! image alone, so a coordinator that has missed any number of changes still finds it.
+//! image alone, so no answer depends on whether it has moved yet.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_metadata::{MetadataImage, TopicId};
@@ -32,4 +33,45 @@ pub(super) fn home(image: &MetadataImage, id: TopicId) -> Option<Arc<str>> {
 pub(super) fn last_deleted(image: &MetadataImage, name: &Arc<str>) -> Option<TopicId> {
     let deletions = image.deletions().named(name).filter(|it| it.name == *name);
     deletions.max_by_key(|it| it.deleted_at).map(|it| it.id)
+}
+
+/// Says under which name each stored offset belongs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Homes<'a> {
+    pub(super) image: &'a MetadataImage,
+    /// The names of topics that were deleted without a trace in the image, until their offsets have been removed.
+    pub(super) dropped: &'a BTreeSet<Arc<str>>,
+}
+
+impl Homes<'_> {
+    /// The topic of an offset that is stored under `name` with the id `stored`.
+    ///
+    /// No commit without an id is accepted after a deletion, so such an offset is older than the deletion.
+    pub(super) fn topic(self, name: &Arc<str>, stored: Option<TopicId>) -> Option<TopicId> {
+        stored.or_else(|| last_deleted(self.image, name))
+    }
+
+    /// The name under which such an offset belongs; `None` if its topic is gone for good.
+    pub(super) fn of(self, name: &Arc<str>, stored: Option<TopicId>) -> Option<Arc<str>> {
+        match self.topic(name, stored) {
+            Some(id) => home(self.image, id),
+            None => (!self.dropped.contains(name)).then(|| name.clone()),
+        }
+    }
+
+    /// Whether a topic of this name was deleted, as far as anybody remembers.
+    pub(super) fn was_deleted(self, name: &Arc<str>) -> bool {
+        self.dropped.contains(name) || self.image.deletions().named(name).next().is_some()
+    }
+
+    /// The other names under which offsets of the topic that has this name may still be stored. Only a restored topic has any.
+    pub(super) fn former_names(self, current: &Arc<str>) -> Vec<Arc<str>> {
+        let topic = self.image.topics().by_name(current);
+        let Some(deletion) = topic.and_then(|it| self.image.deletions().find(it.id())) else {
+            return Vec::new();
+        };
+        let names = deletion.former_names.iter().chain([&deletion.name]);
+        let others = names.filter(|it| *it != current).cloned();
+        others.chain([name(deletion.id)]).collect()
+    }
 }

@@ -7,13 +7,14 @@
 //!   `offsets.retention.minutes` while nobody could (KIP-211).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
-use std::time::Duration;
 
-use ottla_metadata::{MetadataImage, TopicId};
+use ottla_metadata::TopicId;
 use ottla_storage::ProducerId;
 use ottla_storage::time::WallMillis;
 
+use super::kept::Homes;
 use super::record::{Fact, OffsetValue};
 use super::request::{CommittedOffset, FetchedOffset, TopicPartition};
 use super::{heap, kept};
@@ -33,7 +34,30 @@ pub enum Expiry {
 #[derive(Clone, Debug)]
 pub(super) enum Written {
     Plain(Option<OffsetValue>),
-    InTransaction,
+    /// With the topic id in its value.
+    InTransaction(Option<TopicId>),
+}
+
+/// A committed offset with its key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Entry<'a> {
+    pub(super) topic: &'a Arc<str>,
+    pub(super) partition: i32,
+    pub(super) value: &'a OffsetValue,
+}
+
+impl Entry<'_> {
+    pub(super) fn key(&self) -> TopicPartition {
+        TopicPartition {
+            topic: self.topic.clone(),
+            partition: self.partition,
+        }
+    }
+
+    /// Whether both certainly belong under the same name.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        Arc::ptr_eq(self.topic, other.topic) && self.value.topic == other.value.topic
+    }
 }
 
 /// The offsets of one group.
@@ -86,7 +110,7 @@ impl Offsets {
     /// A record that was written is committed, or was refused.
     pub(super) fn arrived(&mut self, of: &TopicPartition, is_in_transaction: bool) {
         if let Some(records) = self.on_the_way.get_mut(of) {
-            let is_it = |it: &Written| matches!(it, Written::InTransaction) == is_in_transaction;
+            let is_it = |it: &Written| matches!(it, Written::InTransaction(_)) == is_in_transaction;
             records.remove(records.iter().position(is_it).unwrap_or(0));
             if records.is_empty() {
                 self.on_the_way.remove(of);
@@ -99,14 +123,22 @@ impl Offsets {
         self.on_the_way.keys().chain(self.pending.keys())
     }
 
-    fn is_undecided(&self, of: &TopicPartition) -> bool {
+    pub(super) fn is_undecided(&self, of: &TopicPartition) -> bool {
         self.on_the_way.contains_key(of) || self.pending.contains_key(of)
     }
 
-    /// Whether a transaction that has not ended has an offset there.
-    pub(super) fn is_in_transaction(&self, of: &TopicPartition) -> bool {
-        let mut records = self.on_the_way.get(of).into_iter().flatten();
-        self.pending.contains_key(of) || records.any(|it| matches!(it, Written::InTransaction))
+    /// The topic ids in the values that open transactions have there, and that may still count.
+    fn in_transactions(&self, of: &TopicPartition) -> Vec<Option<TopicId>> {
+        let pending = self.pending.get(of).into_iter().flatten();
+        let pending = pending.filter_map(|(_, value)| value.as_ref());
+        let mut topics: Vec<_> = pending.map(|value| value.topic).collect();
+        for written in self.on_the_way.get(of).into_iter().flatten() {
+            match written {
+                Written::InTransaction(topic) => topics.push(*topic),
+                Written::Plain(_) => topics.clear(),
+            }
+        }
+        topics
     }
 
     /// The value once everything that is on its way has arrived, transactions aside.
@@ -114,54 +146,58 @@ impl Offsets {
         let records = self.on_the_way.get(of).into_iter().flatten();
         let last = records.rev().find_map(|written| match written {
             Written::Plain(value) => Some(value.as_ref()),
-            Written::InTransaction => None,
+            Written::InTransaction(_) => None,
         });
         last.unwrap_or_else(|| self.find(of))
     }
 
-    /// Whether the offset belongs to a deleted topic that is kept. `assumed` is the topic of a value that names none.
-    pub(super) fn is_of_kept_topic(
-        &self,
-        image: &MetadataImage,
-        of: &TopicPartition,
-        assumed: Option<TopicId>,
-    ) -> bool {
-        let id = self.latest(of).and_then(|value| value.topic.or(assumed));
-        id.is_some_and(|id| image.deletions().kept(id).is_some())
+    /// The facts that bring an offset to where it belongs, or remove it if its topic is gone.
+    ///
+    /// A tombstone would drop the offset of an open transaction too, so there the value is copied and removed by a later call.
+    pub(super) fn relocation(&self, homes: Homes<'_>, of: &TopicPartition) -> Vec<Fact> {
+        let open = self.in_transactions(of);
+        let is_needed = open.iter().any(|it| homes.of(&of.topic, *it).is_some());
+        let removal = (!is_needed).then(|| Fact::Offset(of.clone(), None));
+        let Some(value) = self.latest(of) else {
+            return removal.filter(|_| !open.is_empty()).into_iter().collect();
+        };
+        let Some(topic) = homes.of(&of.topic, value.topic) else {
+            return removal.into_iter().collect();
+        };
+        if topic == of.topic {
+            return Vec::new();
+        }
+        let to = TopicPartition { topic, ..*of };
+        let copy = self.copy(homes, of, &to);
+        let rescue = copy.as_ref().and_then(|_| self.rescue(homes, &to));
+        [rescue, copy, removal].into_iter().flatten().collect()
     }
 
-    /// The facts that bring an offset to where [`kept::home`] says it belongs. `assumed` is the topic of a value that names none.
-    ///
-    /// A tombstone would drop the offset of an open transaction too, so there the value is copied and removed later.
-    pub(super) fn relocation(
-        &self,
-        image: &MetadataImage,
-        of: &TopicPartition,
-        assumed: Option<TopicId>,
-    ) -> Vec<Fact> {
-        let found = self.latest(of);
-        let Some((value, id)) = found.and_then(|it| Some((it, it.topic.or(assumed)?))) else {
-            return Vec::new();
-        };
-        let removal = Fact::Offset(of.clone(), None);
-        let to = match kept::home(image, id) {
-            None => return vec![removal],
-            Some(topic) if topic == of.topic => return Vec::new(),
-            Some(topic) => TopicPartition { topic, ..*of },
-        };
+    /// The fact that copies an offset, unless its topic has one at `to` that takes precedence.
+    fn copy(&self, homes: Homes<'_>, from: &TopicPartition, to: &TopicPartition) -> Option<Fact> {
+        let found = self.latest(from)?;
         let value = OffsetValue {
-            topic: Some(id),
-            ..value.clone()
+            topic: homes.topic(&from.topic, found.topic),
+            ..found.clone()
         };
-        let is_superseded = self.latest(&to).is_some_and(|there| {
-            *there == value
-                || (!kept::is_name(&to.topic)
-                    && there.topic.is_none_or(|topic| topic == id)
-                    && there.committed_at >= value.committed_at)
+        let home = homes.of(&from.topic, found.topic)?;
+        let is_superseded = self.latest(to).is_some_and(|there| {
+            let is_of_same_topic = homes.of(&to.topic, there.topic).as_ref() == Some(&home);
+            let wins = precedence(&to.topic, &home, there) > precedence(&from.topic, &home, found);
+            *there == value || (is_of_same_topic && wins)
         });
-        let copy = (!is_superseded).then(|| Fact::Offset(to, Some(value)));
-        let removal = (!self.is_in_transaction(of)).then_some(removal);
-        copy.into_iter().chain(removal).collect()
+        (!is_superseded).then(|| Fact::Offset(to.clone(), Some(value)))
+    }
+
+    /// The fact that saves another topic's offset before its key is overwritten. It goes under that topic's id, because two
+    /// restored topics may have swapped their names.
+    fn rescue(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
+        let id = homes.topic(&of.topic, self.latest(of)?.topic)?;
+        if kept::home(homes.image, id)? == of.topic {
+            return None;
+        }
+        let topic = kept::name(id);
+        self.copy(homes, of, &TopicPartition { topic, ..*of })
     }
 
     /// A committed record of a transaction.
@@ -229,7 +265,7 @@ impl Offsets {
     /// What is committed in `of`, or everywhere, as clients see it.
     pub(super) fn fetch(
         &self,
-        image: &MetadataImage,
+        homes: Homes<'_>,
         of: Option<&[TopicPartition]>,
         require_stable: bool,
     ) -> Vec<FetchedOffset> {
@@ -246,82 +282,97 @@ impl Offsets {
         match of {
             Some(of) => of
                 .iter()
-                .map(|of| fetched(of.clone(), self.shown(image, of)))
+                .map(|of| fetched(of.clone(), self.shown(homes, of)))
                 .collect(),
             None => self
-                .all_shown(image)
+                .all_shown(homes)
                 .map(|(of, value)| fetched(of, Some(value)))
                 .collect(),
         }
     }
 
     /// The committed offset of the topic that has the name now. The answer does not wait for a [`Self::relocation`].
-    pub(super) fn shown(&self, image: &MetadataImage, of: &TopicPartition) -> Option<&OffsetValue> {
-        let is_here = |value: &&OffsetValue| {
-            let deleted = value.topic.and_then(|id| image.deletions().find(id));
-            deleted.is_none_or(|it| kept::home(image, it.id).as_ref() == Some(&of.topic))
-        };
-        let found = self.find(of).filter(|_| !kept::is_name(&of.topic));
-        found.filter(is_here).or_else(|| {
-            let restored = image
-                .deletions()
-                .find(image.topics().by_name(&of.topic)?.id())?;
-            self.committed
-                .get(&kept::name(restored.id))?
-                .get(&of.partition)
-        })
+    pub(super) fn shown(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<&OffsetValue> {
+        if kept::is_name(&of.topic) {
+            return None;
+        }
+        let former_names = homes.former_names(&of.topic);
+        let found = former_names.iter().chain([&of.topic]).filter_map(|name| {
+            let value = self.committed.get(name)?.get(&of.partition)?;
+            let belongs = homes.of(name, value.topic)? == of.topic;
+            belongs.then(|| (precedence(name, &of.topic, value), value))
+        });
+        found.max_by_key(|it| it.0).map(|it| it.1)
     }
 
-    /// Every committed offset that clients see.
+    /// Every committed offset that clients see, in the order of their partitions.
     pub(super) fn all_shown(
         &self,
-        image: &MetadataImage,
-    ) -> impl Iterator<Item = (TopicPartition, &OffsetValue)> {
-        let keys = self.iter().map(|(mut of, value)| {
-            if kept::is_name(&of.topic)
-                && let Some(topic) = value.topic.and_then(|id| image.topics().by_id(id))
-            {
-                of.topic = topic.name().clone();
+        homes: Homes<'_>,
+    ) -> std::vec::IntoIter<(TopicPartition, &OffsetValue)> {
+        let stored: Vec<_> = self.after(None).collect();
+        let mut all = Vec::with_capacity(stored.len());
+        for run in stored.chunk_by(Entry::is_like) {
+            let home = run
+                .first()
+                .and_then(|it| homes.of(it.topic, it.value.topic));
+            let Some(home) = home.filter(|it| !kept::is_name(it)) else {
+                continue;
+            };
+            for entry in run {
+                let of = TopicPartition {
+                    topic: home.clone(),
+                    partition: entry.partition,
+                };
+                all.push((of, precedence(entry.topic, &home, entry.value), entry.value));
             }
-            of
-        });
-        let keys = keys.collect::<BTreeSet<_>>().into_iter();
-        keys.filter_map(move |of| self.shown(image, &of).map(|value| (of, value)))
+        }
+        all.sort_by(|(a, a_rank, _), (b, b_rank, _)| a.cmp(b).then(b_rank.cmp(a_rank)));
+        all.dedup_by(|(a, ..), (b, ..)| a == b);
+        let shown: Vec<_> = all.into_iter().map(|(of, _, value)| (of, value)).collect();
+        shown.into_iter()
     }
 
     pub(super) fn find(&self, of: &TopicPartition) -> Option<&OffsetValue> {
         self.committed.get(&of.topic)?.get(&of.partition)
     }
 
-    fn iter(&self) -> impl Iterator<Item = (TopicPartition, &OffsetValue)> {
-        self.committed.iter().flat_map(|(topic, partitions)| {
-            partitions.iter().map(|(partition, value)| {
-                let of = TopicPartition {
-                    topic: topic.clone(),
-                    partition: *partition,
-                };
-                (of, value)
+    /// The committed offsets after a key, or all of them, in the order of their keys.
+    pub(super) fn after(&self, key: Option<&TopicPartition>) -> impl Iterator<Item = Entry<'_>> {
+        let first = key.map_or(Bound::Unbounded, |it| Bound::Included(&*it.topic));
+        let topics = self.committed.range::<str, _>((first, Bound::Unbounded));
+        topics.flat_map(move |(name, partitions)| {
+            let passed = key.filter(|it| it.topic == *name);
+            let first = passed.map_or(Bound::Unbounded, |it| Bound::Excluded(it.partition));
+            let rest = partitions.range((first, Bound::Unbounded));
+            rest.map(move |(partition, value)| Entry {
+                topic: name,
+                partition: *partition,
+                value,
             })
         })
     }
 
-    /// All of them, and those that are on their way.
-    pub(super) fn all(&self) -> BTreeSet<TopicPartition> {
-        let committed = self.iter().map(|(of, _)| of);
-        committed.chain(self.undecided().cloned()).collect()
+    /// The keys after `after` and up to `last` where something is on its way, or pending. `None` is no bound.
+    pub(super) fn undecided_between(
+        &self,
+        after: Option<&TopicPartition>,
+        last: Option<&TopicPartition>,
+    ) -> Vec<TopicPartition> {
+        let range = (
+            after.map_or(Bound::Unbounded, Bound::Excluded),
+            last.map_or(Bound::Unbounded, Bound::Included),
+        );
+        let on_the_way = self.on_the_way.range::<TopicPartition, _>(range);
+        let pending = self.pending.range::<TopicPartition, _>(range);
+        let keys = on_the_way.map(|it| it.0).chain(pending.map(|it| it.0));
+        keys.cloned().collect()
     }
 
-    /// Those of a topic, and those that are on their way.
-    pub(super) fn of_topic(&self, topic: &str) -> BTreeSet<TopicPartition> {
-        let committed = self.committed.get_key_value(topic);
-        let committed = committed.into_iter().flat_map(|(topic, partitions)| {
-            partitions.keys().map(|partition| TopicPartition {
-                topic: topic.clone(),
-                partition: *partition,
-            })
-        });
-        let undecided = self.undecided().filter(|of| &*of.topic == topic);
-        committed.chain(undecided.cloned()).collect()
+    /// All of them, and those that are on their way.
+    pub(super) fn all(&self) -> BTreeSet<TopicPartition> {
+        let committed = self.after(None).map(|it| it.key());
+        committed.chain(self.undecided().cloned()).collect()
     }
 
     /// Whether there is one, or one is on its way.
@@ -329,51 +380,14 @@ impl Offsets {
         self.find(of).is_some() || self.is_undecided(of)
     }
 
-    /// Whether there are no others than these, which are committed, and none on its way.
-    pub(super) fn are_all(&self, these: &[TopicPartition]) -> bool {
-        let count: usize = self.committed.values().map(BTreeMap::len).sum();
-        self.undecided().next().is_none() && count == these.len()
+    /// Whether there are at most this many, and nothing is on its way or pending.
+    pub(super) fn are_at_most(&self, count: usize) -> bool {
+        self.undecided().next().is_none() && self.after(None).nth(count).is_none()
     }
+}
 
-    /// Those whose topic is no more: it was deleted when nobody here could take notice.
-    pub(super) fn orphaned(&self, image: &MetadataImage) -> Vec<TopicPartition> {
-        let is_gone = |value: &OffsetValue| {
-            let topic = value.topic;
-            topic.is_some_and(|topic| kept::home(image, topic).is_none())
-        };
-        let gone = self.iter().filter(|(_, value)| is_gone(value));
-        let mut gone: Vec<_> = gone.map(|(of, _)| of).collect();
-        for (of, pending) in &self.pending {
-            let mut values = pending.iter().filter_map(|(_, value)| value.as_ref());
-            if values.any(is_gone) && self.find(of).is_none() {
-                gone.push(of.clone());
-            }
-        }
-        gone
-    }
-
-    /// Those that have aged for too long, and of which nothing newer is on its way. Whether somebody is subscribed to them
-    /// is not asked.
-    pub(super) fn expired(
-        &self,
-        now: WallMillis,
-        expiry: Expiry,
-        retention: Duration,
-    ) -> Vec<TopicPartition> {
-        let expires = |value: &OffsetValue| match (value.expires_at, expiry) {
-            (Some(at), _) => at,
-            // What was committed since then (by an admin) has its own time.
-            (None, Expiry::SinceEmpty(Some(since))) => {
-                since.max(value.committed_at).saturating_add(retention)
-            }
-            (None, _) => value.committed_at.saturating_add(retention),
-        };
-        let is_expired = |(of, value): &(TopicPartition, &OffsetValue)| {
-            expiry != Expiry::Never
-                && expires(value) <= now
-                && !self.is_undecided(of)
-                && !kept::is_name(&of.topic)
-        };
-        self.iter().filter(is_expired).map(|(of, _)| of).collect()
-    }
+/// Orders the values that one partition has under several names: the later commit counts. Within one millisecond, a value that is
+/// where it belongs is the latest, and a copy under the topic's id is the earliest.
+fn precedence(name: &str, home: &str, value: &OffsetValue) -> (WallMillis, bool, bool) {
+    (value.committed_at, !kept::is_name(name), name == home)
 }

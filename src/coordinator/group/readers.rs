@@ -63,8 +63,8 @@ impl RestorePositions {
 #[derive(Debug)]
 pub struct Readers {
     topic: TopicId,
-    /// The names under which its offsets may be stored. The second one remains for a moment after an undeletion.
-    names: [Arc<str>; 2],
+    /// The names under which its offsets may be stored. After an undeletion, some remain under earlier names for a while.
+    names: Vec<Arc<str>>,
     groups: Groups,
 }
 
@@ -73,7 +73,7 @@ impl Readers {
     pub fn of(topic: TopicId, name: &str) -> Self {
         Self {
             topic,
-            names: [name.into(), kept::name(topic)],
+            names: vec![name.into(), kept::name(topic)],
             groups: Groups::default(),
         }
     }
@@ -109,9 +109,18 @@ impl Readers {
             .positions_in(self.topic, &self.names, partition_count)
     }
 
-    fn relevant(&self, mut record: Record) -> Option<Record> {
+    fn relevant(&mut self, mut record: Record) -> Option<Record> {
         let is_relevant = match &mut record.fact {
-            Fact::Offset(of, _) => self.names.contains(&of.topic),
+            Fact::Offset(of, value) => {
+                let is_of_topic = value
+                    .as_ref()
+                    .is_some_and(|it| it.topic == Some(self.topic));
+                if is_of_topic && !self.names.contains(&of.topic) {
+                    // The name that holds the topic's id stays the last, because its copies are the oldest.
+                    self.names.insert(1, of.topic.clone());
+                }
+                self.names.contains(&of.topic)
+            }
             Fact::Share(ShareFact::Partition(of, _) | ShareFact::Supplement(of, _)) => {
                 of.0 == self.topic
             }

@@ -10,13 +10,15 @@
 //! - What is decided while a batch is on its way shares the next one (group commit).
 //! - The offsets of a transaction, and its marker, have a batch each. The log decides whether their producer is fenced, and
 //!   nothing rests on them before they are committed: if it refuses one, only that request fails.
+//! - Work that concerns all groups is done in slices. The next one waits until the records of the last one are committed, so it
+//!   never fills the log's queue or the memory.
 //! - A read-only cluster has no members. They could not commit their work, and would keep a mirror from storing offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_storage::ids::{Offset, ProducerId};
 use ottla_storage::producer_state::{MarkerAppend, ProducerError};
-use ottla_storage::time::MonoMillis;
+use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::effects::{Cx, Effects};
 use super::error::GroupError;
@@ -50,6 +52,8 @@ const BATCH_RECORDS_MAX: usize = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Records that may be on their way; who would write more is told to come again.
 const RECORDS_MAX: usize = 20_000;
+/// Groups whose timers are seen to before requests have their turn.
+const DUE_COUNT_MAX: usize = 64;
 
 /// What counts once a batch is committed.
 #[derive(Clone, Debug)]
@@ -63,7 +67,7 @@ enum Contents {
 #[derive(Clone, Debug)]
 enum Held {
     Answer(Response),
-    /// Decided once everything before is committed: a fetch of what is stable.
+    /// Decided once everything before is committed: a fetch of what is stable, or the rest of a large group's deletion.
     Question(Request),
 }
 
@@ -79,6 +83,8 @@ pub struct Shard {
     uncommitted: Uncommitted<Contents, (AskId, Held)>,
     /// The last batch that says something about the members of a group.
     about_members: BTreeMap<GroupId, BatchId>,
+    /// The batch that the next slice waits for.
+    last_slice: Option<BatchId>,
 }
 
 impl Shard {
@@ -106,7 +112,21 @@ impl Shard {
         self.groups.replay(record);
     }
 
-    /// The same for a record of a producer's transaction.
+    /// The same with the record's timestamp. Without it, an empty consumer group counts as empty only since the start.
+    pub(crate) fn replay_at(&mut self, record: Record, at: WallMillis) {
+        let changed = record.is_about_members().then(|| record.group.clone());
+        self.groups.replay(record);
+        if let Some(id) = changed {
+            self.groups.members_changed(&id, at);
+        }
+    }
+
+    /// The expiries that the operator's log is to name now. The last call returns all that are left.
+    pub(crate) fn take_expiries(&mut self, is_last_call: bool) -> Option<String> {
+        self.groups.take_expiries(is_last_call)
+    }
+
+    /// A record of a producer's transaction, in the order of the log.
     pub fn replay_pending(&mut self, producer: ProducerId, record: Record) {
         self.groups.add_pending(producer, record);
     }
@@ -120,7 +140,7 @@ impl Shard {
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         let outcomes = self.groups.start(cx);
         self.settle(cx, outcomes, actions);
-        self.dismiss_if_read_only(cx, actions);
+        self.slice(cx, Groups::sweep_briefly, actions);
         self.flush(actions);
     }
 
@@ -132,7 +152,7 @@ impl Shard {
             Event::Metadata(deleted) => {
                 let outcomes = self.groups.metadata_changed(cx.image, &deleted);
                 self.settle(cx, outcomes, actions);
-                self.dismiss_if_read_only(cx, actions);
+                self.slice(cx, Groups::sweep_briefly, actions);
             }
             Event::Appended(id, end) => self.uncommitted.appended(id, end),
             Event::Refused(id, error) => self.refused(id, error),
@@ -162,19 +182,26 @@ impl Shard {
 
     /// When [`Event::Tick`] has something to do.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
-        [
-            self.groups.next_deadline(),
-            self.uncommitted.next_deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let of_groups = match self.last_slice {
+            Some(_) => self.groups.next_tick(),
+            None => self.groups.next_deadline(),
+        };
+        let both = [of_groups, self.uncommitted.next_deadline()];
+        both.into_iter().flatten().min()
     }
 
-    fn dismiss_if_read_only(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
-        if cx.image.read_only().is_some() {
-            let outcomes = self.groups.dismiss_members(cx);
-            self.settle(cx, outcomes, actions);
+    /// Does a slice of the work that concerns all groups.
+    fn slice(
+        &mut self,
+        cx: &Cx<'_>,
+        sweep: fn(&mut Groups, &Cx<'_>) -> Outcomes,
+        actions: &mut Vec<Action>,
+    ) {
+        let outcomes = sweep(&mut self.groups, cx);
+        let is_writing = outcomes.iter().any(|(_, fx)| !fx.records.is_empty());
+        self.settle(cx, outcomes, actions);
+        if is_writing {
+            self.last_slice = Some(self.last_batch());
         }
     }
 
@@ -192,6 +219,8 @@ impl Shard {
             let refused = request.refused(GroupError::TooLarge);
             return actions.push(Action::Answer(ask, refused));
         }
+        let moves = self.groups.make_room(cx, &request);
+        self.settle(cx, moves, actions);
         match &request {
             Request::FetchOffsets(fetch)
                 if fetch.require_stable && self.groups.is_committing(&fetch.group) =>
@@ -217,6 +246,13 @@ impl Shard {
     }
 
     fn decide(&mut self, cx: &Cx<'_>, ask: AskId, request: Request, actions: &mut Vec<Action>) {
+        if let Request::DeleteGroup(id) = &request
+            && let Some(part) = self.groups.delete_part(cx, id)
+        {
+            self.settle(cx, part, actions);
+            let last = self.last_batch();
+            return self.hold(cx, last, ask, Held::Question(request));
+        }
         let outcomes = self.groups.ask(cx, ask, request);
         self.settle(cx, outcomes, actions);
     }
@@ -229,12 +265,15 @@ impl Shard {
             };
             actions.push(Action::Answer(ask, refused));
         }
-        while let Some(outcome) = self.groups.tick(cx) {
+        for _ in 0..DUE_COUNT_MAX {
+            let Some(outcome) = self.groups.tick(cx) else {
+                break;
+            };
             self.settle(cx, vec![outcome], actions);
         }
-        // A share: what came meanwhile has its turn before the next one.
-        let outcomes = self.groups.sweep(cx);
-        self.settle(cx, outcomes, actions);
+        if self.last_slice.is_none() {
+            self.slice(cx, Groups::sweep, actions);
+        }
     }
 
     fn refused(&mut self, id: BatchId, error: ProducerError) {
@@ -270,8 +309,7 @@ impl Shard {
                 Contents::Marker(end) => groups.end_transaction(end.id, end.marker.is_commit),
             }
         }
-        let outcomes = self.groups.relocate_unsettled(cx.image);
-        self.settle(cx, outcomes, actions);
+        self.last_slice.take_if(|last| *last <= reached.last);
         self.about_members.retain(|_, last| *last > reached.last);
         for (ask, held) in reached.waiters {
             match held {
@@ -299,6 +337,7 @@ impl Shard {
             }
             self.open_bytes += bytes;
             if records.iter().any(Record::is_about_members) {
+                self.groups.members_changed(&group, cx.wall);
                 self.about_members
                     .insert(group.clone(), self.uncommitted.next());
             }

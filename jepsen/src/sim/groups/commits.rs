@@ -31,6 +31,8 @@ struct Offset {
     deleted: u64,
     /// The last commit that the log let go, and was allowed to.
     gone: u64,
+    /// The last operation that deleted its topic. Earlier commits are hidden from then on, even before the log lets them go.
+    topic_deleted: u64,
 }
 
 /// All offsets.
@@ -132,6 +134,15 @@ impl Commits {
         }
     }
 
+    /// The operation has deleted the topic of these.
+    pub(super) fn topic_deleted(&mut self, operation: u64, is_concerned: impl Fn(&Key) -> bool) {
+        let offsets = self.offsets.iter_mut();
+        for (_, offset) in offsets.filter(|(key, _)| is_concerned(key)) {
+            offset.deleted = operation;
+            offset.topic_deleted = operation;
+        }
+    }
+
     /// The offsets of a group that the log ever spoke of, or that were acknowledged.
     pub(super) fn keys(&self, group: &GroupId) -> Vec<Key> {
         let keys = self.offsets.keys();
@@ -161,7 +172,7 @@ impl Commits {
             let text = format!("{told:?} is fetched after {acknowledged} was acknowledged");
             return Err(broken(key, &text));
         }
-        if told.is_none() && acknowledged > offset.gone {
+        if told.is_none() && acknowledged > offset.gone.max(offset.topic_deleted) {
             let text = format!("nothing is fetched after {acknowledged} was acknowledged");
             return Err(broken(key, &text));
         }
@@ -170,7 +181,11 @@ impl Commits {
         let before = before.and_then(|said| said.commit);
         let since = offset.said.iter().rev();
         let mut since = since.take_while(|said| said.step >= floor.step);
-        if before != told && !since.any(|said| said.commit == told) {
+        let explains = |commit: Option<u64>| {
+            let is_hidden = commit.is_some_and(|it| it < offset.topic_deleted);
+            commit == told || (told.is_none() && is_hidden)
+        };
+        if !explains(before) && !since.any(|said| explains(said.commit)) {
             let text = format!("{told:?} is fetched, which the log did not say meanwhile");
             return Err(broken(key, &text));
         }

@@ -1,9 +1,8 @@
 //! Which offsets of a group may expire (KIP-211), as the committed log tells and without the coordinator's own code.
 //!
 //! - Those of topics that members are subscribed to never may.
-//! - Nobody in a classic group: since it became empty, or since the commit if that was later. Its members are no consumers:
-//!   never.
-//! - Otherwise since the commit: nobody ever was in the group, or it is one of KIP-848.
+//! - Nobody in the group: since it became empty, or since the commit if that was later. Its members are no consumers: never.
+//! - Otherwise since the commit: nobody ever was in the group, or its members read other topics.
 //! - A commit may have said when itself.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +23,8 @@ struct Uses {
     classic: Option<Classic>,
     members: BTreeMap<MemberId, ConsumerMemberValue>,
     patterns: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+    /// When the last member of a consumer group left.
+    last_left_at: Option<WallMillis>,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +59,7 @@ impl Expiry {
             }
             Fact::ConsumerMember(id, None) => {
                 uses.members.remove(id);
+                uses.last_left_at = uses.members.is_empty().then_some(at);
             }
             Fact::ConsumerRegex(pattern, Some(value)) => {
                 uses.patterns.insert(pattern.clone(), value.topics.clone());
@@ -87,6 +89,10 @@ impl Expiry {
             Some(uses) => match uses.classic {
                 Some(Classic::Empty(since)) => since.max(value.committed_at),
                 Some(Classic::Others) => return false,
+                None if uses.members.is_empty() => {
+                    let left_at = uses.last_left_at.unwrap_or(value.committed_at);
+                    left_at.max(value.committed_at)
+                }
                 Some(Classic::Consumers(_)) | None => value.committed_at,
             },
             None => value.committed_at,
@@ -228,6 +234,7 @@ mod tests {
         assert!(!may_expire(&facts, "a", &committed(10), 1000));
         assert!(may_expire(&facts, "b", &committed(10), 110));
         facts.push((500, Fact::ConsumerMember("m".into(), None)));
-        assert!(may_expire(&facts, "a", &committed(10), 500));
+        assert!(!may_expire(&facts, "a", &committed(10), 599));
+        assert!(may_expire(&facts, "a", &committed(10), 600));
     }
 }

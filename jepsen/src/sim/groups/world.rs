@@ -781,7 +781,7 @@ impl<'p> World<'p> {
         }
         self.operation += 1;
         self.commits
-            .may_delete(self.operation, |key| deleted.contains(&key.1.topic));
+            .topic_deleted(self.operation, |key| deleted.contains(&key.1.topic));
         let event = Event::Metadata(deleted);
         let cx = cx!(self);
         for zombie in &mut self.zombies {

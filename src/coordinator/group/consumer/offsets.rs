@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::pattern::Pattern;
 use ottla_metadata::{PartitionIndex, TopicId};
 
 use super::ConsumerGroup;
@@ -95,6 +96,12 @@ impl ConsumerGroup {
         } else {
             Err(GroupError::StaleMemberEpoch)
         }
+    }
+
+    /// The patterns that members subscribe to, whether or not they are resolved yet.
+    pub(in crate::group) fn compiled_patterns(&self) -> Vec<Pattern> {
+        let texts = self.facts.census().patterns();
+        texts.filter_map(|text| Pattern::new(text).ok()).collect()
     }
 
     fn find(&self, id: &MemberId) -> Result<(bool, &ConsumerCurrentValue), GroupError> {

@@ -9,6 +9,7 @@ use ottla_storage::Offset;
 use super::{Group, Groups, Kind, write_all};
 use crate::group::effects::{Cx, Effects};
 use crate::group::error::GroupError;
+use crate::group::kept::Homes;
 use crate::group::names::GroupId;
 use crate::group::readers::{Position, Positions, RestorePositions};
 use crate::group::record::{Fact, OffsetValue};
@@ -24,14 +25,15 @@ impl Group {
         if let Kind::Share(share) = &self.kind {
             return share.stored((topic, index))?.progress.map(Position::Shared);
         }
-        let mut values = names.iter().filter_map(|name| {
+        let values = names.iter().filter_map(|name| {
             self.offsets.find(&TopicPartition {
                 topic: name.clone(),
                 partition: index.get(),
             })
         });
         // An earlier topic of the same name may have left its offset.
-        let value = values.find(|it| it.topic.is_none_or(|id| id == topic))?;
+        let own = values.filter(|it| it.topic.is_none_or(|id| id == topic));
+        let value = own.rev().max_by_key(|it| it.committed_at)?;
         let offset = Offset::from_wire(value.offset)?;
         Some(Position::Committed(offset, value.metadata.clone()))
     }
@@ -119,7 +121,9 @@ impl Groups {
             topic: topic.name().clone(),
             partition: index.get(),
         };
-        if let Some(own) = group.offsets.shown(image, &of) {
+        let dropped = &self.walk.dropped;
+        let homes = Homes { image, dropped };
+        if let Some(own) = group.offsets.shown(homes, &of) {
             return Ok(Some(own.offset));
         }
         write_all(id, vec![Fact::Offset(of, Some(value))], fx);

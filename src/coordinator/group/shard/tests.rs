@@ -15,10 +15,12 @@ use crate::group::request::{
 };
 
 mod conversion;
+mod expiry;
 mod kept;
 mod read_only;
 mod restored;
 mod share;
+mod slices;
 mod transactions;
 
 /// A shard, its log, and what was asked of it.
@@ -120,6 +122,19 @@ impl World {
     fn commit(&mut self) {
         let end = self.end();
         self.event(Event::Committed(end));
+    }
+
+    /// Lets the shard work until it has nothing more to do now.
+    fn finish(&mut self) {
+        loop {
+            self.append();
+            self.commit();
+            let next = self.shard.next_deadline();
+            if next.is_none_or(|at| at.as_millis() > self.now) {
+                return;
+            }
+            self.event(Event::Tick);
+        }
     }
 
     fn tick_after(&mut self, wait: Duration) {

@@ -117,7 +117,7 @@ fn a_heartbeat_that_is_refused_leaves_a_classic_group_alone() {
     }
 }
 
-fn classic_join(member: &str, instance: Option<&str>, topics: &[&'static str]) -> Join {
+pub(super) fn classic_join(member: &str, instance: Option<&str>, topics: &[&'static str]) -> Join {
     Join {
         group: "g".into(),
         member: member.into(),

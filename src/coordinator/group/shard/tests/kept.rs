@@ -7,15 +7,15 @@ use super::transactions::{commit_in, marker};
 use super::*;
 use crate::group::kept;
 
-const OLD: [u8; 16] = [1; 16];
-const NEW: [u8; 16] = [2; 16];
+pub(super) const OLD: [u8; 16] = [1; 16];
+pub(super) const NEW: [u8; 16] = [2; 16];
 
-fn creation(id: [u8; 16]) -> Metadata {
+pub(super) fn creation(id: [u8; 16]) -> Metadata {
     let name = "t".to_owned();
     Metadata::Topic { id, name }
 }
 
-fn deletion() -> Metadata {
+pub(super) fn deletion() -> Metadata {
     Metadata::TopicDeletion {
         id: OLD,
         name: "t".to_owned(),
@@ -26,7 +26,7 @@ fn deletion() -> Metadata {
     }
 }
 
-fn restoration(name: &str) -> Metadata {
+pub(super) fn restoration(name: &str) -> Metadata {
     let name = name.to_owned();
     Metadata::TopicRestoration { id: OLD, name }
 }
@@ -40,12 +40,12 @@ impl World {
         world
     }
 
-    fn delete_topic(&mut self) {
+    pub(super) fn delete_topic(&mut self) {
         self.image.apply_records(&[deletion()]).unwrap();
         self.event(Event::Metadata(vec!["t".into()]));
     }
 
-    fn release_topic(&mut self, fact: Metadata) {
+    pub(super) fn release_topic(&mut self, fact: Metadata) {
         self.image.apply_records(&[fact]).unwrap();
         let name = kept::name(TopicId::from_wire(OLD).unwrap());
         self.event(Event::Metadata(vec![name]));

@@ -1,0 +1,172 @@
+//! Which offsets expire (KIP-211), and what the operator's log says about them. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_storage::time::WallMillis;
+
+use super::names::GroupId;
+use super::offsets::Expiry;
+use super::record::OffsetValue;
+
+/// The bytes of names after which a line of the log is full.
+const LINE_BYTES: usize = 4096;
+
+/// What is known about the group of an offset.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts {
+    pub(super) now: WallMillis,
+    pub(super) retention: Duration,
+    /// How long the members must have been the same before a topic counts as unsubscribed. Its only reader may be restarting.
+    pub(super) grace: Duration,
+    /// What the group's protocol says.
+    pub(super) expiry: Expiry,
+    pub(super) has_members: bool,
+    /// The time of the last record about the members.
+    pub(super) members_changed_at: Option<WallMillis>,
+}
+
+/// Why an offset expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reason {
+    Abandoned,
+    Unsubscribed,
+    NotRenewed,
+    Requested,
+}
+
+impl Facts {
+    /// Why the offset expires now; `None` if it stays.
+    pub(super) fn judge(&self, value: &OffsetValue, is_subscribed: bool) -> Option<Reason> {
+        let has_passed = |since: WallMillis, wait: Duration| since.saturating_add(wait) <= self.now;
+        let changed_at = self.members_changed_at;
+        let is_settled = changed_at.is_none_or(|at| has_passed(at, self.grace));
+        if is_subscribed || (self.has_members && !is_settled) {
+            return None;
+        }
+        let (since, reason) = match self.expiry {
+            Expiry::Never => return None,
+            Expiry::SinceCommit if self.has_members => (value.committed_at, Reason::Unsubscribed),
+            Expiry::SinceCommit => (value.committed_at, Reason::NotRenewed),
+            Expiry::SinceEmpty(stored) => {
+                let empty_since = stored.or(changed_at)?;
+                // What an admin has committed since then has its own time.
+                (empty_since.max(value.committed_at), Reason::Abandoned)
+            }
+        };
+        match value.expires_at {
+            Some(at) => (at <= self.now).then_some(Reason::Requested),
+            None => has_passed(since, self.retention).then_some(reason),
+        }
+    }
+}
+
+impl Reason {
+    const fn text(self) -> &'static str {
+        match self {
+            Self::Abandoned => "the group has had no members for offsets.retention.minutes",
+            Self::Unsubscribed => {
+                "no member subscribes, and the last commit is older than offsets.retention.minutes"
+            }
+            Self::NotRenewed => "the last commit is older than offsets.retention.minutes",
+            Self::Requested => "the retention time that the client gave with its commit has passed",
+        }
+    }
+}
+
+/// The expiries that have not been logged yet. Many groups share a line, so that the log can name every one of them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Report {
+    groups: BTreeMap<(Reason, BTreeSet<Arc<str>>), Vec<GroupId>>,
+    bytes: usize,
+}
+
+impl Report {
+    pub(super) fn add(&mut self, group: &GroupId, reason: Reason, topics: BTreeSet<Arc<str>>) {
+        let names: usize = topics.iter().map(|it| it.len()).sum();
+        let groups = self.groups.entry((reason, topics)).or_default();
+        if groups.is_empty() {
+            self.bytes += names + reason.text().len();
+        }
+        if groups.last() != Some(group) {
+            self.bytes += group.as_str().len();
+            groups.push(group.clone());
+        }
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.bytes >= LINE_BYTES
+    }
+
+    /// The text for everything that was added since the last call, if anything was.
+    pub(super) fn take(&mut self) -> Option<String> {
+        let mut text = String::new();
+        for ((reason, topics), groups) in std::mem::take(self).groups {
+            let groups: Vec<_> = groups.iter().map(GroupId::as_str).collect();
+            let topics: Vec<_> = topics.into_iter().collect();
+            let separator = if text.is_empty() { "" } else { "; " };
+            let why = reason.text();
+            // The names are clients' words, and `Debug` escapes them. Writing to a string cannot fail.
+            let _ = write!(
+                text,
+                "{separator}groups {groups:?} in topics {topics:?}, because {why}"
+            );
+        }
+        (!text.is_empty()).then_some(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_expires_only_when_nobody_has_had_a_use_for_it() {
+        use Expiry::{Never, SinceCommit, SinceEmpty};
+        use Reason::{Abandoned, NotRenewed, Requested, Unsubscribed};
+        let at = WallMillis::from_millis;
+        // It is 1000, the retention is 100, and the grace is 10.
+        // The protocol's rule, members, subscribed, last change of the members, commit, the client's own end, verdict.
+        #[rustfmt::skip]
+        let table = [
+            (SinceEmpty(None), false, false, Some(901), 0, None, None),
+            (SinceEmpty(None), false, false, Some(900), 0, None, Some(Abandoned)),
+            (SinceEmpty(None), false, false, Some(0), 901, None, None),
+            (SinceEmpty(None), false, false, None, 0, None, None),
+            (SinceEmpty(Some(at(901))), false, false, Some(0), 0, None, None),
+            (SinceEmpty(Some(at(900))), false, false, Some(999), 0, None, Some(Abandoned)),
+            (SinceEmpty(None), false, false, Some(999), 0, Some(1000), Some(Requested)),
+            (SinceEmpty(None), false, false, Some(0), 0, Some(1001), None),
+            (SinceCommit, false, false, None, 901, None, None),
+            (SinceCommit, false, false, None, 900, None, Some(NotRenewed)),
+            (SinceCommit, true, true, Some(0), 0, None, None),
+            (SinceCommit, true, true, Some(0), 0, Some(1), None),
+            (SinceCommit, true, false, Some(990), 900, None, Some(Unsubscribed)),
+            (SinceCommit, true, false, Some(990), 901, None, None),
+            (SinceCommit, true, false, Some(991), 0, None, None),
+            (Never, true, false, Some(0), 0, Some(1), None),
+        ];
+        for row in table {
+            let (expiry, has_members, is_subscribed, changed_at, committed_at, end, verdict) = row;
+            let facts = Facts {
+                now: at(1000),
+                retention: Duration::from_millis(100),
+                grace: Duration::from_millis(10),
+                expiry,
+                has_members,
+                members_changed_at: changed_at.map(at),
+            };
+            let value = OffsetValue {
+                offset: 7,
+                leader_epoch: -1,
+                metadata: "".into(),
+                committed_at: at(committed_at),
+                expires_at: end.map(at),
+                topic: None,
+            };
+            assert_eq!(facts.judge(&value, is_subscribed), verdict, "{row:?}");
+        }
+    }
+}

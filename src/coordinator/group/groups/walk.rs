@@ -1,0 +1,419 @@
+//! The work that concerns all groups of a partition, done a slice at a time.
+//!
+//! A pass visits every group. It removes the members in a read-only cluster, moves or removes the offsets of deleted and restored
+//! topics, and, once in each `offsets.retention.check.interval.ms`, lets offsets expire. No answer depends on how far it has come:
+//! a fetch finds an offset wherever it is stored, and a write first moves the few offsets that are in its way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use ottla_config::pattern::Pattern;
+use ottla_storage::time::MonoMillis;
+
+use super::{Group, Groups, Kind, Outcomes, write_all};
+use crate::group::classic::Subscribed;
+use crate::group::effects::{Cx, Effects};
+use crate::group::expiry::{self, Reason, Report};
+use crate::group::kept::{self, Homes};
+use crate::group::names::GroupId;
+use crate::group::offsets::{Entry, Written};
+use crate::group::record::Fact;
+use crate::group::request::{Request, TopicPartition};
+
+/// The offsets, or groups without any, that are visited before something else has its turn.
+const SLICE: usize = 256;
+/// The same right after a load or a change of the metadata, which reaches all partitions in one step.
+const FIRST_SLICE: usize = 32;
+/// How many offsets the removal of a member counts as.
+const DISMISSAL_COST: usize = 8;
+
+/// How far the work has come.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Walk {
+    /// When the next pass that lets offsets expire is due.
+    pub(super) next_sweep: Option<MonoMillis>,
+    /// Another pass must begin. One that is under way ends first, so that frequent changes cannot starve the last groups.
+    pub(super) is_wanted: bool,
+    /// See [`Homes::dropped`].
+    pub(super) dropped: BTreeSet<Arc<str>>,
+    pass: Option<Pass>,
+    report: Report,
+}
+
+#[derive(Clone, Debug)]
+struct Pass {
+    is_sweep: bool,
+    /// The dropped names at its beginning. At its end no offset is left under them.
+    dropped: BTreeSet<Arc<str>>,
+    /// The last group that is done.
+    done: Option<GroupId>,
+    /// The group that the last slice ended in.
+    begun: Option<Visit>,
+}
+
+/// The progress in one group.
+#[derive(Clone, Debug)]
+struct Visit {
+    id: GroupId,
+    /// The last offset that is done.
+    after: Option<TopicPartition>,
+    /// What the members read in an earlier slice. That is costly to find out, and good enough for keeping an offset.
+    reading: Option<Reading>,
+}
+
+/// The topics that a group's members subscribe to. A pattern counts before the group has resolved it.
+#[derive(Clone, Debug)]
+struct Reading {
+    subscribed: Subscribed,
+    patterns: Vec<Pattern>,
+}
+
+/// One slice of a pass.
+struct Slice<'a> {
+    cx: &'a Cx<'a>,
+    homes: Homes<'a>,
+    is_sweep: bool,
+    budget: &'a mut usize,
+    outcomes: &'a mut Outcomes,
+    report: &'a mut Report,
+}
+
+impl Walk {
+    pub(super) fn next_deadline(&self) -> Option<MonoMillis> {
+        let has_work = self.pass.is_some() || self.is_wanted;
+        has_work.then_some(MonoMillis::ZERO).or(self.next_sweep)
+    }
+
+    /// The pass that is under way, or a new one if one is due.
+    fn take_pass(&mut self, now: MonoMillis) -> Option<Pass> {
+        if self.pass.is_some() {
+            return self.pass.take();
+        }
+        let is_sweep = self.next_sweep.is_some_and(|at| at <= now);
+        let is_wanted = std::mem::take(&mut self.is_wanted);
+        (is_sweep || is_wanted).then(|| Pass {
+            is_sweep,
+            dropped: self.dropped.clone(),
+            done: None,
+            begun: None,
+        })
+    }
+
+    fn finish(&mut self, cx: &Cx<'_>, pass: &Pass) {
+        self.dropped.retain(|name| !pass.dropped.contains(name));
+        if pass.is_sweep {
+            let interval = cx.settings.offsets_retention_check_interval;
+            self.next_sweep = Some(cx.now.saturating_add(interval));
+        }
+    }
+}
+
+impl Reading {
+    fn of(kind: &Kind) -> Self {
+        let patterns = match kind {
+            Kind::Consumer(consumer) => consumer.compiled_patterns(),
+            Kind::Classic(_) | Kind::Share(_) => Vec::new(),
+        };
+        Self {
+            subscribed: kind.subscribed(),
+            patterns,
+        }
+    }
+
+    fn contains(&self, topic: &str) -> bool {
+        self.subscribed.contains(topic) || self.patterns.iter().any(|it| it.matches(topic))
+    }
+}
+
+impl Groups {
+    /// Does the next slice of the work that concerns all groups, if there is any.
+    pub fn sweep(&mut self, cx: &Cx<'_>) -> Outcomes {
+        self.advance(cx, SLICE)
+    }
+
+    /// The same with a short slice, which is all the work of a small partition.
+    pub(in crate::group) fn sweep_briefly(&mut self, cx: &Cx<'_>) -> Outcomes {
+        self.advance(cx, FIRST_SLICE)
+    }
+
+    /// The expiries for the operator's log. During a pass they wait for a full line, unless this is the last call.
+    pub(crate) fn take_expiries(&mut self, is_last_call: bool) -> Option<String> {
+        let is_time = is_last_call || self.walk.pass.is_none() || self.walk.report.is_full();
+        is_time.then(|| self.walk.report.take())?
+    }
+
+    /// Moves the offsets that a request would otherwise overwrite or miss, because no pass has reached them yet.
+    pub(in crate::group) fn make_room(&mut self, cx: &Cx<'_>, request: &Request) -> Outcomes {
+        let mut outcomes = Outcomes::new();
+        let homes = Homes {
+            image: cx.image,
+            dropped: &self.walk.dropped,
+        };
+        if cx.image.deletions().is_empty() && homes.dropped.is_empty() {
+            return outcomes;
+        }
+        let Some((id, keys)) = written_keys(cx, request) else {
+            return outcomes;
+        };
+        let Some(group) = self.all.get_mut(id) else {
+            return outcomes;
+        };
+        for run in keys.chunk_by(|a, b| a.topic == b.topic) {
+            let Some(name) = run.first().map(|it| &it.topic) else {
+                continue;
+            };
+            let own = homes.was_deleted(name).then(|| name.clone());
+            for topic in own.into_iter().chain(homes.former_names(name)) {
+                for of in run {
+                    let topic = topic.clone();
+                    group.relocate(id, homes, &TopicPartition { topic, ..*of }, &mut outcomes);
+                }
+            }
+        }
+        outcomes
+    }
+
+    fn advance(&mut self, cx: &Cx<'_>, mut budget: usize) -> Outcomes {
+        let mut outcomes = Outcomes::new();
+        while budget > 0
+            && let Some(mut pass) = self.walk.take_pass(cx.now)
+        {
+            if self.visit_next(cx, &mut pass, &mut budget, &mut outcomes) {
+                self.walk.pass = Some(pass);
+            } else {
+                self.walk.finish(cx, &pass);
+                budget -= 1;
+            }
+        }
+        outcomes
+    }
+
+    /// Goes on in the next group, and returns whether there was one.
+    fn visit_next(
+        &mut self,
+        cx: &Cx<'_>,
+        pass: &mut Pass,
+        budget: &mut usize,
+        outcomes: &mut Outcomes,
+    ) -> bool {
+        let first = match (&pass.begun, &pass.done) {
+            (Some(visit), _) => Bound::Included(&visit.id),
+            (None, Some(id)) => Bound::Excluded(id),
+            (None, None) => Bound::Unbounded,
+        };
+        let mut rest = self.all.range_mut::<GroupId, _>((first, Bound::Unbounded));
+        let Some((id, group)) = rest.next() else {
+            return false;
+        };
+        let id = id.clone();
+        let begun = pass.begun.take().filter(|visit| visit.id == id);
+        let mut visit = begun.unwrap_or_else(|| Visit {
+            id: id.clone(),
+            after: None,
+            reading: None,
+        });
+        let outcome_count = outcomes.len();
+        let was_kept = group.is_kept;
+        let mut slice = Slice {
+            cx,
+            homes: Homes {
+                image: cx.image,
+                dropped: &self.walk.dropped,
+            },
+            is_sweep: pass.is_sweep,
+            budget,
+            outcomes,
+            report: &mut self.walk.report,
+        };
+        if slice.dismiss(&id, group) && slice.visit(&mut visit, group) {
+            pass.done = Some(id.clone());
+        } else {
+            pass.begun = Some(visit);
+        }
+        if outcomes.len() > outcome_count || was_kept || group.is_nothing() {
+            self.looked_at(&id);
+        }
+        true
+    }
+}
+
+impl Slice<'_> {
+    fn spend(&mut self, cost: usize) {
+        *self.budget = self.budget.saturating_sub(cost.max(1));
+    }
+
+    /// Removes the members if the cluster is read-only, and returns whether the budget has room for more.
+    fn dismiss(&mut self, id: &GroupId, group: &mut Group) -> bool {
+        let is_read_only = self.cx.image.read_only().is_some();
+        while is_read_only && group.kind.has_members() && *self.budget > 0 {
+            let mut fx = Effects::default();
+            match &mut group.kind {
+                Kind::Classic(classic) => classic.dismiss_all(self.cx, &mut fx),
+                Kind::Consumer(consumer) => consumer.dismiss_one(self.cx, &mut fx),
+                Kind::Share(share) => share.dismiss_one(&mut fx),
+            }
+            if !group.kind.has_members() {
+                fx.note(format_args!(
+                    "all members were removed, because the cluster is read-only"
+                ));
+            }
+            // The shard learns of it only after this slice, in which the offsets are judged.
+            group.members_changed_at = Some(self.cx.wall);
+            self.outcomes.push((id.clone(), fx));
+            self.spend(DISMISSAL_COST);
+        }
+        *self.budget > 0
+    }
+
+    /// Goes on with the group's offsets, and returns whether it is done.
+    fn visit(&mut self, visit: &mut Visit, group: &mut Group) -> bool {
+        let id = visit.id.clone();
+        if let Kind::Share(share) = &mut group.kind {
+            let outcome_count = self.outcomes.len();
+            share.follow_level(self.cx.image, self.outcomes);
+            let mut fx = Effects::default();
+            if self.is_sweep {
+                share.sweep(self.cx.image, &mut fx);
+            }
+            self.spend(self.outcomes.len() - outcome_count + fx.records.len());
+            if !fx.records.is_empty() {
+                self.outcomes.push((id, fx));
+            }
+            return true;
+        }
+        let after = visit.after.take();
+        let rest = group.offsets.after(after.as_ref());
+        let mut part: Vec<_> = rest.take(*self.budget + 1).collect();
+        let is_done = part.len() <= *self.budget;
+        part.truncate(*self.budget);
+        visit.after = part.last().filter(|_| !is_done).map(Entry::key);
+        let last = visit.after.as_ref();
+        let mut to_move = group.offsets.undecided_between(after.as_ref(), last);
+        self.spend(part.len() + to_move.len());
+        let mut in_place = Vec::new();
+        for run in part.chunk_by(Entry::is_like) {
+            let Some(first) = run.first() else {
+                continue;
+            };
+            if !self.is_home(first) {
+                to_move.extend(run.iter().map(Entry::key));
+            } else if self.is_sweep && !kept::is_name(first.topic) {
+                in_place.extend_from_slice(run);
+            }
+        }
+        let mut expired = self.expired(group, &in_place, &mut visit.reading);
+        for of in &to_move {
+            group.relocate(&id, self.homes, of, self.outcomes);
+        }
+        expired.retain(|(of, _)| !group.offsets.is_undecided(of));
+        let is_unused = self.is_sweep && is_done && !group.kind.has_members();
+        let is_spent = is_unused && group.offsets.are_at_most(expired.len());
+        self.expire(&id, group, expired);
+        if is_spent {
+            let tombstones = group.kind.tombstones();
+            group.write_apart(&id, tombstones, self.outcomes);
+            group.kind = Kind::none(&id);
+            group.is_kept = false;
+        }
+        is_done
+    }
+
+    fn is_home(&self, entry: &Entry<'_>) -> bool {
+        self.homes.of(entry.topic, entry.value.topic).as_ref() == Some(entry.topic)
+    }
+
+    /// Those of the offsets that expire now.
+    fn expired(
+        &self,
+        group: &Group,
+        offsets: &[Entry<'_>],
+        reading: &mut Option<Reading>,
+    ) -> Vec<(TopicPartition, Reason)> {
+        let facts = expiry::Facts {
+            now: self.cx.expiry,
+            retention: self.cx.settings.offsets_retention,
+            grace: self.cx.settings.offsets_retention_check_interval,
+            expiry: group.kind.offsets_expire(),
+            has_members: group.kind.has_members(),
+            members_changed_at: group.members_changed_at,
+        };
+        let judged = |reading: Option<&Reading>| -> Vec<_> {
+            let verdicts = offsets.iter().filter_map(|entry| {
+                let is_subscribed = reading.is_some_and(|it| it.contains(entry.topic));
+                let reason = facts.judge(entry.value, is_subscribed)?;
+                Some((entry.key(), reason))
+            });
+            verdicts.collect()
+        };
+        let suspects = judged(reading.as_ref());
+        if suspects.is_empty() || !facts.has_members {
+            return suspects;
+        }
+        judged(Some(&*reading.insert(Reading::of(&group.kind))))
+    }
+
+    fn expire(&mut self, id: &GroupId, group: &mut Group, expired: Vec<(TopicPartition, Reason)>) {
+        let mut topics = BTreeMap::<Reason, BTreeSet<Arc<str>>>::new();
+        for (of, reason) in expired {
+            topics.entry(reason).or_default().insert(of.topic.clone());
+            group.write_apart(id, vec![Fact::Offset(of, None)], self.outcomes);
+        }
+        for (reason, topics) in topics {
+            self.report.add(id, reason, topics);
+        }
+    }
+}
+
+impl Group {
+    /// Moves one offset to where it belongs.
+    fn relocate(
+        &mut self,
+        id: &GroupId,
+        homes: Homes<'_>,
+        of: &TopicPartition,
+        outcomes: &mut Outcomes,
+    ) {
+        let facts = self.offsets.relocation(homes, of);
+        self.is_kept |= !facts.is_empty();
+        self.write_apart(id, facts, outcomes);
+    }
+
+    /// Writes the facts as an outcome of their own, so that they share a batch. The next decision already sees them.
+    fn write_apart(&mut self, id: &GroupId, facts: Vec<Fact>, outcomes: &mut Outcomes) {
+        if facts.is_empty() {
+            return;
+        }
+        for fact in &facts {
+            if let Fact::Offset(of, value) = fact {
+                self.offsets.wrote(of, Written::Plain(value.clone()));
+            }
+        }
+        let mut fx = Effects::default();
+        write_all(id, facts, &mut fx);
+        outcomes.push((id.clone(), fx));
+    }
+}
+
+/// The group and the keys of the offsets that a request stores or deletes.
+fn written_keys<'a>(
+    cx: &Cx<'_>,
+    request: &'a Request,
+) -> Option<(&'a GroupId, Vec<TopicPartition>)> {
+    match request {
+        Request::CommitOffsets(commit) => {
+            let keys = commit.offsets.iter().map(|it| it.of.clone());
+            Some((&commit.group, keys.collect()))
+        }
+        Request::DeleteOffsets(delete) => Some((&delete.group, delete.of.clone())),
+        Request::RestorePositions(restore) => {
+            let name = cx.image.topics().by_id(restore.topic)?.name();
+            let keys = restore.positions.keys().map(|index| TopicPartition {
+                topic: name.clone(),
+                partition: index.get(),
+            });
+            Some((&restore.group, keys.collect()))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,134 @@
+//! The offsets of a topic that has been quiet for longer than the retention.
+
+use ottla_storage::batch::BatchView;
+
+use super::conversion::{classic_join, hear, joining};
+use super::*;
+use crate::group::request::ConsumerHeartbeat;
+use crate::runtime::{Machine as _, Output};
+use crate::{GroupMachine, batch};
+
+const RETENTION: Duration = Duration::from_secs(20);
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The group "g" has an offset in "t" that is older than the retention, and these members.
+fn with_old_offset(members: Vec<ConsumerHeartbeat>) -> World {
+    let mut world = World::new();
+    world.settings.offsets_retention = RETENTION;
+    world.settings.offsets_retention_check_interval = INTERVAL;
+    world.move_on();
+    world.carry_out(commit("g", 7));
+    for member in members {
+        hear(&mut world, member).unwrap();
+    }
+    assert_eq!(world.offset_after(RETENTION + INTERVAL), Some(7));
+    world
+}
+
+fn leave(world: &mut World, member: &str) {
+    let leaving = ConsumerHeartbeat {
+        epoch: -1,
+        ..joining(member)
+    };
+    hear(world, leaving).unwrap();
+}
+
+impl World {
+    fn offset_after(&mut self, wait: Duration) -> Option<i64> {
+        self.tick_after(wait);
+        self.finish();
+        self.committed("g", false)
+    }
+}
+
+/// The offsets of a consumer group aged from their commit, so it lost them when its only member restarted.
+#[test]
+fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
+    // The image has no such topic, so the group never resolves the pattern to it.
+    let by_pattern = ConsumerHeartbeat {
+        topics: Some([].into()),
+        topics_regex: Some("t.*".into()),
+        ..joining("m")
+    };
+    for member in [joining("m"), by_pattern] {
+        let mut world = with_old_offset(vec![member]);
+        leave(&mut world, "m");
+        let almost = RETENTION.saturating_sub(INTERVAL);
+        assert_eq!(world.offset_after(almost), Some(7));
+        assert_eq!(world.shard.take_expiries(false), None);
+        assert_eq!(world.offset_after(INTERVAL), None);
+        assert_eq!(world.shard.group_count(), 0);
+        let line = r#"groups ["g"] in topics ["t"], because the group has had no members for offsets.retention.minutes"#;
+        assert_eq!(world.shard.take_expiries(false).unwrap(), line);
+    }
+}
+
+#[test]
+fn a_classic_join_that_never_completes_costs_a_consumer_group_no_offsets() {
+    let mut world = with_old_offset(vec![joining("m")]);
+    leave(&mut world, "m");
+    world.carry_out(Request::Join(classic_join("", None, &["t"])));
+    assert_eq!(world.offset_after(INTERVAL), Some(7));
+    world.move_on();
+    assert_eq!(world.offset_after(INTERVAL), Some(7));
+    assert_eq!(world.offset_after(RETENTION), None);
+}
+
+#[test]
+fn the_only_reader_of_a_topic_may_restart_while_other_members_stay() {
+    let other = ConsumerHeartbeat {
+        topics: Some(["u".into()].into()),
+        ..joining("n")
+    };
+    let mut world = with_old_offset(vec![joining("m"), other]);
+    world.tick_after(INTERVAL / 2);
+    leave(&mut world, "m");
+    assert_eq!(world.offset_after(INTERVAL / 2), Some(7));
+    assert_eq!(world.offset_after(INTERVAL), None);
+}
+
+/// A new coordinator counts neither from the commit nor from its own start.
+#[test]
+fn the_time_at_which_a_group_became_empty_is_read_from_the_log() {
+    let mut world = with_old_offset(vec![joining("m")]);
+    leave(&mut world, "m");
+    let mut left_at = WallMillis::ZERO;
+    world.with(|_, cx, _| left_at = cx.wall);
+    let bytes = batch::encode(&world.log, left_at).unwrap();
+    let cx_after = |wait: Duration| Cx {
+        now: MonoMillis::ZERO.saturating_add(wait),
+        wall: left_at.saturating_add(wait),
+        expiry: left_at.saturating_add(wait),
+        image: &world.image,
+        settings: &world.settings,
+    };
+    for (age, is_expired) in [(RETENTION / 2, false), (RETENTION, true)] {
+        let mut machine = GroupMachine::default();
+        machine.replay(&BatchView::parse(&bytes).unwrap()).unwrap();
+        machine.start(&cx_after(age.saturating_sub(INTERVAL)));
+        machine.handle(&cx_after(age), Event::Tick);
+        let outputs = machine.flush(&cx_after(age)).unwrap();
+        let is_writing = outputs.iter().any(|it| matches!(it, Output::Append(_)));
+        assert_eq!(is_writing, is_expired, "{age:?}");
+    }
+}
+
+#[test]
+fn the_log_names_every_expired_group_in_few_lines() {
+    let mut world = World::new();
+    let names: Vec<_> = (0..2000).map(|n| format!("group-{n:04}")).collect();
+    for name in &names {
+        world.ask(commit(name, 7));
+    }
+    world.finish();
+    let mut lines = Vec::new();
+    world.tick_after(world.settings.offsets_retention);
+    for _ in 0..20 {
+        lines.extend(world.shard.take_expiries(false));
+        world.append();
+        world.commit();
+        world.event(Event::Tick);
+    }
+    assert!((2..=5).contains(&lines.len()), "{}", lines.len());
+    assert_eq!(lines.concat().matches("group-").count(), names.len());
+}

@@ -1,0 +1,335 @@
+//! Work that concerns many groups or offsets, and what happens while it is under way.
+
+use ottla_metadata::mirror::Site;
+use ottla_metadata::record::Record as Metadata;
+
+use super::conversion::{hear, joining};
+use super::kept::{NEW, OLD, creation, deletion, restoration};
+use super::transactions::{commit_in, marker};
+use super::*;
+use crate::group::record::Fact;
+use crate::group::request::ConsumerHeartbeat;
+
+/// The offsets of the group "a", which a pass visits before it reaches "g".
+const MANY: i32 = 700;
+
+fn commit_many(group: &str, count: i32) -> Request {
+    let Request::CommitOffsets(mut request) = commit(group, 7) else {
+        unreachable!()
+    };
+    let one = request.offsets.remove(0);
+    request
+        .offsets
+        .extend((0..count).map(|partition| NewOffset {
+            of: TopicPartition { partition, ..of() },
+            ..one.clone()
+        }));
+    Request::CommitOffsets(request)
+}
+
+fn fetch_of(group: &str, of: Option<Vec<TopicPartition>>) -> Request {
+    Request::FetchOffsets(FetchOffsets {
+        group: group.into(),
+        by: None,
+        of,
+        require_stable: false,
+    })
+}
+
+impl World {
+    /// The groups "a" and "g" have the offset 7 in the topic "t". Offsets that were imported may have no topic id.
+    fn with_many_offsets(has_ids: bool) -> Self {
+        let mut world = Self::new();
+        if has_ids {
+            world.image.apply_records(&[creation(OLD)]).unwrap();
+        }
+        world.carry_out(commit_many("a", MANY));
+        world.carry_out(commit("g", 7));
+        if !has_ids {
+            world.image.apply_records(&[creation(OLD)]).unwrap();
+        }
+        world
+    }
+
+    fn fetched(&mut self, request: Request) -> Vec<(String, i64)> {
+        let ask = self.ask(request);
+        let Some(Response::FetchOffsets(Ok(fetched))) = self.answers.remove(&ask) else {
+            panic!()
+        };
+        let offsets = fetched.offsets.into_iter();
+        let found = offsets.filter_map(|it| Some((it.of.topic.to_string(), it.committed?.offset)));
+        found.collect()
+    }
+
+    /// What "g" sees, which must be the same whether it asks for all topics or names them.
+    fn seen(&mut self) -> Vec<(String, i64)> {
+        let named = ["old", "t"].map(|topic| TopicPartition {
+            topic: topic.into(),
+            partition: 0,
+        });
+        let all = self.fetched(fetch_of("g", None));
+        assert_eq!(self.fetched(fetch_of("g", Some(named.into()))), all);
+        all
+    }
+
+    /// How many offsets the log holds under each name.
+    fn stored(&self) -> BTreeMap<String, usize> {
+        let mut last = BTreeMap::new();
+        for record in &self.log {
+            if let Fact::Offset(of, value) = &record.fact {
+                last.insert((&record.group, of), value.is_some());
+            }
+        }
+        let mut counts = BTreeMap::new();
+        for ((_, of), is_set) in last {
+            if is_set {
+                *counts.entry(of.topic.to_string()).or_default() += 1;
+            }
+        }
+        counts
+    }
+}
+
+/// All offsets of a deleted topic moved in one step, which held up every other group and took ten times their memory.
+#[test]
+fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
+    let mut world = World::with_many_offsets(true);
+    world.delete_topic();
+    let mut sizes = Vec::new();
+    for _ in 0..5 {
+        world.event(Event::Tick);
+        world.event(Event::Tick);
+        assert!(world.shard.next_deadline() > Some(MonoMillis::ZERO));
+        let before = world.log.len();
+        world.append();
+        world.commit();
+        sizes.push(world.log.len() - before);
+    }
+    assert_eq!(sizes, [64, 512, 512, 314, 0]);
+    let stored: Vec<_> = world.stored().into_iter().collect();
+    assert!(matches!(&stored[..], [(name, 701)] if name.starts_with('~')));
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Delete,
+    /// A deletion that keeps nothing.
+    Drop,
+    Create,
+    Restore(&'static str),
+    /// Deletes the second topic "t" and restores it as "old".
+    RenameNew,
+    Purge,
+    Commit(i64),
+    CommitInTransaction(i64),
+    End(bool),
+    DeleteOffset,
+}
+
+fn take(world: &mut World, step: Step) {
+    match step {
+        Step::Delete => world.delete_topic(),
+        Step::Drop => {
+            world.image = MetadataImage::default();
+            world.event(Event::Metadata(vec!["t".into()]));
+        }
+        Step::Create => world.image.apply_records(&[creation(NEW)]).unwrap(),
+        Step::Restore(name) => world.release_topic(restoration(name)),
+        Step::RenameNew => {
+            let mut deleted = deletion();
+            if let Metadata::TopicDeletion { id, deleted_at, .. } = &mut deleted {
+                *id = NEW;
+                *deleted_at = -1;
+            }
+            let name = "old".to_owned();
+            let restored = Metadata::TopicRestoration { id: NEW, name };
+            world.image.apply_records(&[deleted, restored]).unwrap();
+            world.event(Event::Metadata(vec!["t".into()]));
+        }
+        Step::Purge => world.release_topic(Metadata::TopicPurge {
+            id: OLD,
+            purged_at: Some(1),
+        }),
+        Step::Commit(offset) => assert!(is_accepted(Some(&world.carry_out(commit("g", offset))))),
+        Step::CommitInTransaction(offset) => drop(world.carry_out(commit_in(1, offset, nobody()))),
+        Step::End(is_commit) => drop(world.carry_out(marker(1, is_commit))),
+        Step::DeleteOffset => drop(world.carry_out(Request::DeleteOffsets(DeleteOffsets {
+            group: "g".into(),
+            of: vec![of()],
+        }))),
+    }
+}
+
+/// C2. The pass is finished after any subset of the steps, and is otherwise still in the group "a".
+#[test]
+fn no_answer_depends_on_how_far_the_offsets_have_moved() {
+    use Step::{
+        Commit, CommitInTransaction, Create, Delete, DeleteOffset, Drop, End, Purge, RenameNew,
+        Restore,
+    };
+    #[rustfmt::skip]
+    let table = [
+        (vec![Delete, Create], vec![]),
+        (vec![Drop, Create], vec![]),
+        (vec![Drop, Create, Commit(1)], vec![("t", 1)]),
+        (vec![Delete, Purge, Create], vec![]),
+        (vec![Delete, Restore("t")], vec![("t", 7)]),
+        (vec![Delete, Restore("old")], vec![("old", 7)]),
+        (vec![Delete, Restore("t"), Commit(3)], vec![("t", 3)]),
+        (vec![Delete, Restore("t"), DeleteOffset], vec![]),
+        (vec![Delete, Create, Commit(1), Restore("old")], vec![("old", 7), ("t", 1)]),
+        (vec![Delete, Create, DeleteOffset, Restore("old")], vec![("old", 7)]),
+        (vec![Delete, Create, Commit(1), RenameNew, Restore("t")], vec![("old", 1), ("t", 7)]),
+        (vec![CommitInTransaction(9), Delete, End(true), Restore("old")], vec![("old", 9)]),
+        (vec![CommitInTransaction(9), Delete, End(false), Restore("old")], vec![("old", 7)]),
+        (vec![Delete, Restore("t"), CommitInTransaction(9), End(true)], vec![("t", 9)]),
+        (vec![Drop, Create, CommitInTransaction(9), End(true)], vec![("t", 9)]),
+    ];
+    for (steps, expected) in table {
+        let expected: Vec<_> = expected.iter().map(|it| (it.0.to_owned(), it.1)).collect();
+        for variant in 0..2_u32 << steps.len() {
+            let case = format!("{steps:?}, variant {variant:b}");
+            let mut world = World::with_many_offsets(variant & 1 == 0);
+            for (position, step) in steps.iter().enumerate() {
+                take(&mut world, *step);
+                if variant & (2 << position) != 0 {
+                    world.finish();
+                }
+            }
+            assert_eq!(world.seen(), expected, "{case}");
+            world.finish();
+            assert_eq!(world.seen(), expected, "{case}, in the end");
+        }
+    }
+}
+
+#[test]
+fn two_topics_that_swap_their_names_keep_their_offsets() {
+    let mut world = World::with_many_offsets(true);
+    let named = |name: &str| name.to_owned();
+    let other = Metadata::Topic {
+        id: NEW,
+        name: named("old"),
+    };
+    world.image.apply_records(&[other]).unwrap();
+    let Request::CommitOffsets(mut in_other) = commit("g", 1) else {
+        unreachable!()
+    };
+    in_other.offsets[0].of.topic = "old".into();
+    world.carry_out(Request::CommitOffsets(in_other));
+    let mut other_deletion = deletion();
+    if let Metadata::TopicDeletion { id, name, .. } = &mut other_deletion {
+        *id = NEW;
+        *name = named("old");
+    }
+    let other_restoration = Metadata::TopicRestoration {
+        id: NEW,
+        name: named("t"),
+    };
+    let swap = [
+        deletion(),
+        other_deletion,
+        restoration("old"),
+        other_restoration,
+    ];
+    world.image.apply_records(&swap).unwrap();
+    world.move_on();
+    let expected = [(named("old"), 7), (named("t"), 1)];
+    assert_eq!(world.seen(), expected);
+    world.finish();
+    assert_eq!(world.seen(), expected);
+}
+
+#[test]
+fn the_next_coordinator_finishes_a_move_and_nothing_expires_on_the_way() {
+    for has_ids in [true, false] {
+        let mut world = World::with_many_offsets(has_ids);
+        world.delete_topic();
+        world.append();
+        world.move_on();
+        world.tick_after(world.settings.offsets_retention * 2);
+        assert_eq!(world.seen(), []);
+        world.finish();
+        assert_eq!(world.stored().into_values().collect::<Vec<_>>(), [701]);
+        world.settings.offsets_retention *= 10;
+        world.release_topic(restoration("old"));
+        world.append();
+        world.move_on();
+        assert_eq!(world.fetched(fetch_of("a", None)).len(), 700);
+        world.finish();
+        assert_eq!(world.stored(), [("old".to_owned(), 701)].into());
+    }
+}
+
+#[test]
+fn a_commit_in_the_middle_of_a_groups_expiry_stays() {
+    let mut world = World::with_many_offsets(true);
+    world.tick_after(world.settings.offsets_retention);
+    world.carry_out(commit("a", 8));
+    assert_eq!(world.fetched(fetch_of("a", None)).len(), 700 - 256 + 1);
+    world.finish();
+    assert_eq!(world.fetched(fetch_of("a", None)), [("t".to_owned(), 8)]);
+    assert_eq!(world.shard.group_count(), 1);
+}
+
+#[test]
+fn a_large_group_is_deleted_in_parts_and_is_closed_meanwhile() {
+    let mut world = World::new();
+    world.carry_out(commit_many("g", 9000));
+    let deletion = world.ask(Request::DeleteGroup("g".into()));
+    let mut sizes = Vec::new();
+    for _ in 0..2 {
+        assert_eq!(hear_now(&mut world), Some(GroupError::NotAvailable));
+        let before = world.log.len();
+        world.append();
+        world.commit();
+        sizes.push(world.log.len() - before);
+    }
+    assert_eq!(sizes, [4096, 4096]);
+    assert!(!world.answers.contains_key(&deletion));
+    world.finish();
+    let answer = &world.answers[&deletion];
+    assert!(matches!(answer, Response::DeleteGroup(Ok(()))));
+    assert_eq!(world.shard.group_count(), 0);
+    assert!(hear(&mut world, joining("m")).is_ok());
+}
+
+/// The refusal of a join that is answered without the log.
+fn hear_now(world: &mut World) -> Option<GroupError> {
+    let ask = world.ask(Request::ConsumerHeartbeat(joining("m")));
+    match world.answers.remove(&ask)? {
+        Response::ConsumerHeartbeat(answer) => answer.err(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn many_members_are_dismissed_or_time_out_a_slice_at_a_time() {
+    let stable_count = |world: &World| {
+        let listed = world.shard.list(&ListFilter::default());
+        listed.iter().filter(|it| it.state != "Empty").count()
+    };
+    for is_read_only in [true, false] {
+        let mut world = World::new();
+        for number in 0..100 {
+            let member = ConsumerHeartbeat {
+                group: format!("g{number}").into(),
+                ..joining("m")
+            };
+            hear(&mut world, member).unwrap();
+        }
+        if is_read_only {
+            let site = Metadata::Site(Box::new(Site {
+                is_read_only,
+                ..Site::default()
+            }));
+            world.image.apply_records(&[site]).unwrap();
+            world.event(Event::Metadata(Vec::new()));
+        } else {
+            world.tick_after(Duration::from_mins(2));
+        }
+        assert!((1..100).contains(&stable_count(&world)));
+        world.finish();
+        assert_eq!(stable_count(&world), 0);
+    }
+}
