@@ -1,6 +1,7 @@
 //! `DeleteGroups`: forgets groups without members, and how far they had come.
 
 use std::borrow::Cow;
+use std::collections::VecDeque;
 
 use ottla_coordinator::group::request::DeleteGroup;
 use ottla_wire::error_code::ErrorCode;
@@ -13,19 +14,28 @@ use crate::ToErrorCode as _;
 use crate::authorize::Operation;
 use crate::context::Context;
 
+/// The groups that are deleted together. They share batches of the log, and leave room in the coordinator's queues for other clients.
+const AT_ONCE: usize = 64;
+
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DeleteGroupsRequest<'r>,
 ) -> DeleteGroupsResponse<'r> {
-    // All begin before the first is waited for: they share batches of the log.
     let begin = |id: Cow<'r, str>| {
         let may = group::check(cx, Operation::Delete, &id);
         let pending = may.map(|()| group::begin(cx, &id, DeleteGroup((&*id).into())));
         (id, pending)
     };
-    let begun: Vec<_> = request.groups_names.into_iter().map(begin).collect();
-    let mut results = Vec::with_capacity(begun.len());
-    for (group_id, pending) in begun {
+    let mut results = Vec::with_capacity(request.groups_names.len());
+    let mut ids = request.groups_names.into_iter();
+    let mut begun = VecDeque::new();
+    loop {
+        if begun.is_empty() {
+            begun.extend(ids.by_ref().take(AT_ONCE).map(&begin));
+        }
+        let Some((group_id, pending)) = begun.pop_front() else {
+            break;
+        };
         let (error_code, message) = match pending {
             Err(code) => (code, None),
             Ok(pending) => match pending.answer().await {
