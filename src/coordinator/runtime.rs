@@ -7,6 +7,7 @@ mod inbox;
 mod load;
 mod partition;
 mod thread;
+mod turns;
 
 use std::fmt::Debug;
 use std::io;

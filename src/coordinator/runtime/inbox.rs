@@ -71,6 +71,8 @@ pub(super) struct Mail<M: Machine> {
     pub(super) changed: BTreeSet<PartitionIndex>,
     pub(super) news: Option<News<M>>,
     pub(super) is_stopping: bool,
+    /// The requests that the thread has left undecided in its last turn.
+    taken_count: usize,
 }
 
 impl<M: Machine> Mail<M> {
@@ -114,7 +116,7 @@ impl<M: Machine> Inbox<M> {
         if mail.is_stopping {
             return Err(Unserved::NotCoordinator);
         }
-        if mail.asked.len() >= ASKS_MAX {
+        if mail.asked.len() + mail.taken_count >= ASKS_MAX {
             return Err(Unserved::NotAvailable);
         }
         mail.asked.push_back(asked);
@@ -154,9 +156,10 @@ impl<M: Machine> Inbox<M> {
         self.put(|mail| mail.is_stopping = true);
     }
 
-    /// Everything that came, as soon as something has or after `wait`.
-    pub(super) fn take(&self, wait: Duration) -> Mail<M> {
-        let mail = self.mail.lock();
+    /// Everything that came, as soon as something has or after `wait`. The thread still has `undecided` requests from before.
+    pub(super) fn take(&self, wait: Duration, undecided: usize) -> Mail<M> {
+        let mut mail = self.mail.lock();
+        mail.taken_count = undecided;
         let mut mail = self
             .came
             .wait_timeout_while(mail, wait, |mail| mail.is_empty());
@@ -164,6 +167,7 @@ impl<M: Machine> Inbox<M> {
         let is_stopping = mail.is_stopping;
         let taken = std::mem::take(&mut *mail);
         mail.is_stopping = is_stopping;
+        mail.taken_count = undecided;
         taken
     }
 }

@@ -7,7 +7,7 @@ use super::Machine;
 use crate::batch::UnreadableError;
 
 /// Bytes that are read before anybody else has a turn; one batch is read whatever its size.
-const CHUNK_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 17;
 
 /// Why a log can't be read back.
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,7 @@
 //!   rests on a batch that was refused is never written. Nothing rests on a producer's batch, so its refusal ends no shard.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, mpsc};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
@@ -37,6 +37,10 @@ const LOAD_PAUSE: Duration = Duration::from_secs(10);
 const APPEND_PAUSE: Duration = Duration::from_millis(500);
 /// An open log takes a batch at once, so this never matters.
 const APPEND_WITHIN: Duration = Duration::from_mins(1);
+/// The shard of a log with fewer records than this is freed at once.
+const SMALL_RECORD_COUNT: u64 = 2000;
+/// The table of waiting requests is not shrunk below this.
+const ASKED_CAPACITY: usize = 256;
 
 /// A partition of the coordinator's topic.
 #[derive(Debug)]
@@ -49,6 +53,8 @@ pub(super) struct Partition<M: Machine> {
     waker: Waker,
     state: State<M>,
     load: Load,
+    /// The end of the log when it was last seen, which bounds the number of records that the shard holds.
+    log_end: Offset,
     /// Reports the last failure, until a shard serves again or another broker coordinates.
     reporter: Reporter,
     holdings: Arc<Holdings>,
@@ -158,6 +164,7 @@ impl<M: Machine> Partition<M> {
             waker: Waker::from(watcher),
             state: State::Elsewhere,
             load: Load::default(),
+            log_end: Offset::ZERO,
             reporter: counters.problems.reporter(),
             holdings: counters.holdings.clone(),
         }
@@ -233,6 +240,24 @@ impl<M: Machine> Partition<M> {
         serving.shard.handle(cx, event);
     }
 
+    /// Does what requests wait for: takes over what is committed, answers, and appends. Returns when [`Self::work`] is due.
+    pub(super) fn serve(&mut self, cx: &Cx<'_, M::Settings>) -> Option<MonoMillis> {
+        let view = self.replica.view_owned();
+        match (&self.state, &*view) {
+            (State::Serving(serving), View::Led(led))
+                if serving.epoch == led.state.leader_epoch =>
+            {
+                self.led(cx, led);
+                self.act(cx);
+                return self.next_deadline();
+            }
+            // This cannot wait for a turn, because the shard would go on answering meanwhile.
+            (State::Serving(_), _) => self.unload(Unserved::NotCoordinator),
+            _ => {}
+        }
+        Some(cx.now)
+    }
+
     /// Goes on as far as possible: follows the partition, reads some of its log, sees to what is due, and appends what was
     /// decided. When to come again, if nothing happens before.
     pub(super) fn work(&mut self, cx: &Cx<'_, M::Settings>) -> Option<MonoMillis> {
@@ -241,6 +266,10 @@ impl<M: Machine> Partition<M> {
             serving.shard.handle(cx, Event::Tick);
             self.act(cx);
         }
+        self.next_deadline()
+    }
+
+    fn next_deadline(&self) -> Option<MonoMillis> {
         match &self.state {
             State::Elsewhere | State::Loading(..) | State::Settling(..) | State::Damaged(_) => None,
             State::Opening(at) | State::Broken(_, at) => Some(*at),
@@ -304,6 +333,7 @@ impl<M: Machine> Partition<M> {
             let shard = Box::new(M::counting_in(&self.holdings));
             self.state = State::Loading(epoch, led.log.clone(), shard);
         }
+        self.log_end = led.log.log_end();
         if !self.load(cx.now, led) {
             return;
         }
@@ -376,8 +406,17 @@ impl<M: Machine> Partition<M> {
     /// Forgets the shard; whoever waits for it is refused.
     fn unload(&mut self, why: Unserved) {
         let state = std::mem::replace(&mut self.state, State::Elsewhere);
-        if let State::Serving(serving) = state {
-            serving.refuse_all(why);
+        let is_large = self.log_end >= Offset::ZERO.saturating_add(SMALL_RECORD_COUNT);
+        match state {
+            State::Serving(mut serving) => {
+                // Whatever the shard has begun must stop counting at once.
+                serving.life = Arc::default();
+                free(is_large, move || serving.refuse_all(why));
+            }
+            State::Loading(_, _, shard) | State::Settling(_, _, shard) => {
+                free(is_large, move || drop(shard));
+            }
+            State::Elsewhere | State::Opening(_) | State::Damaged(_) | State::Broken(..) => {}
         }
     }
 
@@ -410,6 +449,9 @@ impl<M: Machine> Partition<M> {
                     });
                 }
             }
+        }
+        if serving.asked.is_empty() {
+            serving.asked.shrink_to(ASKED_CAPACITY);
         }
         self.send(cx.now);
     }
@@ -486,6 +528,20 @@ impl<M: Machine> Serving<M> {
         for to in self.asked.into_values() {
             let _ = to.send(Err(why));
         }
+    }
+}
+
+/// Ends a shard. Freeing a large one takes time in proportion to its size, so another thread does that if one can be started.
+fn free<F: FnOnce() + Send + 'static>(is_large: bool, end: F) {
+    if !is_large {
+        return end();
+    }
+    let (sender, receiver) = mpsc::sync_channel::<F>(1);
+    let thread = std::thread::Builder::new().name("free-shard".to_owned());
+    // If the thread does not start, the receiver is dropped and the work comes back.
+    let _ = thread.spawn(move || receiver.recv().map(|end| end()));
+    if let Err(mpsc::SendError(end)) = sender.send(end) {
+        end();
     }
 }
 

@@ -1,6 +1,9 @@
 //! The thread of the coordinators: takes what came, has each partition decide, and sleeps until something is due.
+//!
+//! A turn has three parts: requests, their appends and answers, and the partitions' own work (timers, slices and loading). The first
+//! and the last end after [`SHARE`], and in both the partitions take turns. So no amount of one kind of work holds up the others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +14,14 @@ use ottla_telemetry::clock;
 use super::Machine;
 use super::inbox::{Asked, Inbox, Mail, News};
 use super::partition::Partition;
+use super::turns::Turns;
 use crate::core::deadlines::Deadlines;
 use crate::core::{Cx, Unserved};
 
 /// Without a deadline the thread still looks up from time to time: that costs nothing.
 const NAP_MAX: Duration = Duration::from_mins(1);
+/// After this long, a part of a turn begins nothing new.
+const SHARE: Duration = Duration::from_millis(2);
 
 pub(super) struct Worker<M: Machine> {
     me: BrokerId,
@@ -25,6 +31,9 @@ pub(super) struct Worker<M: Machine> {
     image: Arc<MetadataImage>,
     partitions: BTreeMap<PartitionIndex, Partition<M>>,
     deadlines: Deadlines<PartitionIndex>,
+    asked: Turns<Asked<M>>,
+    /// The partitions whose deadline has passed, in the order in which they get to work.
+    due: VecDeque<PartitionIndex>,
 }
 
 impl<M: Machine> Worker<M> {
@@ -42,19 +51,28 @@ impl<M: Machine> Worker<M> {
             image: Arc::default(),
             partitions: BTreeMap::new(),
             deadlines: Deadlines::default(),
+            asked: Turns::new(),
+            due: VecDeque::new(),
         }
     }
 
     pub(super) fn run(mut self) {
         loop {
-            let next = self.deadlines.next();
-            let nap = next.map_or(NAP_MAX, |next| next.since(clock::mono()));
-            let mail = self.inbox.take(nap.min(NAP_MAX));
+            let mail = self.inbox.take(self.nap(), self.asked.count());
             if mail.is_stopping {
                 return self.stop(mail.asked);
             }
             self.see_to(mail);
         }
+    }
+
+    /// How long the thread may wait for mail.
+    fn nap(&self) -> Duration {
+        if self.asked.count() > 0 || !self.due.is_empty() {
+            return Duration::ZERO;
+        }
+        let next = self.deadlines.next();
+        next.map_or(NAP_MAX, |next| next.since(clock::mono()).min(NAP_MAX))
     }
 
     fn see_to(&mut self, mail: Mail<M>) {
@@ -86,6 +104,9 @@ impl<M: Machine> Worker<M> {
             }
         }
         for asked in mail.asked {
+            self.asked.push(asked.partition, asked);
+        }
+        for asked in for_a_share(|| self.asked.pop()) {
             match self.partitions.get_mut(&asked.partition) {
                 Some(partition) => {
                     touched.insert(asked.partition);
@@ -94,13 +115,19 @@ impl<M: Machine> Worker<M> {
                 None => asked.refuse(Unserved::NotCoordinator),
             }
         }
-        while let Some(due) = self.deadlines.pop_due(cx.now) {
-            touched.insert(due);
-        }
         for index in touched {
             if let Some(partition) = self.partitions.get_mut(&index) {
-                let next = partition.work(&cx);
-                self.deadlines.put(index, next);
+                self.deadlines.put(index, partition.serve(&cx));
+            }
+        }
+        while let Some(index) = self.deadlines.pop_due(cx.now) {
+            if !self.due.contains(&index) {
+                self.due.push_back(index);
+            }
+        }
+        for index in for_a_share(|| self.due.pop_front()) {
+            if let Some(partition) = self.partitions.get_mut(&index) {
+                self.deadlines.put(index, partition.work(&cx));
             }
         }
     }
@@ -145,9 +172,39 @@ impl<M: Machine> Worker<M> {
     }
 
     fn stop(mut self, asked: impl IntoIterator<Item = Asked<M>>) {
-        for asked in asked {
+        for asked in std::iter::from_fn(|| self.asked.pop()).chain(asked) {
             asked.refuse(Unserved::NotCoordinator);
         }
         self.partitions.values_mut().for_each(Partition::end);
+    }
+}
+
+/// Yields the first item, and further ones until [`SHARE`] has passed since then.
+fn for_a_share<T>(mut next: impl FnMut() -> Option<T>) -> impl Iterator<Item = T> {
+    let mut began = None;
+    std::iter::from_fn(move || {
+        let now = clock::uptime();
+        let spent = now.saturating_sub(*began.get_or_insert(now));
+        if spent < SHARE { next() } else { None }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_has_one_item_however_long_that_takes_and_loses_none() {
+        let mut waiting = VecDeque::from([1, 2, 3]);
+        let mut taken = Vec::new();
+        for item in for_a_share(|| waiting.pop_front()) {
+            taken.push(item);
+            let began = clock::uptime();
+            while clock::uptime() < began + SHARE {
+                std::thread::yield_now();
+            }
+        }
+        assert_eq!(taken, [1]);
+        assert_eq!(waiting, [2, 3]);
     }
 }

@@ -1,0 +1,70 @@
+//! A queue in which partitions take turns, so that a busy one delays each request of the others by one of its own at most.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_metadata::PartitionIndex;
+
+/// The items of each partition keep their order.
+#[derive(Debug)]
+pub(super) struct Turns<T> {
+    queues: BTreeMap<PartitionIndex, VecDeque<T>>,
+    /// The partitions that have a queue, the next one first.
+    order: VecDeque<PartitionIndex>,
+    count: usize,
+}
+
+impl<T> Turns<T> {
+    pub(super) const fn new() -> Self {
+        Self {
+            queues: BTreeMap::new(),
+            order: VecDeque::new(),
+            count: 0,
+        }
+    }
+
+    pub(super) const fn count(&self) -> usize {
+        self.count
+    }
+
+    pub(super) fn push(&mut self, partition: PartitionIndex, item: T) {
+        let queue = self.queues.entry(partition).or_default();
+        if queue.is_empty() {
+            self.order.push_back(partition);
+        }
+        queue.push_back(item);
+        self.count += 1;
+    }
+
+    pub(super) fn pop(&mut self) -> Option<T> {
+        let partition = self.order.pop_front()?;
+        let queue = self.queues.get_mut(&partition)?;
+        let item = queue.pop_front()?;
+        if queue.is_empty() {
+            self.queues.remove(&partition);
+        } else {
+            self.order.push_back(partition);
+        }
+        self.count -= 1;
+        Some(item)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quiet_partition_does_not_wait_for_all_of_a_busy_one() {
+        let index = |number| PartitionIndex::from_wire(number).unwrap();
+        let mut turns = Turns::new();
+        for item in 0..4 {
+            turns.push(index(0), item);
+        }
+        assert_eq!(turns.pop(), Some(0));
+        turns.push(index(7), 70);
+        assert_eq!(turns.count(), 4);
+        let rest: Vec<_> = std::iter::from_fn(|| turns.pop()).collect();
+        assert_eq!(rest, [1, 70, 2, 3]);
+        assert_eq!(turns.count(), 0);
+    }
+}
