@@ -7,6 +7,7 @@
 pub mod census;
 pub mod classic;
 pub mod consumer;
+mod counts;
 pub mod effects;
 pub mod error;
 mod expiry;
@@ -15,6 +16,7 @@ mod heap;
 pub(crate) mod kept;
 pub mod names;
 pub mod offsets;
+mod pace;
 pub mod readers;
 pub mod record;
 pub mod request;

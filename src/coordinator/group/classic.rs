@@ -42,6 +42,7 @@ mod votes;
 
 pub use self::member::ClassicMember;
 pub use self::subscription::Subscribed;
+pub(super) use self::votes::Votes;
 
 /// The protocol type of those that read topics, as opposed to Connect's workers and others.
 pub const CONSUMER: &str = "consumer";

@@ -17,19 +17,22 @@ mod embedded;
 mod facts;
 mod fence;
 mod heartbeat;
+mod members;
 mod offsets;
 mod place;
 mod reconcile;
 mod subscription;
 mod target;
 
+use std::time::Duration;
+
 use ottla_storage::time::MonoMillis;
 
 use super::effects::{Cx, Effects};
 use super::error::GroupError;
-use super::heap;
 use super::names::{GroupId, InstanceId, MemberId};
 use super::record::{ConsumerEpochValue, Fact, Record};
+use super::{heap, pace};
 use crate::core::deadlines::Deadlines;
 
 pub use convert::check_upgrade;
@@ -47,6 +50,9 @@ const LEAVE: i32 = -1;
 /// The epoch with which a static member leaves for a while, and which it has while it is away.
 const LEAVE_FOR_A_WHILE: i32 = -2;
 
+/// Other groups have their turn between two sets of removals.
+const REMOVAL_PAUSE: Duration = Duration::from_millis(1);
+
 /// A consumer group.
 #[derive(Clone, Debug)]
 pub struct ConsumerGroup {
@@ -55,7 +61,13 @@ pub struct ConsumerGroup {
     timers: Deadlines<(MemberId, Timer)>,
     /// Topics came, went or grew since the group's epoch was decided.
     are_topics_stale: bool,
+    /// The hash of the subscribed topics, until they or the metadata change.
+    known_hash: Option<i64>,
     resolving: Resolving,
+    /// The earliest time of the next target assignment, by the size of the last one.
+    next_target: MonoMillis,
+    /// The earliest time at which more late members are removed.
+    next_removals: MonoMillis,
 }
 
 /// What a member must do in time, or it is fenced.
@@ -79,7 +91,10 @@ impl ConsumerGroup {
             facts: Facts::default(),
             timers: Deadlines::default(),
             are_topics_stale: true,
+            known_hash: None,
             resolving: Resolving::default(),
+            next_target: MonoMillis::ZERO,
+            next_removals: MonoMillis::ZERO,
         }
     }
 
@@ -97,7 +112,9 @@ impl ConsumerGroup {
 
     /// Takes in a fact of the log; those of other kinds of groups change nothing.
     pub fn replay(&mut self, fact: Fact) {
-        self.facts.apply(fact);
+        if self.facts.apply(fact) {
+            self.known_hash = None;
+        }
     }
 
     /// Whether the log has nothing about the group: it was made for a request that was refused, or is deleted.
@@ -117,15 +134,16 @@ impl ConsumerGroup {
     /// Topics came, went or grew: the next heartbeat of any member looks whether that concerns the group.
     pub const fn metadata_changed(&mut self) {
         self.are_topics_stale = true;
+        self.known_hash = None;
         self.resolving.is_due = true;
     }
 
     /// When [`ConsumerGroup::tick`] has something to do.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
-        self.timers.next()
+        self.timers.next().map(|at| at.max(self.next_removals))
     }
 
-    /// Fences the members whose time is up.
+    /// Fences the members whose time is up. If they are many, the rest follow after a pause.
     pub fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let mut late = Vec::new();
         while let Some((id, timer)) = self.timers.pop_due(cx.now) {
@@ -140,6 +158,10 @@ impl ConsumerGroup {
             };
             fx.note(format_args!("member {id} was removed: {why}"));
             late.push(id);
+            if late.len() == pace::members_at_once(cx.settings) {
+                self.next_removals = cx.now.saturating_add(REMOVAL_PAUSE);
+                break;
+            }
         }
         late.sort_unstable();
         late.dedup();
@@ -181,7 +203,7 @@ impl ConsumerGroup {
 
     /// The one place where durable state changes.
     fn write(&mut self, fact: Fact, fx: &mut Effects) {
-        self.facts.apply(fact.clone());
+        self.replay(fact.clone());
         fx.write(Record {
             group: self.id.clone(),
             fact,

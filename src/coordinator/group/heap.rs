@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::record::{ConsumerCurrentValue, ConsumerMemberValue, ConsumerRegexValue, OffsetValue};
-use super::request::{Partitions, Protocol};
+use super::record::{ConsumerCurrentValue, ConsumerRegexValue, OffsetValue};
+use super::request::Partitions;
 use super::share::ShareMember;
 
 /// A group without members, offsets and name.
@@ -43,14 +43,6 @@ pub(super) fn of_current(value: &ConsumerCurrentValue) -> usize {
     CURRENT_FACTOR * (of_assignment(&value.assigned) + of_assignment(&value.revoking))
 }
 
-pub(super) fn of_consumer(member: &ConsumerMemberValue) -> usize {
-    let protocols = member.classic.iter().flat_map(|it| &it.protocols);
-    let protocols: usize = protocols.map(Protocol::bytes).sum();
-    let texts = [&member.rack, &member.topics_regex].into_iter().flatten();
-    let texts: usize = texts.map(|text| text.len()).sum();
-    member.client.bytes() + of_names(&member.topics) + protocols + texts
-}
-
 pub(super) fn of_pattern(value: &ConsumerRegexValue) -> usize {
     of_names(&value.topics)
 }
@@ -60,6 +52,6 @@ pub(super) fn of_share_member(member: &ShareMember) -> usize {
     member.client.bytes() + rack + of_names(&member.topics) + of_assignment(&member.assigned)
 }
 
-fn of_names(names: &BTreeSet<Arc<str>>) -> usize {
+pub(super) fn of_names(names: &BTreeSet<Arc<str>>) -> usize {
     names.iter().map(|name| NAME + name.len()).sum()
 }

@@ -670,6 +670,11 @@ impl Protocol {
     pub fn bytes(&self) -> usize {
         FIELD_BYTES + self.name.len() + self.metadata.len()
     }
+
+    /// What a member's protocols take in the record of a classic group, at most. It stores only the chosen one.
+    pub(super) fn largest_bytes(protocols: &[Self]) -> usize {
+        protocols.iter().map(Self::bytes).max().unwrap_or(0)
+    }
 }
 
 impl Client {

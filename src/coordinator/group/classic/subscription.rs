@@ -1,5 +1,6 @@
 //! What the members of a group of consumers say that they read.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
@@ -34,19 +35,31 @@ impl ClassicGroup {
             return Subscribed::To(BTreeSet::new());
         }
         let topics = self.protocol.as_deref().and_then(|protocol| {
-            let said = self.members.iter().map(|it| it.known.metadata(protocol));
-            said.map(|it| topics(&it)).collect::<Option<Vec<_>>>()
+            let said: Vec<_> = self
+                .members
+                .iter()
+                .map(|it| it.known.metadata(protocol))
+                .collect();
+            let mut all = BTreeSet::new();
+            let mut previous = Vec::new();
+            for subscription in &said {
+                let own = topics(subscription)?;
+                // Most members name the same topics as their neighbour.
+                if own != previous {
+                    all.extend(own.iter().map(ToString::to_string));
+                    previous = own;
+                }
+            }
+            Some(all)
         });
-        topics.map_or(Subscribed::ToAny, |topics| {
-            Subscribed::To(topics.into_iter().flatten().collect())
-        })
+        topics.map_or(Subscribed::ToAny, Subscribed::To)
     }
 }
 
 /// The topics of a subscription of any version: each begins as the first does.
-fn topics(subscription: &[u8]) -> Option<Vec<String>> {
+fn topics(subscription: &[u8]) -> Option<Vec<Cow<'_, str>>> {
     let mut reader = Reader::new(subscription);
     reader.i16().ok().filter(|version| *version >= 0)?;
     let first = ConsumerProtocolSubscription::decode(&mut reader, 0).ok()?;
-    Some(first.topics.into_iter().map(Into::into).collect())
+    Some(first.topics)
 }

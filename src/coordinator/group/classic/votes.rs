@@ -6,37 +6,33 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::group::counts::Counts;
 use crate::group::request::Protocol;
 
 /// How many members name each protocol.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Votes {
-    speakers: BTreeMap<Arc<str>, usize>,
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::group) struct Votes {
+    speakers: Counts<Arc<str>>,
 }
 
 impl Votes {
     /// A member that speaks `protocols` comes.
-    pub(super) fn add(&mut self, protocols: &[Protocol]) {
+    pub(in crate::group) fn add(&mut self, protocols: &[Protocol]) {
         for name in names(protocols) {
-            *self.speakers.entry(name).or_default() += 1;
+            self.speakers.add(&name);
         }
     }
 
     /// A member that spoke `protocols` goes.
-    pub(super) fn remove(&mut self, protocols: &[Protocol]) {
+    pub(in crate::group) fn remove(&mut self, protocols: &[Protocol]) {
         for name in names(protocols) {
-            if let Some(speakers) = self.speakers.get_mut(&name) {
-                *speakers -= 1;
-                if *speakers == 0 {
-                    self.speakers.remove(&name);
-                }
-            }
+            self.speakers.remove(&name);
         }
     }
 
     /// Whether all `members` members name the protocol.
-    pub(super) fn are_all_for(&self, name: &str, members: usize) -> bool {
-        self.speakers.get(name).copied().unwrap_or_default() == members
+    pub(in crate::group) fn are_all_for(&self, name: &str, members: usize) -> bool {
+        self.speakers.of(name) == members
     }
 
     /// The protocol with the most votes, where each of the `members` votes for the first candidate that it names. Of

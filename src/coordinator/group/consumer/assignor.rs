@@ -52,47 +52,88 @@ pub(super) fn assign(assignor: Assignor, subscribers: &Subscribers<'_>) -> Assig
 impl Subscribers<'_> {
     /// Whether all members read the same topics.
     fn want_the_same(&self) -> bool {
-        let mut members = self.members.values();
-        let Some(first) = members.next() else {
-            return true;
-        };
-        members.all(|member| {
-            Arc::ptr_eq(&member.topics, &first.topics) || member.topics == first.topics
-        })
+        let classes = classes(self.members.values());
+        classes
+            .windows(2)
+            .all(|pair| pair[0].topics == pair[1].topics)
     }
 
     /// What of its old target each member may keep, and what is free then, in order.
     fn kept_and_free(&self) -> (Assignment, Vec<(TopicId, PartitionIndex)>) {
-        let mut free: BTreeSet<(TopicId, PartitionIndex)> = self
-            .partition_counts
-            .iter()
-            .flat_map(|(topic, count)| indexes(*count).map(|index| (*topic, index)))
+        let counts = self.partition_counts.iter();
+        let mut are_free: BTreeMap<TopicId, Vec<bool>> = counts
+            .map(|(topic, count)| (*topic, vec![true; *count]))
             .collect();
         let mut kept = Assignment::new();
         for (id, member) in &self.members {
             let mut partitions = Partitions::new();
-            for (topic, index) in each(member.target.into_iter().flatten()) {
+            for (topic, old) in member.target.into_iter().flatten() {
+                let Some(are_free) = are_free
+                    .get_mut(topic)
+                    .filter(|_| member.topics.contains(topic))
+                else {
+                    continue;
+                };
                 // Two members never have the same target; if the log says so, the first one keeps it.
-                if member.topics.contains(&topic) && free.remove(&(topic, index)) {
-                    partitions.entry(topic).or_default().insert(index);
+                let own = old.iter().filter(|index| {
+                    are_free
+                        .get_mut(index.position())
+                        .is_some_and(std::mem::take)
+                });
+                let own: BTreeSet<_> = own.copied().collect();
+                if !own.is_empty() {
+                    partitions.insert(*topic, own);
                 }
             }
             kept.insert(id.clone(), partitions);
         }
-        (kept, free.into_iter().collect())
+        let mut free = Vec::new();
+        for (topic, are_free) in are_free {
+            let all = indexes(are_free.len()).zip(are_free);
+            free.extend(all.filter_map(|(index, is_free)| is_free.then_some((topic, index))));
+        }
+        (kept, free)
     }
+}
+
+/// Members that share one set of topics.
+struct Class<'a> {
+    topics: &'a BTreeSet<TopicId>,
+    positions: Vec<usize>,
+}
+
+/// Sorts members into classes, in no particular order. Equal sets that are not shared make a class each.
+fn classes<'a>(members: impl Iterator<Item = &'a Subscriber<'a>>) -> Vec<Class<'a>> {
+    let mut classes = BTreeMap::new();
+    for (position, member) in members.enumerate() {
+        let class = classes
+            .entry(Arc::as_ptr(&member.topics))
+            .or_insert_with(|| Class {
+                topics: &member.topics,
+                positions: Vec::new(),
+            });
+        class.positions.push(position);
+    }
+    classes.into_values().collect()
+}
+
+/// The positions among `members` of each topic's subscribers, in ascending order.
+fn readers<'a>(members: impl Iterator<Item = &'a Subscriber<'a>>) -> BTreeMap<TopicId, Vec<usize>> {
+    let mut readers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
+    for class in classes(members) {
+        for topic in class.topics {
+            readers.entry(*topic).or_default().extend(&class.positions);
+        }
+    }
+    for positions in readers.values_mut() {
+        positions.sort_unstable();
+    }
+    readers
 }
 
 /// The indexes of a topic's partitions.
 fn indexes(count: usize) -> impl Iterator<Item = PartitionIndex> {
     (0..count).filter_map(PartitionIndex::from_position)
-}
-
-/// Partition by partition.
-fn each<'a>(
-    partitions: impl Iterator<Item = (&'a TopicId, &'a BTreeSet<PartitionIndex>)>,
-) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
-    partitions.flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
 }
 
 /// How many partitions these are.

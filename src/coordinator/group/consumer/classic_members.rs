@@ -13,13 +13,14 @@ use ottla_config::group::MigrationPolicy;
 use ottla_storage::time::MonoMillis;
 
 use super::embedded::{self, Subscription};
+use super::members::Member;
 use super::reconcile::MemberState;
 use super::{ConsumerGroup, Timer};
 use crate::group::classic::CONSUMER;
 use crate::group::effects::{Cx, Effects, Said};
 use crate::group::error::GroupError;
 use crate::group::names::MemberId;
-use crate::group::record::{ConsumerClassicValue, ConsumerMemberValue};
+use crate::group::record::ConsumerClassicValue;
 use crate::group::request::{
     AskId, Heartbeat, Identity, Join, Joined, Leave, Leaving, Protocol, Response, Sync, Synced,
 };
@@ -143,14 +144,8 @@ impl ConsumerGroup {
 
     /// The protocol that a member is to use: its first one, if it has any in common with all others that are classic.
     fn protocol_of<'a>(&self, join: &'a Join) -> Result<&'a Protocol, GroupError> {
-        let others = self.facts.members().values();
-        let others = others.filter_map(|member| member.classic.as_ref());
-        let others: Vec<_> = others.collect();
         let mut own = join.protocols.iter();
-        let has_common = own.any(|protocol| {
-            let mut others = others.iter();
-            others.all(|other| other.protocols.iter().any(|it| it.name == protocol.name))
-        });
+        let has_common = own.any(|protocol| self.facts.census().is_common(protocol));
         let first = join.protocols.first();
         first
             .filter(|_| has_common && &*join.protocol_type == CONSUMER)
@@ -227,10 +222,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn find_classic(
-        &self,
-        by: &Identity,
-    ) -> Result<(&ConsumerMemberValue, &ConsumerClassicValue), GroupError> {
+    fn find_classic(&self, by: &Identity) -> Result<(&Member, &ConsumerClassicValue), GroupError> {
         if let Some(instance) = &by.instance {
             self.check_instance(instance, &by.member)?;
         }
@@ -258,16 +250,12 @@ impl ConsumerGroup {
 }
 
 /// What the member wants from now on. It keeps the assignor that it asked for when it spoke the new protocol.
-fn wanted(
-    known: Option<&ConsumerMemberValue>,
-    join: &Join,
-    said: &Subscription,
-) -> ConsumerMemberValue {
-    ConsumerMemberValue {
+fn wanted(known: Option<&Member>, join: &Join, said: &Subscription) -> Member {
+    Member {
         instance: join.instance.clone(),
         rack: said.rack.clone(),
         client: join.client.clone(),
-        topics: said.topics.clone(),
+        topics: Arc::new(said.topics.clone()),
         topics_regex: None,
         rebalance_timeout: join.rebalance_timeout,
         assignor: known.and_then(|known| known.assignor.clone()),

@@ -153,7 +153,8 @@ impl ConsumerGroup {
         is_allowed
             && !members.is_empty()
             && members.len() <= settings.size_max
-            && members.values().all(|member| member.classic.is_some())
+            && self.facts.census().are_all_classic()
+            && self.facts.census().classic_bytes() <= settings.event_bytes_max
     }
 
     /// The classic group that this one becomes. Its members are told to join again.

@@ -3,10 +3,10 @@
 use ottla_config::group::GroupConfig;
 
 use super::ConsumerGroup;
+use super::members::Member;
 use super::reconcile::is_reconciled;
 use crate::group::classic::CONSUMER;
 use crate::group::names::MemberId;
-use crate::group::record::ConsumerMemberValue;
 use crate::group::request::{ConsumerDescribed, ConsumerDescribedMember, Listed};
 
 impl ConsumerGroup {
@@ -53,11 +53,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn describe_member(
-        &self,
-        id: &MemberId,
-        member: &ConsumerMemberValue,
-    ) -> ConsumerDescribedMember {
+    fn describe_member(&self, id: &MemberId, member: &Member) -> ConsumerDescribedMember {
         let current = self.facts.current(id);
         // The member is responsible for a partition until it has confirmed the revocation.
         let mut assigned = current.assigned.clone();
@@ -70,7 +66,7 @@ impl ConsumerGroup {
             rack: member.rack.clone(),
             epoch: current.epoch,
             client: member.client.clone(),
-            topics: member.topics.clone(),
+            topics: (*member.topics).clone(),
             topics_regex: member.topics_regex.clone(),
             assigned,
             target: self.facts.target(id).cloned().unwrap_or_default(),

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_storage::time::WallMillis;
 
+use super::members::{Member, Members};
 use super::reconcile::STABLE;
 use crate::group::heap;
 use crate::group::names::{InstanceId, MemberId};
 use crate::group::record::{
-    ConsumerCurrentValue, ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue,
-    ConsumerTargetEpochValue, Fact,
+    ConsumerCurrentValue, ConsumerEpochValue, ConsumerRegexValue, ConsumerTargetEpochValue, Fact,
 };
 use crate::group::request::Partitions;
 
@@ -25,45 +25,34 @@ use crate::group::request::Partitions;
 pub(super) struct Facts {
     epoch: Option<ConsumerEpochValue>,
     target_epoch: Option<ConsumerTargetEpochValue>,
-    members: BTreeMap<MemberId, ConsumerMemberValue>,
+    members: Members,
     patterns: BTreeMap<Arc<str>, ConsumerRegexValue>,
     targets: BTreeMap<MemberId, Partitions>,
     currents: BTreeMap<MemberId, ConsumerCurrentValue>,
-    /// Who has each instance id: follows from the members.
-    instances: BTreeMap<InstanceId, MemberId>,
     /// Who has each partition: follows from the current assignments.
     owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberId>>,
-    /// The memory of the members, patterns and assignments.
+    /// The memory of the patterns and assignments.
     heap_bytes: usize,
 }
 
 impl Facts {
-    /// Takes one fact in; those of other kinds of groups change nothing.
-    pub(super) fn apply(&mut self, fact: Fact) {
+    /// Takes one fact in; those of other kinds of groups change nothing. Returns whether the subscribed topics may have changed.
+    pub(super) fn apply(&mut self, fact: Fact) -> bool {
         let (old_bytes, new_bytes) = self.heap_bytes_before_and_after(&fact);
         self.heap_bytes = self.heap_bytes + new_bytes.unwrap_or(0) - old_bytes.unwrap_or(0);
         match fact {
             Fact::Offset(..) | Fact::Classic(_) | Fact::Share(_) => {}
             Fact::ConsumerEpoch(value) => self.epoch = value,
             Fact::ConsumerTargetEpoch(value) => self.target_epoch = value,
-            Fact::ConsumerMember(id, value) => self.apply_member(id, value),
-            Fact::ConsumerRegex(pattern, value) => put(&mut self.patterns, pattern, value),
+            Fact::ConsumerMember(id, value) => return self.members.put(id, value.map(Member::of)),
+            Fact::ConsumerRegex(pattern, value) => {
+                put(&mut self.patterns, pattern, value);
+                return true;
+            }
             Fact::ConsumerTarget(id, value) => put(&mut self.targets, id, value),
             Fact::ConsumerCurrent(id, value) => self.apply_current(id, value),
         }
-    }
-
-    fn apply_member(&mut self, id: MemberId, value: Option<ConsumerMemberValue>) {
-        let before = self.members.get(&id).and_then(|old| old.instance.clone());
-        if let Some(instance) = before
-            && self.instances.get(&instance) == Some(&id)
-        {
-            self.instances.remove(&instance);
-        }
-        if let Some(instance) = value.as_ref().and_then(|value| value.instance.clone()) {
-            self.instances.insert(instance, id.clone());
-        }
-        put(&mut self.members, id, value);
+        false
     }
 
     fn apply_current(&mut self, id: MemberId, value: Option<ConsumerCurrentValue>) {
@@ -92,10 +81,6 @@ impl Facts {
     /// The memory of the value that a fact replaces, and of its own value.
     fn heap_bytes_before_and_after(&self, fact: &Fact) -> (Option<usize>, Option<usize>) {
         match fact {
-            Fact::ConsumerMember(id, value) => (
-                self.members.get(id).map(heap::of_consumer),
-                value.as_ref().map(heap::of_consumer),
-            ),
             Fact::ConsumerRegex(pattern, value) => (
                 self.patterns.get(pattern).map(heap::of_pattern),
                 value.as_ref().map(heap::of_pattern),
@@ -113,7 +98,7 @@ impl Facts {
     }
 
     pub(super) const fn heap_bytes(&self) -> usize {
-        self.heap_bytes
+        self.heap_bytes + self.members.heap_bytes()
     }
 
     /// Whether the log has anything about the group.
@@ -142,18 +127,23 @@ impl Facts {
     }
 
     /// Who is in the group.
-    pub(super) const fn members(&self) -> &BTreeMap<MemberId, ConsumerMemberValue> {
+    pub(super) const fn members(&self) -> &BTreeMap<MemberId, Member> {
+        self.members.by_id()
+    }
+
+    /// What the members want, taken together.
+    pub(super) const fn census(&self) -> &Members {
         &self.members
     }
 
     /// A member.
-    pub(super) fn member(&self, id: &MemberId) -> Option<&ConsumerMemberValue> {
-        self.members.get(id)
+    pub(super) fn member(&self, id: &MemberId) -> Option<&Member> {
+        self.members().get(id)
     }
 
     /// Which member a static one is.
     pub(super) fn of_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
-        self.instances.get(instance)
+        self.members.of_instance(instance)
     }
 
     /// What the group's patterns mean.
@@ -184,22 +174,10 @@ impl Facts {
         self.owners.get(&topic)?.get(&index)
     }
 
-    /// Whether a member subscribes to `pattern`.
-    pub(super) fn is_pattern_used(&self, pattern: &str) -> bool {
-        let mut members = self.members.values();
-        members.any(|member| member.topics_regex.as_deref() == Some(pattern))
-    }
-
-    /// The patterns that members subscribe to, whether it is known what they mean or not.
-    pub(super) fn used_patterns(&self) -> BTreeSet<&Arc<str>> {
-        let patterns = self.members.values().map(|member| &member.topics_regex);
-        patterns.flatten().collect()
-    }
-
     /// The names of all topics that members subscribe to, whether they exist or not.
     pub(super) fn subscribed_topics(&self) -> BTreeSet<&Arc<str>> {
-        let by_name = self.members.values().flat_map(|member| &member.topics);
-        let patterns = self.used_patterns().into_iter();
+        let by_name = self.members.topics();
+        let patterns = self.members.patterns();
         let resolved = patterns.filter_map(|text| self.patterns.get(text));
         by_name
             .chain(resolved.flat_map(|value| &value.topics))
@@ -218,7 +196,7 @@ impl Facts {
             Fact::ConsumerTarget(id, None)
         }));
         facts.extend(self.target_epoch.map(|_| Fact::ConsumerTargetEpoch(None)));
-        facts.extend(ids(self.members.keys().collect(), |id| {
+        facts.extend(ids(self.members().keys().collect(), |id| {
             Fact::ConsumerMember(id, None)
         }));
         let patterns = self.patterns.keys().cloned();

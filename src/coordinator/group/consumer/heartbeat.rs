@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ottla_config::group::GroupConfig;
 use ottla_config::pattern::Pattern;
 
+use super::members::Member;
 use super::place::Place;
 use super::reconcile::{Goal, is_reconciled, step};
 use super::subscription::Brought;
@@ -15,7 +16,7 @@ use super::{ConsumerGroup, JOIN, LEAVE, LEAVE_FOR_A_WHILE, Timer};
 use crate::group::effects::{Cx, Effects};
 use crate::group::error::GroupError;
 use crate::group::names::MemberId;
-use crate::group::record::{ConsumerMemberValue, Fact};
+use crate::group::record::Fact;
 use crate::group::request::{AskId, ConsumerHeard, ConsumerHeartbeat, Partitions, Response};
 
 /// Whether a heartbeat makes sense, whatever the group. To be asked before a group is made or converted for it.
@@ -171,8 +172,8 @@ impl ConsumerGroup {
         &mut self,
         cx: &Cx<'_>,
         id: &MemberId,
-        before: Option<&ConsumerMemberValue>,
-        wanted: ConsumerMemberValue,
+        before: Option<&Member>,
+        wanted: Member,
         pattern: Option<Brought<'_>>,
         fx: &mut Effects,
     ) -> bool {
@@ -183,7 +184,10 @@ impl ConsumerGroup {
             before.topics != wanted.topics
         });
         if self.facts.member(id) != Some(&wanted) {
-            self.write(Fact::ConsumerMember(id.clone(), Some(wanted)), fx);
+            self.write(
+                Fact::ConsumerMember(id.clone(), Some(wanted.into_value())),
+                fx,
+            );
         }
         if has_pattern_changed {
             self.change_pattern(cx, old_pattern, new_pattern.as_ref().zip(pattern), fx);
@@ -203,18 +207,22 @@ impl ConsumerGroup {
         let Some(member) = self.facts.member(id) else {
             return false;
         };
-        // So are most members at most times, and what they subscribe to may be a long list.
+        // So are most members at most times.
         let has_newest_target = self.facts.epoch() <= self.facts.target_epoch();
         if has_newest_target && is_reconciled(current, self.facts.target_epoch()) {
             return false;
         }
         let nothing = Partitions::new();
+        let target = self.facts.target(id).unwrap_or(&nothing);
+        // A member may subscribe to far more topics than it has or gets.
+        let concerned = current.assigned.keys().chain(target.keys()).copied();
+        let subscribed = concerned.filter(|topic| self.reads(member, *topic, cx.image));
         let next = step(
             current,
             &Goal {
                 epoch: self.facts.target_epoch(),
-                target: self.facts.target(id).unwrap_or(&nothing),
-                subscribed: &self.topics_of(member, cx.image),
+                target,
+                subscribed: &subscribed.collect(),
                 owned,
                 is_free: |topic, index| {
                     let owner = self.facts.owner(topic, index);
@@ -233,7 +241,7 @@ impl ConsumerGroup {
 }
 
 /// Whether a heartbeat says something of its member that is not known. Most do not.
-fn says_anything_new(known: &ConsumerMemberValue, heartbeat: &ConsumerHeartbeat) -> bool {
+fn says_anything_new(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
     fn is_new<T: PartialEq>(said: Option<&T>, known: Option<&T>) -> bool {
         said.is_some() && said != known
     }
@@ -243,25 +251,23 @@ fn says_anything_new(known: &ConsumerMemberValue, heartbeat: &ConsumerHeartbeat)
         || is_new(heartbeat.instance.as_ref(), known.instance.as_ref())
         || is_new(heartbeat.rack.as_ref(), known.rack.as_ref())
         || is_new(heartbeat.rebalance_timeout.as_ref(), Some(&known.rebalance_timeout))
-        || is_new(heartbeat.topics.as_ref(), Some(&known.topics))
+        || is_new(heartbeat.topics.as_ref(), Some(&*known.topics))
         || is_new(heartbeat.assignor.as_ref(), known.assignor.as_ref())
         // An empty one is none.
         || regex.is_some_and(|regex| regex != known.topics_regex.as_deref().unwrap_or_default())
 }
 
 /// What the member wants from now on.
-fn wanted(
-    known: Option<&ConsumerMemberValue>,
-    heartbeat: &ConsumerHeartbeat,
-) -> ConsumerMemberValue {
+fn wanted(known: Option<&Member>, heartbeat: &ConsumerHeartbeat) -> Member {
     fn or<T: Clone>(new: Option<&T>, old: Option<&T>) -> Option<T> {
         new.or(old).cloned()
     }
+    let topics = heartbeat.topics.clone().map(Arc::new);
     let regex = or(
         heartbeat.topics_regex.as_ref(),
         known.and_then(|known| known.topics_regex.as_ref()),
     );
-    ConsumerMemberValue {
+    Member {
         instance: or(
             heartbeat.instance.as_ref(),
             known.and_then(|known| known.instance.as_ref()),
@@ -271,7 +277,7 @@ fn wanted(
             known.and_then(|known| known.rack.as_ref()),
         ),
         client: heartbeat.client.clone(),
-        topics: or(heartbeat.topics.as_ref(), known.map(|known| &known.topics)).unwrap_or_default(),
+        topics: or(topics.as_ref(), known.map(|known| &known.topics)).unwrap_or_default(),
         topics_regex: regex.filter(|regex: &Arc<str>| !regex.is_empty()),
         rebalance_timeout: or(
             heartbeat.rebalance_timeout.as_ref(),

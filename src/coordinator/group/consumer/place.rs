@@ -4,6 +4,7 @@
 //! - An instance id belongs to one member. Another one gets it when that has left for a while, or speaks the classic
 //!   protocol, whose static members are replaced without asking.
 
+use super::members::Member;
 use super::reconcile::{MemberState, owns_only};
 use super::{ConsumerGroup, JOIN, LEAVE_FOR_A_WHILE};
 use crate::group::effects::Effects;
@@ -65,7 +66,7 @@ impl ConsumerGroup {
 
     /// The new member of an instance takes over what the old one had and was to have.
     pub(super) fn replace(&mut self, old: &MemberId, new: &MemberId, fx: &mut Effects) {
-        let member = self.facts.member(old).cloned();
+        let member = self.facts.member(old).cloned().map(Member::into_value);
         let target = self.facts.target(old).cloned();
         let current = ConsumerCurrentValue {
             epoch: JOIN,

@@ -49,7 +49,7 @@ pub(super) struct Goal<'a, F> {
     pub(super) epoch: i32,
     /// What it is to have.
     pub(super) target: &'a Partitions,
-    /// The topics that it may read.
+    /// The topics that it may read, of those that it has or is to have.
     pub(super) subscribed: &'a BTreeSet<TopicId>,
     /// What it says that it has, if it says so.
     pub(super) owned: Option<&'a Partitions>,

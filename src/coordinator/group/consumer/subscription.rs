@@ -5,7 +5,7 @@
 //! - A pattern means only topics that the client may see whose heartbeat has it resolved, as in Kafka. The join of a classic
 //!   member resolves nothing.
 //! - Resolving holds up all groups of the broker, and a member may bring another pattern with each heartbeat: after a few
-//!   that were new, the next ones wait until all are resolved.
+//!   that were new, the next ones wait until all are resolved. A heartbeat resolves only a few, and leaves the rest to the next.
 //! - The group's epoch rises if the topics that its members read came, went, grew or were made anew: their hash,
 //!   which is in the log with the epoch, tells.
 
@@ -18,14 +18,17 @@ use ottla_metadata::{MetadataImage, TopicId};
 use ottla_storage::time::MonoMillis;
 
 use super::ConsumerGroup;
+use super::members::Member;
 use crate::group::effects::{Cx, Effects};
-use crate::group::record::{ConsumerEpochValue, ConsumerMemberValue, ConsumerRegexValue, Fact};
+use crate::group::record::{ConsumerEpochValue, ConsumerRegexValue, Fact};
 use crate::group::request::Sight;
 
 /// How long after all patterns were resolved they are not resolved again, whatever happens.
 const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// How many new patterns are resolved at once, from one time that all are resolved to the next.
 const NEW_PATTERNS_MAX: usize = 4;
+/// How many patterns one heartbeat resolves again. A group has no more patterns than members, so one round of heartbeats is enough.
+const PATTERNS_AT_ONCE: usize = 4;
 
 /// How far the patterns of a group are resolved. Nothing of it is durable: a group that was loaded resolves them all.
 #[derive(Clone, Debug)]
@@ -36,6 +39,8 @@ pub(super) struct Resolving {
     last: Option<MonoMillis>,
     /// How many new ones were resolved since.
     new_count: usize,
+    /// The patterns that are still to be resolved again.
+    waiting: Vec<Arc<str>>,
 }
 
 impl Default for Resolving {
@@ -44,6 +49,7 @@ impl Default for Resolving {
             is_due: true,
             last: None,
             new_count: 0,
+            waiting: Vec::new(),
         }
     }
 }
@@ -62,11 +68,7 @@ impl ConsumerGroup {
     }
 
     /// What a member reads, as far as it exists.
-    pub(super) fn topics_of(
-        &self,
-        member: &ConsumerMemberValue,
-        image: &MetadataImage,
-    ) -> BTreeSet<TopicId> {
+    pub(super) fn topics_of(&self, member: &Member, image: &MetadataImage) -> BTreeSet<TopicId> {
         let pattern = member.topics_regex.as_ref();
         let resolved = pattern.and_then(|pattern| self.facts.patterns().get(pattern));
         let names = member.topics.iter();
@@ -75,6 +77,16 @@ impl ConsumerGroup {
             .filter_map(|name| image.topics().by_name(name))
             .map(|topic| topic.id())
             .collect()
+    }
+
+    /// Whether the topic exists and the member subscribes to it.
+    pub(super) fn reads(&self, member: &Member, topic: TopicId, image: &MetadataImage) -> bool {
+        let Some(name) = image.topics().by_id(topic).map(|topic| topic.name()) else {
+            return false;
+        };
+        let pattern = member.topics_regex.as_ref();
+        let resolved = pattern.and_then(|pattern| self.facts.patterns().get(pattern));
+        member.topics.contains(name) || resolved.is_some_and(|value| value.topics.contains(name))
     }
 
     /// Resolves what a member brought anew, if it need not wait, and forgets what nobody wants any more.
@@ -102,7 +114,8 @@ impl ConsumerGroup {
 
     /// Forgets what a pattern means if no member has it.
     pub(super) fn drop_unused_pattern(&mut self, pattern: &Arc<str>, fx: &mut Effects) {
-        if self.facts.patterns().contains_key(pattern) && !self.facts.is_pattern_used(pattern) {
+        if self.facts.patterns().contains_key(pattern) && !self.facts.census().uses_pattern(pattern)
+        {
             self.write(Fact::ConsumerRegex(pattern.clone(), None), fx);
         }
     }
@@ -139,16 +152,21 @@ impl ConsumerGroup {
         sight: Option<&Sight>,
         fx: &mut Effects,
     ) -> bool {
-        if !self.must_resolve_again(cx) {
-            return false;
+        if self.resolving.waiting.is_empty() && self.must_resolve_again(cx) {
+            self.resolving = Resolving {
+                is_due: false,
+                last: Some(cx.now),
+                new_count: 0,
+                waiting: self.facts.census().patterns().cloned().collect(),
+            };
         }
-        self.resolving = Resolving {
-            is_due: false,
-            last: Some(cx.now),
-            new_count: 0,
-        };
-        let texts = self.facts.used_patterns().into_iter();
-        let texts: Vec<Arc<str>> = texts.cloned().collect();
+        let rest = self
+            .resolving
+            .waiting
+            .len()
+            .saturating_sub(PATTERNS_AT_ONCE);
+        let mut texts = self.resolving.waiting.split_off(rest);
+        texts.retain(|text| self.facts.census().uses_pattern(text));
         let mut has_changed = false;
         for text in texts {
             // What does not compile came with the log, from a version that knew more: it means what it meant.
@@ -191,7 +209,13 @@ impl ConsumerGroup {
     }
 
     /// A hash of the topics that members read: their ids, names and sizes; 0 if there is none.
-    pub(super) fn topics_hash(&self, image: &MetadataImage) -> i64 {
+    pub(super) fn topics_hash(&mut self, image: &MetadataImage) -> i64 {
+        let hash = self.known_hash.unwrap_or_else(|| self.hash_topics(image));
+        self.known_hash = Some(hash);
+        hash
+    }
+
+    fn hash_topics(&self, image: &MetadataImage) -> i64 {
         let mut hash = Fnv::new();
         let mut is_any = false;
         let names = self.facts.subscribed_topics().into_iter();

@@ -1,7 +1,7 @@
 //! The target assignment: what each member is to have in the end.
 //!
 //! - It is computed with the first heartbeat after the group's epoch has risen, once the assignment interval since the last
-//!   one is over, by the assignor that most members ask for.
+//!   one is over, by the assignor that most members ask for. Unless the operator has set that interval, it follows from the group's size.
 //! - Only what differs from the last one is written.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,23 +11,22 @@ use ottla_config::group::{Assignor, ConsumerGroupConfig};
 use ottla_metadata::MetadataImage;
 
 use super::ConsumerGroup;
-use super::assignor::{Assignment, Subscriber, Subscribers, assign};
+use super::assignor::{Subscriber, Subscribers, assign};
 use crate::group::effects::{Cx, Effects};
+use crate::group::pace;
 use crate::group::record::{ConsumerTargetEpochValue, Fact};
 
 impl ConsumerGroup {
     /// Computes the target of the group's epoch, if that has not been done.
     pub(super) fn retarget(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
-        if self.facts.epoch() <= self.facts.target_epoch() {
-            return;
-        }
-        let interval = cx.timing(&self.id).assignment_interval;
-        let last = self.facts.target_at().filter(|last| *last <= cx.wall);
-        if last.is_some_and(|last| cx.wall < last.saturating_add(interval)) {
+        if self.facts.epoch() <= self.facts.target_epoch() || self.must_target_wait(cx) {
             return;
         }
         let assignor = self.preferred_assignor(&cx.settings.consumer);
-        for (id, partitions) in self.assignment(assignor, cx.image) {
+        let (subscribers, work) = self.subscribers(cx.image);
+        let assignment = assign(assignor, &subscribers);
+        self.next_target = cx.now.saturating_add(pace::pause_after(work, cx.settings));
+        for (id, partitions) in assignment {
             if self.facts.target(&id) != Some(&partitions) {
                 self.write(Fact::ConsumerTarget(id, Some(partitions)), fx);
             }
@@ -39,33 +38,33 @@ impl ConsumerGroup {
         self.write(Fact::ConsumerTargetEpoch(Some(value)), fx);
     }
 
+    fn must_target_wait(&self, cx: &Cx<'_>) -> bool {
+        let timing = cx.timing(&self.id);
+        let last = self.facts.target_at().filter(|last| *last <= cx.wall);
+        let is_in_interval =
+            last.is_some_and(|last| cx.wall < last.saturating_add(timing.assignment_interval));
+        let is_in_pause = !timing.is_assignment_interval_given && cx.now < self.next_target;
+        is_in_interval || is_in_pause
+    }
+
     /// The assignor that most members ask for; the first of the broker's if nobody asks, or of those that are level.
     pub(super) fn preferred_assignor(&self, settings: &ConsumerGroupConfig) -> Assignor {
-        let votes = |assignor: Assignor| {
-            let members = self.facts.members().values();
-            let votes =
-                members.filter(|member| member.assignor.as_deref() == Some(assignor.name()));
-            votes.count()
-        };
+        let votes = |assignor: Assignor| self.facts.census().votes_for(assignor.name());
         // The last of equals is the greatest: from the back, so that the first one wins.
         let assignors = settings.assignors.iter().rev().copied();
         let preferred = assignors.max_by_key(|assignor| votes(*assignor));
         preferred.unwrap_or(Assignor::Uniform)
     }
 
-    fn assignment(&self, assignor: Assignor, image: &MetadataImage) -> Assignment {
+    /// The question for an assignor, and how much work it is.
+    fn subscribers(&self, image: &MetadataImage) -> (Subscribers<'_>, usize) {
         let mut subscribers = Subscribers::default();
         // Most members of most groups subscribe to the same: each subscription is looked up once.
         let mut seen = BTreeMap::new();
         for (id, member) in self.facts.members() {
-            let topics = seen.entry((&member.topics, &member.topics_regex));
+            let topics = seen.entry((Arc::as_ptr(&member.topics), &member.topics_regex));
             let topics: &Arc<BTreeSet<_>> =
                 topics.or_insert_with(|| Arc::new(self.topics_of(member, image)));
-            for topic in topics.iter() {
-                let count = image.topics().by_id(*topic);
-                let count = count.map_or(0, |topic| topic.partition_count());
-                subscribers.partition_counts.insert(*topic, count);
-            }
             subscribers.members.insert(
                 id.clone(),
                 Subscriber {
@@ -75,6 +74,16 @@ impl ConsumerGroup {
                 },
             );
         }
-        assign(assignor, &subscribers)
+        let mut work = pace::MEMBER_WORK * subscribers.members.len();
+        for id in seen.values().flat_map(|topics| topics.iter()) {
+            work += 1;
+            if let Some(topic) = image.topics().by_id(*id) {
+                subscribers
+                    .partition_counts
+                    .insert(*id, topic.partition_count());
+            }
+        }
+        work += subscribers.partition_counts.values().sum::<usize>();
+        (subscribers, work)
     }
 }

@@ -4,6 +4,7 @@ mod classic;
 mod commits;
 mod convert;
 mod joining;
+mod large;
 mod moving;
 mod patterns;
 mod random;

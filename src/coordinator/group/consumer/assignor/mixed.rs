@@ -3,11 +3,12 @@
 //! - No partition could move to a subscriber that has two fewer than its member, unless the rounds ended before that.
 //! - A partition moves only to make loads more even, or because its member may not read it any more.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use ottla_metadata::{PartitionIndex, TopicId};
 
-use super::{Assignment, Subscribers, count};
+use super::{Assignment, Subscribers, count, readers};
 use crate::group::names::MemberId;
 use crate::group::request::Partitions;
 
@@ -63,12 +64,6 @@ struct Loads {
 
 impl Loads {
     fn new(subscribers: &Subscribers<'_>, kept: Assignment) -> Self {
-        let mut members_of: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
-        for (position, member) in subscribers.members.values().enumerate() {
-            for topic in member.topics.iter() {
-                members_of.entry(*topic).or_default().push(position);
-            }
-        }
         // Both maps have the same keys in the same order.
         let (ids, held): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
         let counts = held.iter().map(count).collect();
@@ -76,14 +71,19 @@ impl Loads {
             ids,
             held,
             counts,
-            subscribers: members_of,
+            subscribers: readers(subscribers.members.values()),
         }
     }
 
+    /// The load and the position of each of the topic's subscribers.
+    fn loads_of(&self, topic: TopicId) -> impl Iterator<Item = (usize, usize)> {
+        let positions = self.subscribers.get(&topic).map_or(&[][..], Vec::as_slice);
+        positions.iter().map(|at| (self.counts[*at], *at))
+    }
+
     /// The topic's subscribers, the least loaded first.
-    fn subscribers_by_load(&self, topic: TopicId) -> BTreeSet<(usize, usize)> {
-        let positions = self.subscribers.get(&topic).into_iter().flatten();
-        positions.map(|at| (self.counts[*at], *at)).collect()
+    fn subscribers_by_load(&self, topic: TopicId) -> BinaryHeap<Reverse<(usize, usize)>> {
+        self.loads_of(topic).map(Reverse).collect()
     }
 
     /// Gives each partition to the least loaded subscriber.
@@ -93,41 +93,43 @@ impl Loads {
         }
         let mut takers = self.subscribers_by_load(topic);
         for index in partitions {
-            let Some((count, at)) = takers.pop_first() else {
+            let Some(Reverse((count, at))) = takers.pop() else {
                 return;
             };
             self.give(at, topic, index);
-            takers.insert((count + 1, at));
+            takers.push(Reverse((count + 1, at)));
         }
     }
 
     /// Moves partitions from the most to the least loaded subscribers; how many.
+    ///
+    /// The highest load only falls and the lowest only rises, so a giver never takes and a taker never gives.
     fn even_out(&mut self, topic: TopicId) -> usize {
-        let mut takers = self.subscribers_by_load(topic);
-        let mut givers = takers.clone();
-        givers.retain(|(_, at)| self.held[*at].contains_key(&topic));
-        let mut moved = 0;
-        loop {
-            let (Some(most), Some(least)) = (givers.pop_last(), takers.pop_first()) else {
-                return moved;
-            };
-            if most.0 < least.0 + 2 {
-                return moved;
-            }
-            let Some(index) = self.take(most.1, topic) else {
-                return moved;
-            };
-            self.give(least.1, topic, index);
-            moved += 1;
-            takers.remove(&most);
-            takers.insert((most.0 - 1, most.1));
-            if self.held[most.1].contains_key(&topic) {
-                givers.insert((most.0 - 1, most.1));
-            }
-            givers.remove(&least);
-            takers.insert((least.0 + 1, least.1));
-            givers.insert((least.0 + 1, least.1));
+        let Some((lowest, _)) = self.loads_of(topic).min() else {
+            return 0;
+        };
+        let can_give = |(load, at): &(usize, usize)| {
+            *load >= lowest + 2 && self.held[*at].contains_key(&topic)
+        };
+        let mut givers: BinaryHeap<_> = self.loads_of(topic).filter(can_give).collect();
+        if givers.is_empty() {
+            return 0;
         }
+        let mut takers = self.subscribers_by_load(topic);
+        let mut moved = 0;
+        while let Some((most, giver)) = givers.pop()
+            && let Some(Reverse((least, taker))) = takers.pop()
+            && most >= least + 2
+            && let Some(index) = self.take(giver, topic)
+        {
+            self.give(taker, topic, index);
+            moved += 1;
+            if self.held[giver].contains_key(&topic) {
+                givers.push((most - 1, giver));
+            }
+            takers.push(Reverse((least + 1, taker)));
+        }
+        moved
     }
 
     fn give(&mut self, at: usize, topic: TopicId, index: PartitionIndex) {

@@ -5,35 +5,30 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_metadata::PartitionIndex;
 
-use super::{Assignment, Subscriber, Subscribers};
+use super::{Assignment, Subscriber, Subscribers, readers};
 use crate::group::names::MemberId;
 
 /// Cuts each topic into ranges.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     let mut members: Vec<(&MemberId, &Subscriber<'_>)> = subscribers.members.iter().collect();
     members.sort_by_key(|(id, member)| (member.instance.is_none(), member.instance, *id));
-    let mut members_of: BTreeMap<TopicId, Vec<&MemberId>> = BTreeMap::new();
-    for (id, member) in &members {
-        for topic in member.topics.iter() {
-            members_of.entry(*topic).or_default().push(id);
-        }
-    }
+    let members_of = readers(members.iter().map(|(_, member)| *member));
 
     let ids = subscribers.members.keys().cloned();
     let mut assignment: Assignment = ids.map(|id| (id, BTreeMap::new())).collect();
-    for (topic, ids) in members_of {
+    for (topic, readers) in members_of {
         let count = subscribers.partition_counts.get(&topic).copied();
         let count = count.unwrap_or(0);
-        let (share, larger_shares) = (count / ids.len(), count % ids.len());
+        let share = count / readers.len();
+        let larger_shares = count % readers.len();
         let mut start = 0;
-        for (position, id) in ids.into_iter().enumerate() {
+        for (position, reader) in readers.into_iter().take(count).enumerate() {
+            let (id, _) = members[reader];
             let end = start + share + usize::from(position < larger_shares);
             let range = (start..end).filter_map(PartitionIndex::from_position);
-            if start < end
-                && let Some(partitions) = assignment.get_mut(id)
-            {
+            if let Some(partitions) = assignment.get_mut(id) {
                 partitions.insert(topic, range.collect());
             }
             start = end;

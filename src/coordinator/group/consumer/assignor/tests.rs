@@ -23,6 +23,13 @@ fn at(indexes: impl IntoIterator<Item = usize>) -> BTreeSet<PartitionIndex> {
         .collect()
 }
 
+/// Partition by partition.
+fn each<'a>(
+    partitions: impl Iterator<Item = (&'a TopicId, &'a BTreeSet<PartitionIndex>)>,
+) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
+    partitions.flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
+}
+
 impl Question {
     fn new(counts: &[usize], members: &[(&str, &[u8])]) -> Self {
         let members = members.iter();

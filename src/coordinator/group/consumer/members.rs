@@ -1,0 +1,204 @@
+//! The members of a consumer group, with counts of what they want.
+//!
+//! - The counts follow from the members, so adding or removing one costs in proportion to that member.
+//! - Members that name the same topics share one set of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::group::classic::Votes;
+use crate::group::counts::Counts;
+use crate::group::heap;
+use crate::group::names::{InstanceId, MemberId};
+use crate::group::record::{ConsumerClassicValue, ConsumerMemberValue};
+use crate::group::request::{Client, Protocol};
+
+/// A [`ConsumerMemberValue`] whose topics can be shared.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Member {
+    pub(super) instance: Option<InstanceId>,
+    pub(super) rack: Option<Arc<str>>,
+    pub(super) client: Client,
+    pub(super) topics: Arc<BTreeSet<Arc<str>>>,
+    pub(super) topics_regex: Option<Arc<str>>,
+    pub(super) rebalance_timeout: Duration,
+    pub(super) assignor: Option<Arc<str>>,
+    pub(super) classic: Option<ConsumerClassicValue>,
+}
+
+impl Member {
+    pub(super) fn of(value: ConsumerMemberValue) -> Self {
+        Self {
+            instance: value.instance,
+            rack: value.rack,
+            client: value.client,
+            topics: Arc::new(value.topics),
+            topics_regex: value.topics_regex,
+            rebalance_timeout: value.rebalance_timeout,
+            assignor: value.assignor,
+            classic: value.classic,
+        }
+    }
+
+    /// Its memory without its topics.
+    fn heap_bytes(&self) -> usize {
+        let protocols = self.classic.iter().flat_map(|it| &it.protocols);
+        let protocols: usize = protocols.map(Protocol::bytes).sum();
+        let texts = [&self.rack, &self.topics_regex].into_iter().flatten();
+        let texts: usize = texts.map(|text| text.len()).sum();
+        self.client.bytes() + protocols + texts
+    }
+
+    /// What the log keeps of it.
+    pub(super) fn into_value(self) -> ConsumerMemberValue {
+        ConsumerMemberValue {
+            instance: self.instance,
+            rack: self.rack,
+            client: self.client,
+            topics: Arc::unwrap_or_clone(self.topics),
+            topics_regex: self.topics_regex,
+            rebalance_timeout: self.rebalance_timeout,
+            assignor: self.assignor,
+            classic: self.classic,
+        }
+    }
+}
+
+/// Who is in the group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Members {
+    by_id: BTreeMap<MemberId, Member>,
+    instances: BTreeMap<InstanceId, MemberId>,
+    /// How many members name each set of topics.
+    topic_sets: Counts<Arc<BTreeSet<Arc<str>>>>,
+    /// In how many of those sets each topic is.
+    topics: Counts<Arc<str>>,
+    patterns: Counts<Arc<str>>,
+    assignors: Counts<Arc<str>>,
+    /// How many members speak the classic protocol.
+    classic_count: usize,
+    /// What their subscriptions would take in the record of a classic group.
+    classic_bytes: usize,
+    classic_votes: Votes,
+    heap_bytes: usize,
+}
+
+impl Members {
+    /// Adds, replaces or removes a member. Returns whether the group as a whole names other topics or patterns now.
+    pub(super) fn put(&mut self, id: MemberId, mut member: Option<Member>) -> bool {
+        // The new one is counted first, so that what both have never leaves the counts.
+        let has_more = member.as_mut().is_some_and(|member| self.count(member));
+        let old = self.by_id.remove(&id);
+        let has_fewer = old.as_ref().is_some_and(|old| self.discount(old));
+        if let Some(instance) = old.and_then(|old| old.instance)
+            && self.instances.get(&instance) == Some(&id)
+        {
+            self.instances.remove(&instance);
+        }
+        if let Some(member) = member {
+            if let Some(instance) = &member.instance {
+                self.instances.insert(instance.clone(), id.clone());
+            }
+            self.by_id.insert(id, member);
+        }
+        has_more || has_fewer
+    }
+
+    /// Returns whether the member brings a topic or a pattern.
+    fn count(&mut self, member: &mut Member) -> bool {
+        if let Some(shared) = self.topic_sets.find(&member.topics) {
+            member.topics = Arc::clone(shared);
+        }
+        let mut has_more = false;
+        self.heap_bytes += member.heap_bytes();
+        if self.topic_sets.add(&member.topics) {
+            self.heap_bytes += heap::of_names(&member.topics);
+            for topic in member.topics.iter() {
+                has_more |= self.topics.add(topic);
+            }
+        }
+        if let Some(pattern) = &member.topics_regex {
+            has_more |= self.patterns.add(pattern);
+        }
+        if let Some(assignor) = &member.assignor {
+            self.assignors.add(assignor);
+        }
+        if let Some(classic) = &member.classic {
+            self.classic_count += 1;
+            self.classic_bytes += Protocol::largest_bytes(&classic.protocols);
+            self.classic_votes.add(&classic.protocols);
+        }
+        has_more
+    }
+
+    /// Returns whether a topic or a pattern goes with the member.
+    fn discount(&mut self, member: &Member) -> bool {
+        let mut has_fewer = false;
+        self.heap_bytes -= member.heap_bytes();
+        if self.topic_sets.remove(&member.topics) {
+            self.heap_bytes -= heap::of_names(&member.topics);
+            for topic in member.topics.iter() {
+                has_fewer |= self.topics.remove(topic);
+            }
+        }
+        if let Some(pattern) = &member.topics_regex {
+            has_fewer |= self.patterns.remove(pattern);
+        }
+        if let Some(assignor) = &member.assignor {
+            self.assignors.remove(assignor);
+        }
+        if let Some(classic) = &member.classic {
+            self.classic_count -= 1;
+            self.classic_bytes -= Protocol::largest_bytes(&classic.protocols);
+            self.classic_votes.remove(&classic.protocols);
+        }
+        has_fewer
+    }
+
+    pub(super) const fn by_id(&self) -> &BTreeMap<MemberId, Member> {
+        &self.by_id
+    }
+
+    pub(super) fn of_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
+        self.instances.get(instance)
+    }
+
+    /// The topics that members subscribe to by name, in order.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.topics.keys()
+    }
+
+    /// The patterns that members subscribe to, whether they are resolved or not.
+    pub(super) fn patterns(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.patterns.keys()
+    }
+
+    pub(super) fn uses_pattern(&self, pattern: &str) -> bool {
+        self.patterns.of(pattern) > 0
+    }
+
+    /// How many members ask for the assignor.
+    pub(super) fn votes_for(&self, assignor: &str) -> usize {
+        self.assignors.of(assignor)
+    }
+
+    pub(super) fn are_all_classic(&self) -> bool {
+        self.classic_count == self.by_id.len()
+    }
+
+    /// The memory of what the members want. A shared set of topics counts once.
+    pub(super) const fn heap_bytes(&self) -> usize {
+        self.heap_bytes
+    }
+
+    pub(super) const fn classic_bytes(&self) -> usize {
+        self.classic_bytes
+    }
+
+    /// Whether every member of the classic protocol offers this one.
+    pub(super) fn is_common(&self, protocol: &Protocol) -> bool {
+        self.classic_votes
+            .are_all_for(&protocol.name, self.classic_count)
+    }
+}

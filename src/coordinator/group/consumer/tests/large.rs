@@ -1,0 +1,84 @@
+//! Large groups: what they may cost the thread that all groups share.
+
+use std::sync::Arc;
+
+use super::*;
+
+fn target_count(world: &World) -> usize {
+    let is_target = |record: &&Record| matches!(record.fact, Fact::ConsumerTargetEpoch(_));
+    world.log.iter().filter(is_target).count()
+}
+
+/// Each join computed the whole assignment, so the work of N joins was quadratic.
+#[test]
+fn members_that_join_a_large_group_together_share_one_assignment() {
+    // The partitions, whether the operator has set an interval of 0, and the assignments for ten joins.
+    for (partition_count, is_given, expected) in
+        [(800, false, 10), (1200, false, 1), (1200, true, 10)]
+    {
+        let mut world = World::new(&[("t", partition_count)]);
+        world.settings.consumer.is_assignment_interval_given = is_given;
+        for number in 0..10 {
+            world.heard(&join(&format!("m{number}"), &["t"]));
+        }
+        assert_eq!(target_count(&world), expected, "{partition_count}");
+        world.pass(1);
+        world.heard(&beat("m0", world.current("m0").epoch));
+        let share = world.target("m9")[&world.topic("t")].len();
+        assert_eq!(i32::try_from(share), Ok(partition_count / 10));
+    }
+}
+
+#[test]
+fn equal_subscriptions_are_stored_and_hashed_once() {
+    let mut world = World::new(&[("t", 1), ("u", 1)]);
+    world.heard(&join("a", &["t", "u"]));
+    // Hashing the topics again would replace this value.
+    world.group.known_hash = Some(7);
+    world.heard(&join("b", &["t", "u"]));
+    world.heard(&join("c", &["t"]));
+    let topics = |id: &str| &world.group.facts.member(&id.into()).unwrap().topics;
+    assert!(Arc::ptr_eq(topics("a"), topics("b")));
+    world.heard(&beat("a", LEAVE));
+    assert_eq!(world.group.facts.metadata_hash(), 7);
+    world.heard(&beat("b", LEAVE));
+    assert_ne!(world.group.facts.metadata_hash(), 7);
+    assert_eq!(world.group.subscribed_topics().len(), 1);
+}
+
+#[test]
+fn sessions_that_end_together_are_removed_in_parts() {
+    let mut world = World::new(&[("t", 1)]);
+    world.settings.work_at_once = 2 * pace::MEMBER_WORK;
+    for member in ["a", "b", "c", "d", "e"] {
+        world.heard(&join(member, &["t"]));
+    }
+    let mut left = Vec::new();
+    while let Some(at) = world.group.next_deadline() {
+        assert!(at.as_millis() > world.now);
+        world.now = at.as_millis();
+        world.event(ConsumerGroup::tick);
+        left.push(world.group.facts.members().len());
+    }
+    assert_eq!(left, [3, 1, 0]);
+}
+
+#[test]
+fn a_heartbeat_resolves_only_a_few_patterns() {
+    let mut world = World::new(&[("t", 1)]);
+    for number in 0..10 {
+        world.heard(&ConsumerHeartbeat {
+            topics_regex: Some(format!("u|x{number}").into()),
+            ..join(&format!("m{number}"), &[])
+        });
+    }
+    world.create("u", 1);
+    world.pass(11);
+    let mut resolved = Vec::new();
+    for _ in 0..3 {
+        world.heard(&beat("m0", world.current("m0").epoch));
+        let patterns = world.group.facts.patterns().values();
+        resolved.push(patterns.filter(|it| it.topics.contains("u")).count());
+    }
+    assert_eq!(resolved, [4, 8, 10]);
+}
