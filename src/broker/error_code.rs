@@ -57,8 +57,8 @@ impl ToErrorCode for GroupError {
             Self::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
             Self::InvalidRegularExpression(_) => ErrorCode::InvalidRegularExpression,
             Self::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
-            // Kafka has no code for it.
-            Self::TooLarge => ErrorCode::UnknownServerError,
+            // Kafka answers UNKNOWN_SERVER_ERROR, which would hide that a setting is the cure.
+            Self::TooLarge => ErrorCode::RecordListTooLarge,
             Self::GroupIdNotFound | Self::NotOfKind(_) | Self::NotUpgradable(_) => {
                 ErrorCode::GroupIdNotFound
             }

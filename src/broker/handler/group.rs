@@ -24,7 +24,12 @@ pub(super) async fn ask<Q: Question>(
     group: &str,
     question: Q,
 ) -> Result<Q::Answer, GroupError> {
-    begin(cx, group, question).answer().await
+    let answer = begin(cx, group, question).answer().await;
+    // Most responses have no room for a message.
+    if let Err(error @ GroupError::TooLarge) = &answer {
+        tracing::warn!(peer = %cx.connection.peer, group = %shortened(group), api = %cx.api, "a request was refused: {error}");
+    }
+    answer
 }
 
 /// The same; the answer can be waited for when others have been asked too.

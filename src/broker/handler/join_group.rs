@@ -62,6 +62,8 @@ pub(crate) async fn handle<'r>(
     match group::ask(cx, &request.group_id, join).await {
         Ok(joined) => accepted(joined),
         Err(error @ GroupError::MemberIdRequired) => refused(cx, new_member, error.code()),
+        // Clients know this code as the answer to a join, and report it to the application.
+        Err(GroupError::TooLarge) => refused(cx, String::new(), ErrorCode::GroupMaxSizeReached),
         // Kafka repeats the member's id only in these refusals.
         Err(
             error @ (GroupError::InvalidSessionTimeout

@@ -35,7 +35,9 @@ pub enum GroupError {
     #[error("the member must rejoin with the member id in this response")]
     MemberIdRequired,
     /// `group.max.size`.
-    #[error("the group has reached its maximum number of members")]
+    #[error(
+        "the group has reached its maximum number of members (group.max.size, group.consumer.max.size or group.share.max.size)"
+    )]
     GroupMaxSizeReached,
     /// The members have no protocol in common, or not this one.
     #[error("the member's protocols or assignors are incompatible with those of the group")]
@@ -71,7 +73,10 @@ pub enum GroupError {
     #[error("the offset's metadata is longer than offset.metadata.max.bytes")]
     OffsetMetadataTooLarge,
     /// More than one batch of the log may hold.
-    #[error("the group's records are too large for one batch of __consumer_offsets")]
+    #[error(
+        "the group's records would exceed a quarter of segment.bytes of __consumer_offsets; raise the limit with \
+         `ottla topic alter __consumer_offsets --set segment.bytes=BYTES`, and raise socket.request.max.bytes to the same value"
+    )]
     TooLarge,
     /// No such group.
     #[error("there is no such group")]

@@ -710,6 +710,7 @@ impl Groups {
             if heartbeat.epoch != 0 {
                 return Err(GroupError::NotOfKind("consumer"));
             }
+            classic.check_handover(cx)?;
             consumer::check_upgrade(&classic.value(), heartbeat, cx)?;
         }
         let upgraded = match std::mem::replace(&mut group.kind, Kind::none(id)) {

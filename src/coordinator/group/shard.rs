@@ -215,7 +215,7 @@ impl Shard {
             return actions.push(Action::Answer(ask, refused));
         }
         // Afterwards would be too late: a batch that the log can't take costs all groups here their memory.
-        if request.bytes() > cx.settings.topic.event_bytes_max() {
+        if request.bytes() > cx.settings.event_bytes_max {
             let refused = request.refused(GroupError::TooLarge);
             return actions.push(Action::Answer(ask, refused));
         }
@@ -332,7 +332,7 @@ impl Shard {
             actions.extend(notes.map(|note| Action::Note(group.clone(), note)));
             let is_writing = !records.is_empty();
             let bytes: usize = records.iter().map(Record::bytes).sum();
-            if self.open_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.topic.event_bytes_max()) {
+            if self.open_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.event_bytes_max) {
                 self.flush(actions);
             }
             self.open_bytes += bytes;

@@ -149,24 +149,30 @@ fn encode_offset(value: &OffsetValue) -> Result<Bytes, EncodeError> {
 }
 
 fn encode_classic(value: &ClassicValue) -> Result<Bytes, EncodeError> {
-    let member = |member: &ClassicMemberValue| MemberMetadata {
-        member_id: Cow::Owned(member.member.as_str().to_owned()),
-        group_instance_id: member.instance.as_ref().map(|id| owned(id.as_str())),
-        client_id: owned(&member.client.id),
-        client_host: owned(&member.client.host),
-        rebalance_timeout: millis(member.rebalance_timeout),
-        session_timeout: millis(member.session_timeout),
-        subscription: Cow::Owned(member.subscription.to_vec()),
-        assignment: Cow::Owned(member.assignment.to_vec()),
-    };
     encode_value(&GroupMetadataValue {
         protocol_type: Cow::Borrowed(&value.protocol_type),
         generation: value.generation,
         protocol: value.protocol.as_deref().map(Cow::Borrowed),
         leader: value.leader.as_ref().map(|id| Cow::Borrowed(id.as_str())),
         current_state_timestamp: value.state_since.map_or(-1, WallMillis::as_millis),
-        members: value.members.iter().map(member).collect(),
+        members: value.members.iter().map(member_metadata).collect(),
     })
+}
+
+fn member_metadata(member: &ClassicMemberValue) -> MemberMetadata<'_> {
+    MemberMetadata {
+        member_id: Cow::Borrowed(member.member.as_str()),
+        group_instance_id: member
+            .instance
+            .as_ref()
+            .map(|id| Cow::Borrowed(id.as_str())),
+        client_id: Cow::Borrowed(&member.client.id),
+        client_host: Cow::Borrowed(&member.client.host),
+        rebalance_timeout: millis(member.rebalance_timeout),
+        session_timeout: millis(member.session_timeout),
+        subscription: Cow::Borrowed(&member.subscription),
+        assignment: Cow::Borrowed(&member.assignment),
+    }
 }
 
 fn encode_member(value: &ConsumerMemberValue) -> Result<Bytes, EncodeError> {

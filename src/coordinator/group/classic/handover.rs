@@ -25,6 +25,14 @@ impl ClassicGroup {
             .collect()
     }
 
+    /// Whether a consumer group can take the members over in one batch. It stores all protocols that they offer.
+    pub(in crate::group) fn check_handover(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
+        if self.members.bytes() > cx.settings.event_bytes_max {
+            return Err(GroupError::TooLarge);
+        }
+        Ok(())
+    }
+
     /// The protocol of the generation; `None` without members.
     pub fn protocol(&self) -> Option<&Arc<str>> {
         self.protocol.as_ref()

@@ -23,9 +23,9 @@ const PENDING_MAX: usize = 10_000;
 impl ClassicGroup {
     /// A member wants to be in the next generation. It is answered now, or when that begins.
     pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
-        let outcome = if !self.has_room_for(cx, join) {
-            self.turn_away(cx, join, fx);
-            Err(GroupError::GroupMaxSizeReached)
+        let outcome = if let Err(error) = self.check_room(cx, join) {
+            self.turn_away(cx, join, &error, fx);
+            Err(error)
         } else if !self.can_speak_with(join) {
             Err(GroupError::InconsistentGroupProtocol)
         } else if join.member.is_empty() {
@@ -41,31 +41,44 @@ impl ClassicGroup {
     /// Whether the group has room for who joins. Who has a place keeps it; while members join again, places are those
     /// of the first that come, which is how a group that is too large shrinks. Unlike Kafka we let a static member
     /// that comes back without its id have its own place. The group as a whole must fit a batch of the log.
-    fn has_room_for(&self, cx: &Cx<'_>, join: &Join) -> bool {
+    fn check_room(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
         let own = match &join.instance {
             Some(instance) if join.member.is_empty() => self.members.of_instance(instance),
             _ => Some(&join.member),
         };
         let own = own.and_then(|id| self.members.get(id));
         let size_max = cx.settings.size_max;
-        if self.members.bytes() + join.bytes() > cx.settings.topic.event_bytes_max() {
-            return false;
+        let before = own.map_or(0, |member| member.known.unassigned_bytes());
+        let id = if join.member.is_empty() {
+            &join.new_member
+        } else {
+            &join.member
+        };
+        let after = ClassicMember::joining(id.clone(), join).unassigned_bytes();
+        if self.members.unassigned_bytes() - before + after > cx.settings.event_bytes_max {
+            return Err(GroupError::TooLarge);
         }
-        match self.state {
+        let has_room = match self.state {
             State::Empty => true,
             State::Preparing(_) => {
                 own.is_some_and(|member| member.joining.is_some())
                     || self.members.joining() < size_max
             }
             State::Completing | State::Stable => own.is_some() || self.members.len() < size_max,
-        }
+        };
+        has_room
+            .then_some(())
+            .ok_or(GroupError::GroupMaxSizeReached)
     }
 
-    /// Who finds no room is in the group no more: it was too late to join again, or had but an id.
-    fn turn_away(&mut self, cx: &Cx<'_>, join: &Join, fx: &mut Effects) {
+    /// Who finds no room is in the group no more, if it was too late to join again or had but an id. A member of a running generation
+    /// stays until its session ends, because only a rebalance gives its partitions to others.
+    fn turn_away(&mut self, cx: &Cx<'_>, join: &Join, error: &GroupError, fx: &mut Effects) {
+        fx.note(format_args!("a member was refused: {error}"));
         let id = &join.member;
         let is_own = self.members.check(id, join.instance.as_ref()).is_ok();
-        if is_own || self.members.is_pending(id) {
+        let is_late = is_own && matches!(self.state, State::Preparing(_));
+        if is_late || self.members.is_pending(id) {
             self.remove(id, fx);
             self.complete_join_if_all_are_there(cx, fx);
         }
@@ -97,7 +110,8 @@ impl ClassicGroup {
             return self.add(cx, ask, &id, join, fx);
         }
         if self.members.pending() >= PENDING_MAX {
-            return Err(GroupError::GroupMaxSizeReached);
+            // Clients retry after this error, and the ids are free as soon as their members have come.
+            return Err(GroupError::NotAvailable);
         }
         // Were it a member now, and its request repeated because the answer was lost, it would be there twice (KIP-394).
         let end = cx.now.saturating_add(join.session_timeout);

@@ -57,12 +57,20 @@ impl ClassicMember {
         }
     }
 
-    /// What it takes in memory, about, and at most in the log.
+    /// What it takes in memory, about.
     pub(super) fn bytes(&self) -> usize {
-        let instance = self.instance.as_ref().map_or(0, |it| it.as_str().len());
-        let names = self.member.as_str().len() + instance + self.client.bytes();
         let protocols = self.protocols.iter().map(Protocol::bytes).sum::<usize>();
-        names + protocols + self.assignment.len()
+        self.name_bytes() + protocols + self.assignment.len()
+    }
+
+    /// What it takes in the group's record without its assignment, whichever protocol is chosen.
+    pub(super) fn unassigned_bytes(&self) -> usize {
+        self.name_bytes() + Protocol::largest_bytes(&self.protocols)
+    }
+
+    fn name_bytes(&self) -> usize {
+        let instance = self.instance.as_ref().map_or(0, |it| it.as_str().len());
+        self.member.as_str().len() + instance + self.client.bytes()
     }
 
     /// What it says of itself in a protocol; nothing if it does not speak it.

@@ -2,7 +2,7 @@
 //!
 //! - An instance id is that of one member, and only that member may use it.
 //! - The leader is a member; a group with members has one.
-//! - `joining`, `bytes`, `votes` and `statics` follow from the members: only this file changes those.
+//! - `joining`, the sums of bytes, `votes` and `statics` follow from the members: only this file changes those.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,6 +28,8 @@ pub(super) struct Members {
     joining: usize,
     /// What is known of all of them takes, about.
     bytes: usize,
+    /// What they take in the group's record without their assignments, at most.
+    unassigned_bytes: usize,
     votes: Votes,
 }
 
@@ -49,6 +51,7 @@ impl Members {
         }
         self.votes.add(&member.known.protocols);
         self.bytes += member.known.bytes();
+        self.unassigned_bytes += member.known.unassigned_bytes();
         self.joining += usize::from(member.joining.is_some());
         self.leader.get_or_insert_with(|| id.clone());
         self.by_id.insert(id, member);
@@ -65,6 +68,7 @@ impl Members {
         }
         self.votes.remove(&member.known.protocols);
         self.bytes -= member.known.bytes();
+        self.unassigned_bytes -= member.known.unassigned_bytes();
         self.joining -= usize::from(member.joining.is_some());
         if self.leader.as_ref() == Some(id) {
             self.leader = self.by_id.keys().next().cloned();
@@ -99,6 +103,8 @@ impl Members {
         known.assignment = member.known.assignment.clone();
         known.instance.clone_from(&member.known.instance);
         self.bytes = self.bytes - member.known.bytes() + known.bytes();
+        self.unassigned_bytes =
+            self.unassigned_bytes - member.known.unassigned_bytes() + known.unassigned_bytes();
         member.known = known;
     }
 
@@ -235,6 +241,11 @@ impl Members {
     /// What is known of all members takes, about.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// What the members take in the group's record without their assignments, at most.
+    pub(super) fn unassigned_bytes(&self) -> usize {
+        self.unassigned_bytes
     }
 
     /// Who has not yet asked for its assignment in this generation.

@@ -49,7 +49,9 @@ impl ClassicGroup {
         {
             return Err(GroupError::InconsistentGroupProtocol);
         }
-        if self.members.bytes() + sync.bytes() > cx.settings.topic.event_bytes_max() {
+        // The new assignments replace the old ones. Only those of the leader are stored.
+        let settles = self.state == State::Completing && self.members.is_leader(&by.member);
+        if settles && self.members.unassigned_bytes() + sync.bytes() > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
         }
         match self.state {

@@ -476,7 +476,7 @@ fn who_asks_for_more_than_a_batch_is_refused_alone() {
     let Request::CommitOffsets(mut large) = commit(&long, 7) else {
         unreachable!()
     };
-    let times = world.settings.topic.event_bytes_max() / long.len() + 1;
+    let times = world.settings.event_bytes_max / long.len() + 1;
     large.offsets = vec![large.offsets[0].clone(); times];
     let too_large = world.ask(Request::CommitOffsets(large));
     assert!(matches!(
@@ -492,7 +492,7 @@ fn who_asks_for_more_than_a_batch_is_refused_alone() {
         Some(Response::DeleteOffsets(Err(GroupError::TooLarge)))
     ));
     let mut large = join("j");
-    large.protocols[0].metadata = Bytes::from(vec![0; world.settings.topic.event_bytes_max()]);
+    large.protocols[0].metadata = Bytes::from(vec![0; world.settings.event_bytes_max]);
     let too_large = world.ask(Request::Join(large));
     assert!(matches!(
         world.answers.get(&too_large),

@@ -83,7 +83,7 @@ fn only_the_leader_is_told_who_is_in_the_generation() {
 #[test]
 fn a_group_is_no_larger_than_a_batch() {
     let mut world = World::stable(&["a"]);
-    let half = Bytes::from(vec![0; world.settings.topic.event_bytes_max() / 2]);
+    let half = Bytes::from(vec![0; world.settings.event_bytes_max / 2]);
     let large = |name| {
         let mut join = join_as(name);
         join.protocols[0].metadata = half.clone();
@@ -91,12 +91,40 @@ fn a_group_is_no_larger_than_a_batch() {
     };
     world.join(large("b"));
     let too_many = world.join(large("c"));
-    assert_eq!(
-        world.join_outcome(too_many),
-        Err(GroupError::GroupMaxSizeReached)
-    );
+    assert_eq!(world.join_outcome(too_many), Err(GroupError::TooLarge));
     let small = world.join(join_as("d"));
     assert!(world.is_waiting(small));
+}
+
+/// Every offered assignor was counted, a member that rejoined was counted twice, and new assignments were added to the old ones.
+#[test]
+fn the_limit_of_a_group_counts_only_what_is_stored() {
+    let large = |mut join: Join| {
+        join.protocols = vec![
+            protocol("range", &[0; 3000]),
+            protocol("sticky", &[0; 3000]),
+        ];
+        join
+    };
+    let mut world = World::new();
+    world.settings.event_bytes_max = 10_000;
+    let mut joins = [join_as("a"), join_as("b")];
+    for generation in 1..=2 {
+        let asks = joins.map(|join| world.join(large(join)));
+        world.after(INITIAL_DELAY * 2);
+        assert_eq!(
+            asks.map(|ask| world.joined(ask).generation),
+            [generation; 2]
+        );
+        let mut sync = sync_as("a", generation);
+        let part = Bytes::from_static(&[1; 1500]);
+        sync.assignments = vec![("a".into(), part.clone()), ("b".into(), part.clone())];
+        let ask = world.sync(sync);
+        assert_eq!(world.assigned(ask), part);
+        joins = [rejoin_as("a"), rejoin_as("b")];
+    }
+    let handover = world.with(|group, cx, _| group.check_handover(cx));
+    assert_eq!(handover, Err(GroupError::TooLarge));
 }
 
 #[test]
@@ -112,10 +140,7 @@ fn no_more_ids_are_given_than_can_be_remembered() {
         assert_eq!(world.join_outcome(ask), Err(GroupError::MemberIdRequired));
     }
     let ask = world.join(nth(10_000));
-    assert_eq!(
-        world.join_outcome(ask),
-        Err(GroupError::GroupMaxSizeReached)
-    );
+    assert_eq!(world.join_outcome(ask), Err(GroupError::NotAvailable));
     world.after(SESSION * 2);
     let ask = world.join(nth(10_001));
     assert_eq!(world.join_outcome(ask), Err(GroupError::MemberIdRequired));

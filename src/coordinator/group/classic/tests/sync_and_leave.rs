@@ -246,7 +246,7 @@ fn an_assignment_that_is_too_large_for_a_batch_is_refused() {
     world.join(join_as("a"));
     world.after(INITIAL_DELAY * 2);
     let mut sync = sync_as("a", 1);
-    let large = Bytes::from(vec![0; world.settings.topic.event_bytes_max()]);
+    let large = Bytes::from(vec![0; world.settings.event_bytes_max]);
     sync.assignments = vec![("a".into(), large)];
     let ask = world.sync(sync);
     assert_eq!(world.sync_outcome(ask), Err(GroupError::TooLarge));
