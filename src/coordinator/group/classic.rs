@@ -17,6 +17,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 
 use self::member::Member;
 use self::members::Members;
+use self::returns::Returns;
 use self::state::State;
 use super::effects::{Cx, Effects};
 use super::heap;
@@ -33,6 +34,7 @@ mod leave;
 mod member;
 mod members;
 mod rebalance;
+mod returns;
 mod state;
 mod subscription;
 mod sync;
@@ -54,6 +56,8 @@ enum Timer {
     Join,
     /// Members that are to ask for their assignment.
     Sync,
+    /// The pause after which static members that have come back are written.
+    Returns,
     /// A member, or who is to become one, that has to show itself.
     Session(MemberId),
 }
@@ -71,6 +75,7 @@ pub struct ClassicGroup {
     /// What the members of this generation speak; `None` without members.
     protocol: Option<Arc<str>>,
     members: Members,
+    returns: Returns,
     timers: Deadlines<Timer>,
     /// Whether the log knows of the group.
     is_written: bool,
@@ -87,6 +92,7 @@ impl ClassicGroup {
             protocol_type: Arc::default(),
             protocol: None,
             members: Members::default(),
+            returns: Returns::default(),
             timers: Deadlines::default(),
             is_written: false,
         }

@@ -15,7 +15,8 @@ use crate::group::names::{GroupId, MemberId};
 impl ClassicGroup {
     /// The members, for a consumer group that takes them over at the group's [generation](Self::generation). Those that
     /// wait are told to join again, and do that with the new group.
-    pub fn into_members(self, fx: &mut Effects) -> Vec<ClassicMember> {
+    pub fn into_members(mut self, fx: &mut Effects) -> Vec<ClassicMember> {
+        self.refuse_returns(fx);
         let members = self.members.iter();
         members
             .map(|member| {

@@ -41,7 +41,7 @@ impl ClassicGroup {
     /// Whether the group has room for who joins. Who has a place keeps it; while members join again, places are those
     /// of the first that come, which is how a group that is too large shrinks. Unlike Kafka we let a static member
     /// that comes back without its id have its own place. The group as a whole must fit a batch of the log.
-    fn check_room(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
+    pub(super) fn check_room(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
         let own = match &join.instance {
             Some(instance) if join.member.is_empty() => self.members.of_instance(instance),
             _ => Some(&join.member),
@@ -85,7 +85,7 @@ impl ClassicGroup {
     }
 
     /// Whether who joins has the group's protocol type, and a protocol in common with everybody in it.
-    fn can_speak_with(&self, join: &Join) -> bool {
+    pub(super) fn can_speak_with(&self, join: &Join) -> bool {
         if self.is_empty() {
             return !join.protocol_type.is_empty() && !join.protocols.is_empty();
         }
@@ -101,10 +101,11 @@ impl ClassicGroup {
     ) -> Result<(), GroupError> {
         let id = join.new_member.clone();
         if let Some(instance) = &join.instance {
-            return match self.members.of_instance(instance).cloned() {
-                Some(old) => self.replace(cx, ask, &old, join, fx),
-                None => self.add(cx, ask, &id, join, fx),
-            };
+            if self.members.of_instance(instance).is_none() {
+                return self.add(cx, ask, &id, join, fx);
+            }
+            self.come_back(cx, ask, instance, join, fx);
+            return Ok(());
         }
         if !join.must_know_id {
             return self.add(cx, ask, &id, join, fx);
@@ -180,50 +181,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// A static member that comes back without its id (KIP-345). Its former self is fenced.
-    fn replace(
-        &mut self,
-        cx: &Cx<'_>,
-        ask: AskId,
-        old: &MemberId,
-        join: &Join,
-        fx: &mut Effects,
-    ) -> Result<(), GroupError> {
-        let id = join.new_member.clone();
-        if self.members.get(&id).is_some() {
-            return Err(GroupError::UnknownMemberId);
-        }
-        let led_before = self.members.leader_id().cloned();
-        let known = ClassicMember::joining(id.clone(), join);
-        if let Some(former) = self.members.replace(old, known) {
-            answer_parked(&former, &GroupError::FencedInstanceId, fx);
-        }
-        self.timers.cancel(&Timer::Session(old.clone()));
-        self.refresh_session(cx, &id);
-        let needs_no_generation =
-            self.state == State::Stable && self.protocol == self.members.choose_protocol();
-        if !needs_no_generation {
-            self.park_join(&id, ask, fx);
-            let why = format_args!("static member {id} replaces {old}");
-            self.rebalance_or_go_on(cx, why, fx);
-            return Ok(());
-        }
-        self.write(fx);
-        let skip_assignment = self.members.is_leader(&id);
-        let mut answer = self.joined(&id, skip_assignment);
-        answer.skip_assignment = skip_assignment;
-        if !join.knows_skipped_assignment {
-            // It would assign if it heard that it leads, and nobody would hear of that: the others are not to join.
-            answer.skip_assignment = false;
-            answer.members.clear();
-            answer.leader = led_before.unwrap_or(answer.leader);
-        }
-        fx.answer(ask, Response::Join(Ok(answer)));
-        Ok(())
-    }
-
     /// The member's earlier request that waits, if there is one, has lost its connection.
-    fn park_join(&mut self, id: &MemberId, ask: AskId, fx: &mut Effects) {
+    pub(super) fn park_join(&mut self, id: &MemberId, ask: AskId, fx: &mut Effects) {
         if let Some(before) = self.members.park_join(id, ask) {
             fx.answer(before, Response::Join(Err(GroupError::RebalanceInProgress)));
         }

@@ -21,6 +21,7 @@ impl ClassicGroup {
             match timer {
                 Timer::Join => self.join_time_is_over(cx, fx),
                 Timer::Sync => self.sync_time_is_over(cx, fx),
+                Timer::Returns => self.admit_returns(cx, fx),
                 Timer::Session(id) => self.session_is_over(cx, &id, fx),
             }
         }
@@ -32,6 +33,7 @@ impl ClassicGroup {
         fx.note(format_args!(
             "rebalance after generation {generation}: {why}"
         ));
+        self.refuse_returns(fx);
         if self.state == State::Completing {
             self.refuse_syncs(cx, fx);
         }
@@ -65,6 +67,7 @@ impl ClassicGroup {
 
     /// Removes every member, and leaves the group empty at once.
     pub(in crate::group) fn dismiss_all(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+        self.refuse_returns(fx);
         for id in self.members.ids_of(|_| true) {
             self.remove(&id, fx);
         }

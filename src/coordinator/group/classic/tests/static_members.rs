@@ -287,3 +287,42 @@ fn a_static_member_that_has_not_synced_is_waited_for_under_its_new_id() {
     world.after_with(REBALANCE, &["a", "b2"]);
     assert_eq!(world.member_ids(), ["a"]);
 }
+
+/// Four static members of a group that counts as large. "a0" has just come back as "b0".
+fn large_after_a_return() -> World {
+    let joins = (0..4).map(|n| static_join_as(&format!("i{n}"), &format!("a{n}")));
+    let mut world = World::stable_of(joins.collect());
+    world.settings.work_at_once = 10;
+    world.written.clear();
+    let first = world.join(static_join_as("i0", "b0"));
+    assert_eq!(world.joined(first).generation, 1);
+    world
+}
+
+/// A fleet that restarted wrote the record of the whole group once for each member.
+#[test]
+fn members_that_come_back_to_a_large_group_together_share_one_record() {
+    let mut world = large_after_a_return();
+    let overtaken = world.join(static_join_as("i1", "lost"));
+    let asks = [1, 2, 3].map(|n| world.join(static_join_as(&format!("i{n}"), &format!("b{n}"))));
+    world.after(1000);
+    assert_eq!(
+        world.join_outcome(overtaken),
+        Err(GroupError::FencedInstanceId)
+    );
+    assert_eq!(asks.map(|ask| world.joined(ask).generation), [1; 3]);
+    assert_eq!(world.written.len(), 2);
+    assert_eq!(world.written[1], world.group.value());
+    assert_eq!(world.member_ids(), ["b0", "b1", "b2", "b3"]);
+}
+
+#[test]
+fn a_return_that_waits_joins_again_if_a_rebalance_begins() {
+    let mut world = large_after_a_return();
+    let waiting = world.join(static_join_as("i1", "b1"));
+    world.join(join_as("new"));
+    assert_eq!(
+        world.join_outcome(waiting),
+        Err(GroupError::RebalanceInProgress)
+    );
+}
