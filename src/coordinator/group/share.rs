@@ -4,20 +4,24 @@
 //! A new assignment takes effect with a member's next heartbeat, and nothing is revoked first.
 
 mod assignor;
+mod division;
 mod members;
 mod messages;
 mod offsets;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ottla_storage::time::MonoMillis;
 
+use self::division::Division;
+use super::counts::Counts;
 use super::effects::Effects;
 use super::error::GroupError;
 use super::heap;
 use super::names::{GroupId, MemberId};
 use super::record::{Fact, Record};
-use super::request::{Listed, Partitions};
+use super::request::Listed;
 use crate::core::deadlines::Deadlines;
 use crate::share::{Logged, Span};
 
@@ -33,10 +37,12 @@ pub(super) struct ShareGroup {
     value: ShareGroupValue,
     members: BTreeMap<MemberId, ShareMember>,
     partitions: BTreeMap<SharePartition, Logged>,
-    /// Only a group that divides its partitions needs a target. A new coordinator derives it from what the members have.
-    target: BTreeMap<MemberId, Partitions>,
-    /// Whether members or topics have changed since the last heartbeat.
-    is_target_stale: bool,
+    /// How many members subscribe to each topic.
+    subscribed: Counts<Arc<str>>,
+    /// Only a group that divides its partitions uses it.
+    division: Division,
+    /// Whether topics have come, gone or grown since the last heartbeat.
+    are_topics_stale: bool,
     sessions: Deadlines<MemberId>,
     /// The memory of the members' subscriptions and assignments, and the spans of all partitions. `replay` counts both.
     member_bytes: usize,
@@ -53,8 +59,9 @@ impl ShareGroup {
             },
             members: BTreeMap::new(),
             partitions: BTreeMap::new(),
-            target: BTreeMap::new(),
-            is_target_stale: true,
+            subscribed: Counts::default(),
+            division: Division::default(),
+            are_topics_stale: true,
             sessions: Deadlines::default(),
             member_bytes: 0,
             span_count: 0,
@@ -81,8 +88,7 @@ impl ShareGroup {
         match fact {
             ShareFact::Group(Some(value)) => self.value = value,
             ShareFact::Group(None) => {}
-            ShareFact::Member(id, Some(member)) => drop(self.members.insert(id, member)),
-            ShareFact::Member(id, None) => drop(self.members.remove(&id)),
+            ShareFact::Member(id, member) => self.put_member(id, member),
             ShareFact::Partition(of, Some(stored)) => {
                 self.partitions.entry(of).or_default().set_snapshot(stored);
             }
@@ -92,6 +98,24 @@ impl ShareGroup {
                 }
             }
             ShareFact::Partition(of, None) => drop(self.partitions.remove(&of)),
+        }
+    }
+
+    fn put_member(&mut self, id: MemberId, member: Option<ShareMember>) {
+        let old = self.members.remove(&id);
+        let old_topics = old.as_ref().map(|it| &it.topics);
+        let new_topics = member.as_ref().map(|it| &it.topics);
+        if old_topics != new_topics {
+            for topic in new_topics.into_iter().flatten() {
+                self.subscribed.add(topic);
+            }
+            for topic in old_topics.into_iter().flatten() {
+                self.subscribed.remove(topic);
+            }
+            self.division.invalidate();
+        }
+        if let Some(member) = member {
+            self.members.insert(id, member);
         }
     }
 
@@ -108,7 +132,8 @@ impl ShareGroup {
     }
 
     pub(super) fn metadata_changed(&mut self) {
-        self.is_target_stale = true;
+        self.are_topics_stale = true;
+        self.division.invalidate();
     }
 
     pub(super) fn next_deadline(&self) -> Option<MonoMillis> {

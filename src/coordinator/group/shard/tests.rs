@@ -17,6 +17,7 @@ use crate::group::request::{
 mod conversion;
 mod expiry;
 mod kept;
+mod large;
 mod read_only;
 mod restored;
 mod share;

@@ -1,64 +1,38 @@
 //! The assignor `simple`. In each topic, every partition gets a member and every subscriber gets a partition, as evenly as
 //! possible. Members keep their partitions where that is even.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use ottla_metadata::{MetadataImage, PartitionIndex};
+use ottla_metadata::{PartitionIndex, TopicImage};
 
-use super::ShareMember;
-use crate::group::names::MemberId;
 use crate::group::request::Partitions;
 
-type Target = BTreeMap<MemberId, Partitions>;
-
-pub(super) fn assign(
-    image: &MetadataImage,
-    members: &BTreeMap<MemberId, ShareMember>,
-    before: &Target,
-) -> Target {
-    let mut subscribers: BTreeMap<&str, Vec<&MemberId>> = BTreeMap::new();
-    let mut target = Target::new();
-    for (id, member) in members {
-        target.insert(id.clone(), Partitions::new());
-        for topic in &member.topics {
-            subscribers.entry(topic).or_default().push(id);
-        }
+/// Divides one topic among its subscribers, given by what each of them is to have.
+pub(super) fn assign(topic: &TopicImage, subscribers: Vec<&mut Partitions>) {
+    if subscribers.is_empty() || topic.partition_count() == 0 {
+        return;
     }
-    for (name, ids) in subscribers {
-        let Some(topic) = image
-            .topics()
-            .by_name(name)
-            .filter(|it| it.partition_count() > 0)
-        else {
-            continue;
-        };
-        // Whichever side is more numerous is spread over the other one.
-        let is_crowded = ids.len() > topic.partition_count();
-        let turn = |a, b| if is_crowded { (a, b) } else { (b, a) };
-        let (item_count, bin_count) = turn(ids.len(), topic.partition_count());
-        let mut bins = vec![None; item_count];
-        for (member, id) in ids.iter().enumerate() {
-            for index in before
-                .get(*id)
-                .and_then(|it| it.get(&topic.id()))
-                .into_iter()
-                .flatten()
-            {
-                let (item, bin) = turn(member, index.position());
-                if item < item_count && bin < bin_count {
-                    bins[item] = Some(bin);
-                }
+    // Whichever side is more numerous is spread over the other one.
+    let is_crowded = subscribers.len() > topic.partition_count();
+    let turn = |a, b| if is_crowded { (a, b) } else { (b, a) };
+    let (item_count, bin_count) = turn(subscribers.len(), topic.partition_count());
+    let mut bins = vec![None; item_count];
+    for (member, own) in subscribers.iter().enumerate() {
+        for index in own.get(&topic.id()).into_iter().flatten() {
+            let (item, bin) = turn(member, index.position());
+            if item < item_count && bin < bin_count {
+                bins[item] = Some(bin);
             }
         }
-        for (item, bin) in spread(bins, bin_count).into_iter().enumerate() {
-            let (member, position) = turn(item, bin);
-            let own = target.entry(ids[member].clone()).or_default();
-            own.entry(topic.id())
-                .or_default()
-                .extend(PartitionIndex::from_position(position));
-        }
     }
-    target
+    let mut shares = vec![BTreeSet::new(); subscribers.len()];
+    for (item, bin) in spread(bins, bin_count).into_iter().enumerate() {
+        let (member, position) = turn(item, bin);
+        shares[member].extend(PartitionIndex::from_position(position));
+    }
+    for (own, share) in subscribers.into_iter().zip(shares) {
+        own.insert(topic.id(), share);
+    }
 }
 
 /// Gives each item a bin, so that the bins' loads differ by at most one. An item stays in its bin if that has room.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_config::share::{ShareRules, divides_partitions};
 use ottla_metadata::MetadataImage;
 
-use super::{ShareFact, ShareGroup, ShareHeartbeat, ShareMember, assignor};
+use super::{Division, ShareFact, ShareGroup, ShareHeartbeat, ShareMember};
 use crate::group::effects::{Cx, Effects};
 use crate::group::error::GroupError;
 use crate::group::names::MemberId;
@@ -52,15 +52,20 @@ impl ShareGroup {
     pub(in crate::group) fn start(&mut self, cx: &Cx<'_>) {
         let until = cx.now.saturating_add(self.rules(cx).session_timeout);
         for (id, member) in &self.members {
-            self.target.insert(id.clone(), member.assigned.clone());
+            self.division.restore(id.clone(), member.assigned.clone());
             self.sessions.set(id.clone(), until);
         }
     }
 
     pub(in crate::group) fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+        let epoch_before = self.value.epoch;
         while let Some(id) = self.sessions.pop_due(cx.now) {
             fx.note(format_args!("the session of member {id} has timed out"));
-            self.remove(&id, fx);
+            self.forget_member(&id, fx);
+        }
+        // The value lists all topics, so it is written once for all of them.
+        if self.value.epoch != epoch_before {
+            self.write_value(fx);
         }
     }
 
@@ -123,20 +128,22 @@ impl ShareGroup {
         };
         let wants_assignment = topics.is_some() || epoch != member.epoch;
         member.rack = rack.or(member.rack);
-        let mut is_new_epoch = self.is_target_stale && self.adopt_awaited(cx.image);
+        let mut is_new_epoch =
+            std::mem::take(&mut self.are_topics_stale) && self.adopt_awaited(cx.image);
         if let Some(topics) = topics.filter(|topics| *topics != member.topics) {
             member.topics = topics;
             self.replay(ShareFact::Member(id.clone(), Some(member.clone())));
-            (self.is_target_stale, is_new_epoch) = (true, true);
+            is_new_epoch = true;
         }
-        let target = self.target_of(cx.image, &id, &member);
+        let target = self.target_of(cx, &id, &member);
         // An epoch that the member has not heard of yet can still bring another assignment.
         is_new_epoch |= target != member.assigned && member.epoch == self.value.epoch;
         for topic in target.keys() {
             is_new_epoch |= self.adopt(cx.image, *topic);
         }
         if is_new_epoch {
-            self.raise_epoch(fx);
+            self.raise_epoch();
+            self.write_value(fx);
         }
         let assignment = (wants_assignment || target != member.assigned).then(|| target.clone());
         if member.epoch != self.value.epoch {
@@ -157,37 +164,31 @@ impl ShareGroup {
         })
     }
 
-    fn target_of(
-        &mut self,
-        image: &MetadataImage,
-        id: &MemberId,
-        member: &ShareMember,
-    ) -> Partitions {
-        let is_stale = std::mem::take(&mut self.is_target_stale);
-        if !divides_partitions(
-            image.group_overrides(self.id.as_str()),
-            image.feature_level(),
-        ) {
-            self.target.clear();
-            return subscribed_partitions(image, member);
+    fn target_of(&mut self, cx: &Cx<'_>, id: &MemberId, member: &ShareMember) -> Partitions {
+        let own = cx.image.group_overrides(self.id.as_str());
+        if !divides_partitions(own, cx.image.feature_level()) {
+            self.division = Division::default();
+            return subscribed_partitions(cx.image, member);
         }
-        if is_stale || self.target.is_empty() {
-            self.target = assignor::assign(image, &self.members, &self.target);
-        }
-        self.target.get(id).cloned().unwrap_or_default()
+        self.division.advance(cx, &self.members, &self.subscribed);
+        self.division.target_of(cx.image, id, member)
     }
 
     fn remove(&mut self, id: &MemberId, fx: &mut Effects) {
-        self.sessions.cancel(id);
-        self.target.remove(id);
-        self.is_target_stale = true;
-        self.write(ShareFact::Member(id.clone(), None), fx);
-        self.raise_epoch(fx);
+        self.forget_member(id, fx);
+        self.write_value(fx);
     }
 
-    fn raise_epoch(&mut self, fx: &mut Effects) {
+    /// The caller then writes the value.
+    fn forget_member(&mut self, id: &MemberId, fx: &mut Effects) {
+        self.sessions.cancel(id);
+        self.division.remove(id);
+        self.write(ShareFact::Member(id.clone(), None), fx);
+        self.raise_epoch();
+    }
+
+    fn raise_epoch(&mut self) {
         self.value.epoch = self.value.epoch.checked_add(1).unwrap_or(1);
-        self.write_value(fx);
     }
 }
 

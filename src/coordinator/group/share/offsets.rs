@@ -30,7 +30,7 @@ impl ShareGroup {
     /// The same for the topics that were created after a member had subscribed to them. All their partitions count as added later.
     pub(super) fn adopt_awaited(&mut self, image: &MetadataImage) -> bool {
         let count_before = self.value.topics.len();
-        let names = self.members.values().flat_map(|member| &member.topics);
+        let names = self.subscribed.keys();
         for topic in names.filter_map(|name| image.topics().by_name(name)) {
             self.value.topics.entry(topic.id()).or_insert(0);
         }

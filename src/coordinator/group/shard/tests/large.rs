@@ -1,0 +1,81 @@
+//! Groups of many members and topics.
+
+use ottla_metadata::record::{PartitionState, Record as Metadata, Resource};
+
+use super::share::call;
+use super::*;
+use crate::group::request::ConsumerHeard;
+use crate::group::share::{DescribeShare, ShareHeartbeat};
+
+fn create(world: &mut World, number: u8, name: &str, partition_count: i32) {
+    let id = [number; 16];
+    let state = PartitionState {
+        replicas: vec![1],
+        directories: vec![],
+        isr: vec![1],
+        elr: vec![],
+        last_known_elr: vec![],
+        adding: vec![],
+        removing: vec![],
+        leader: 1,
+        leader_epoch: 0,
+        partition_epoch: 0,
+        recovering: false,
+    };
+    let name = name.to_owned();
+    let mut records = vec![Metadata::Topic { id, name }];
+    records.extend((0..partition_count).map(|partition| Metadata::Partition {
+        topic: id,
+        partition,
+        state: state.clone(),
+    }));
+    world.image.apply_records(&records).unwrap();
+}
+
+fn share_beat(world: &mut World, member: &str, epoch: i32) -> ConsumerHeard {
+    let heartbeat = ShareHeartbeat {
+        group: "g".into(),
+        member: member.into(),
+        epoch,
+        rack: None,
+        topics: Some(
+            ["t1", "t2", "t3", "t4"]
+                .map(std::sync::Arc::<str>::from)
+                .into(),
+        ),
+        client: join("g").client,
+    };
+    call(world, heartbeat).unwrap()
+}
+
+/// Each join divided all topics among all members.
+#[test]
+fn a_large_share_group_divides_its_topics_over_a_round_of_heartbeats() {
+    let world = &mut World::new();
+    world.settings.work_at_once = 10;
+    for number in 1..=4 {
+        create(world, number, &format!("t{number}"), 6);
+    }
+    let divided = Metadata::Config {
+        resource: Resource::Group("g".to_owned()),
+        key: "share.assignment.mode".to_owned(),
+        value: Some("divided".to_owned()),
+    };
+    world.image.apply_records(&[divided]).unwrap();
+    let beat = |world: &mut World, member: &str| {
+        let assignment = share_beat(world, member, 0).assignment.unwrap();
+        let mut counts: Vec<_> = assignment.values().map(BTreeSet::len).collect();
+        counts.sort_unstable();
+        counts
+    };
+    assert_eq!(beat(world, "a"), [6; 4]);
+    assert_eq!(beat(world, "b"), [1; 4], "a pause follows the first pass");
+    world.tick_after(Duration::from_secs(1));
+    assert_eq!(beat(world, "b"), [1, 1, 3, 3]);
+    assert_eq!(beat(world, "a"), [3; 4]);
+    assert_eq!(beat(world, "b"), [3; 4]);
+    let members = call(world, DescribeShare("g".into())).unwrap().members;
+    for (topic, of_a) in &members["a"].assigned {
+        assert!(of_a.is_disjoint(&members["b"].assigned[topic]));
+    }
+}
