@@ -3,6 +3,7 @@
 //! A group is asked for at its coordinator, as a group of the consumer protocol (KIP-848) first, then
 //! as a classic one, and then as a share group.
 
+pub(super) mod added;
 mod config;
 mod delete;
 mod delete_offsets;

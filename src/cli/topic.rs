@@ -6,6 +6,7 @@ mod delete;
 mod deleted;
 mod describe;
 mod eligible;
+mod grow;
 mod list;
 mod offsets;
 mod purge;
@@ -88,6 +89,9 @@ struct TopicOutcome {
     /// When a deleted topic that the cluster keeps will be purged.
     #[serde(skip_serializing_if = "Option::is_none")]
     kept_until_ms: Option<i64>,
+    /// The groups that read a topic which has grown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<grow::Reader>,
 }
 
 impl Outcomes {
@@ -98,6 +102,7 @@ impl Outcomes {
             error: None,
             message: None,
             kept_until_ms: None,
+            groups: Vec::new(),
         });
     }
 
@@ -110,6 +115,7 @@ impl Outcomes {
             error: Some(code.name()),
             message: Some(message.unwrap_or_else(|| code.message()).to_owned()),
             kept_until_ms: None,
+            groups: Vec::new(),
         });
     }
 

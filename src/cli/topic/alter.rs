@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
-use ottla_wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 
 use super::Outcomes;
+use super::grow::grow;
 use super::settings::{Setting, TOPIC_RESOURCE, described};
 use crate::configs::{self, Kind};
 use crate::reassign::{Moving, with_factor};
@@ -33,7 +33,7 @@ pub(crate) struct Options {
     /// Remove a value from a list setting (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     subtract: Vec<KeyValue>,
-    /// Increase the number of partitions to N; existing keys may then map to different partitions
+    /// Increase the number of partitions to N; keys then map to other partitions, and groups read the new ones from their start
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// The new number of replicas for each partition; `ottla reassign status` shows the progress
@@ -88,7 +88,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
         configs::note_flush(&options.set);
     }
     if let Some(count) = options.partitions {
-        grow(&mut client, &options, count, &mut outcomes).await?;
+        grow(
+            &mut client,
+            &options.topics,
+            count,
+            options.dry_run,
+            &mut outcomes,
+        )
+        .await?;
     }
     if let Some(factor) = options.replication_factor {
         let asked = with_factor(
@@ -207,37 +214,6 @@ async fn alter_configs(
             outcomes.done(name, options.done("unchanged"));
         } else {
             outcomes.done(name, options.done("changed"));
-        }
-    }
-    Ok(())
-}
-
-async fn grow(
-    client: &mut Client,
-    options: &Options,
-    count: i32,
-    outcomes: &mut Outcomes,
-) -> Result<()> {
-    let mut request = CreatePartitionsRequest {
-        timeout_ms: client.timeout_ms(),
-        validate_only: options.dry_run,
-        ..CreatePartitionsRequest::default()
-    };
-    for name in &options.topics {
-        request.topics.push(CreatePartitionsTopic {
-            name: name.as_str().into(),
-            count,
-            // Null leaves the placement to the controller.
-            assignments: None,
-        });
-    }
-    let answer = client.call_any(&request).await?;
-    for topic in &answer.decode()?.results {
-        let name = topic.name.as_ref();
-        if topic.error_code.is_error() {
-            outcomes.failed(name, topic.error_code, topic.error_message.as_deref());
-        } else {
-            outcomes.done(name, options.done("grown"));
         }
     }
     Ok(())

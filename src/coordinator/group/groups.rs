@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_config::group::ADDED_PARTITIONS_MEMBER;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
 use ottla_storage::ProducerId;
@@ -805,7 +806,9 @@ impl Groups {
         fx: &mut Effects,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         let id = commit.group;
-        if !self.all.contains_key(&id) && commit.by.generation >= 0 {
+        let starts_added =
+            commit.by.member.as_str() == ADDED_PARTITIONS_MEMBER && commit.by.generation < 0;
+        if !self.all.contains_key(&id) && (commit.by.generation >= 0 || starts_added) {
             return Err(if commit.knows_unknown_group {
                 GroupError::GroupIdNotFound
             } else {
@@ -819,6 +822,7 @@ impl Groups {
         let is_in_transaction = commit.transaction.is_some();
         let may_commit = match &mut group.kind {
             Kind::Share(_) => return Err(GroupError::NotOfKind("consumer")),
+            _ if starts_added && !is_in_transaction => MayCommit::All,
             // Producers from before KIP-447 name no member. Their epoch alone fences them.
             _ if is_in_transaction && commit.by.is_anonymous() => MayCommit::All,
             Kind::Classic(classic) if is_in_transaction => {
@@ -849,6 +853,15 @@ impl Groups {
                 return Err(GroupError::NotAvailable);
             }
             may_commit.check(topic, new.of.partition)?;
+            if starts_added && new.offset != 0 {
+                return Err(GroupError::InvalidRequest(
+                    "an added partition starts at offset 0",
+                ));
+            }
+            // A member was faster.
+            if starts_added && group.offsets.knows(&new.of) {
+                return Ok(());
+            }
             let value = OffsetValue {
                 offset: new.offset,
                 leader_epoch: new.leader_epoch,

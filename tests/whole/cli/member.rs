@@ -112,6 +112,36 @@ fn a_group_that_starts_at_the_end_misses_nothing_from_then_on() {
     assert_eq!(lines, ["10", "11", "12"]);
 }
 
+/// Groups with `latest` skipped what had reached a new partition before their members did.
+#[test]
+fn groups_read_added_partitions_from_their_start() {
+    let lab = Lab::for_groups();
+    lab.run("topic create growing other", "");
+    lab.run("consume growing --group stopped -e", "");
+    lab.run("consume other --group unrelated -e", "");
+    let running = Consumer::start(&lab, "consume growing --group running");
+    until_answer(|| readers(&lab, "running"), |found| *found == (1, 1));
+    // The member keeps its place, and cannot commit anything in the new partition.
+    signal(running.process.id(), Signal::STOP);
+    let altered = lab.json("topic alter growing --partitions 2");
+    running.end(Signal::KILL);
+    let started = |group| serde_json::json!({"group": group, "start_committed": true});
+    assert_eq!(altered["topics"][0]["status"], "grown");
+    assert_eq!(
+        altered["topics"][0]["groups"],
+        serde_json::json!([started("running"), started("stopped")])
+    );
+    assert_eq!(
+        partitions(&lab, "running").last().unwrap()["committed_offset"],
+        0
+    );
+    lab.run("produce growing -p 1", &numbers(0..3));
+    assert_eq!(
+        lab.run("consume growing --group stopped -e", ""),
+        numbers(0..3)
+    );
+}
+
 #[test]
 fn an_offset_that_has_left_the_log_starts_where_it_is_told() {
     let lab = Lab::for_groups();

@@ -1,5 +1,6 @@
-//! Groups of many members and topics.
+//! Groups of many members and topics, and topics that grow.
 
+use ottla_config::group::ADDED_PARTITIONS_MEMBER;
 use ottla_metadata::record::{PartitionState, Record as Metadata, Resource};
 
 use super::share::call;
@@ -78,4 +79,33 @@ fn a_large_share_group_divides_its_topics_over_a_round_of_heartbeats() {
     for (topic, of_a) in &members["a"].assigned {
         assert!(of_a.is_disjoint(&members["b"].assigned[topic]));
     }
+}
+
+#[test]
+fn the_start_of_an_added_partition_passes_members_and_replaces_no_offset() {
+    let start = |world: &mut World, member: &str, offset| {
+        let Request::CommitOffsets(mut request) = commit("g", offset) else {
+            unreachable!()
+        };
+        request.by.member = member.into();
+        call(world, request).and_then(|mut answers| answers.remove(0))
+    };
+    let world = &mut World::new();
+    assert_eq!(
+        start(world, ADDED_PARTITIONS_MEMBER, 0),
+        Err(GroupError::GroupIdNotFound)
+    );
+    assert_eq!(start(world, "", 7), Ok(()));
+    assert_eq!(start(world, ADDED_PARTITIONS_MEMBER, 0), Ok(()));
+    assert_eq!(world.committed("g", false), Some(7));
+
+    let world = &mut conversion::with_classic(true);
+    assert_eq!(start(world, "", 0), Err(GroupError::UnknownMemberId));
+    assert!(matches!(
+        start(world, ADDED_PARTITIONS_MEMBER, 5),
+        Err(GroupError::InvalidRequest(_))
+    ));
+    assert_eq!(world.committed("g", false), None);
+    assert_eq!(start(world, ADDED_PARTITIONS_MEMBER, 0), Ok(()));
+    assert_eq!(world.committed("g", false), Some(0));
 }
