@@ -28,6 +28,8 @@ pub(super) struct Shape {
     pub(super) to_zombie: u64,
     /// Milliseconds.
     pub(super) initial_delay: u64,
+    /// Whether these small groups are paced as large ones are.
+    pub(super) is_paced: bool,
 }
 
 /// Which protocols the members of a group speak.
@@ -119,6 +121,7 @@ impl Shape {
             together: rng.below(60),
             to_zombie: 10 + rng.below(40),
             initial_delay: rng.below(3) * 1500,
+            is_paced: rng.chance(35),
         }
     }
 }

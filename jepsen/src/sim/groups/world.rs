@@ -10,7 +10,7 @@ use ottla::coordinator::group::record::{Fact, OffsetValue, Record};
 use ottla::coordinator::group::request::{
     AskId, DeleteOffsets, FetchOffsets, Identity, Leave, Leaving, Request, Response,
 };
-use ottla::coordinator::group::shard::Event;
+use ottla::coordinator::group::shard::{Event, Shard};
 use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::announced::{Announced, Source};
@@ -106,6 +106,9 @@ fn settings(plan: &Plan) -> GroupConfig {
     };
     settings.consumer.session_timeout = Duration::from_secs(8);
     settings.consumer.regex_refresh_interval = Duration::from_secs(30);
+    if plan.shape.is_paced {
+        settings.work_at_once = 1;
+    }
     settings
 }
 
@@ -216,8 +219,11 @@ impl<'p> World<'p> {
                 self.counts.add("compacted load without a tombstone");
             }
         }
+        let due = self.current.shard().and_then(Shard::next_deadline);
+        let is_more_due = due.is_some_and(|due| due.as_millis() == self.now + 1);
         for batch in std::mem::take(&mut self.current.decided) {
             count_expired(&batch.records, &mut self.counts);
+            count_paced(&batch.records, is_more_due, &mut self.counts);
         }
         while rng.chance(self.plan.shape.append) && self.current.append(&cx!(self))? {}
         let waiting = self.current.log.len() - self.committed;
@@ -496,6 +502,7 @@ impl<'p> World<'p> {
         }
         self.flush()?;
         let is_join = matches!(request, Request::Join(_));
+        let joins_consumers = matches!(&request, Request::ConsumerHeartbeat(it) if it.epoch == 0);
         self.current.ask(&cx!(self), ask, request)?;
         self.current.flush(&cx!(self))?;
         let answers = &self.current.answers;
@@ -503,6 +510,12 @@ impl<'p> World<'p> {
         let refused = answer.and_then(|(_, response)| refusal(response));
         let has_refused = refused.is_some_and(|error| !is_unclear(error));
         for batch in std::mem::take(&mut self.current.decided) {
+            let mut facts = batch.records.iter().map(|it| &it.fact);
+            let has_epoch = facts.any(|it| matches!(it, Fact::ConsumerEpoch(Some(_))));
+            let has_target = facts.any(|it| matches!(it, Fact::ConsumerTargetEpoch(_)));
+            if joins_consumers && has_epoch && !has_target {
+                self.counts.add("assignment that waits for a pause");
+            }
             // Kafka's: somebody who joins in the classic words ends a consumer group that is empty, admitted or not.
             let is_end = is_join && batch.records.iter().all(|it| !it.fact.is_set());
             if has_refused && !is_end {
@@ -850,6 +863,24 @@ impl<'p> World<'p> {
             self.answers(rng)?;
         }
         Ok(())
+    }
+}
+
+/// Takes the records that time alone has led to.
+fn count_paced(records: &[Record], is_more_due: bool, counts: &mut Counts) {
+    let is_downgrade = records
+        .iter()
+        .any(|it| it.fact == Fact::ConsumerEpoch(None));
+    for record in records {
+        match &record.fact {
+            Fact::ConsumerMember(_, None) if is_more_due => counts.add("removals in parts"),
+            Fact::Classic(Some(value))
+                if !is_downgrade && value.members.iter().any(|it| !it.assignment.is_empty()) =>
+            {
+                counts.add("static member back after a pause");
+            }
+            _ => {}
+        }
     }
 }
 
