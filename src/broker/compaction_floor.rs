@@ -83,7 +83,7 @@ fn set_floors(
             .clone()
             .map(|peer| answers.get(peer)?.get(&key).copied());
         log.allow_deletes_below(floor(cleaned));
-        if log.has_sealed_segments() {
+        if log.may_remove_deletes() {
             others.for_each(|peer| wanted.entry(*peer).or_default().push(key));
         }
     }

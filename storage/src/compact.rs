@@ -11,6 +11,7 @@
 //! - Every leader epoch keeps its first batch, empty if need be: where an epoch begins can be found in the batches.
 //! - The latest value of each key is served throughout. The copies appear at once in the view, and on the disk in steps
 //!   after each of which a crash leaves either the originals or the copies (`swap`).
+//! - A round that is due only for expired tombstones or markers (`deletes`) leaves the dirty part alone.
 //! - A log that can not be cleaned is left as it is, with the reason; the others go on.
 //!
 //! The choices are explained in docs/decisions/0018-the-cleaner.md.
@@ -21,6 +22,7 @@ mod compacted_log;
 mod copy;
 mod counters;
 mod course;
+pub(crate) mod deletes;
 pub(crate) mod desk;
 mod error;
 mod group;

@@ -38,6 +38,7 @@ mod cleaning;
 mod config;
 pub(crate) mod files;
 mod follower;
+mod idle;
 mod lost;
 mod recall;
 mod reindex;

@@ -15,7 +15,7 @@ use ottla_storage::{LogEvent, LogView};
 use super::super::core::effect::{self, LogBounds};
 use super::super::core::judge::Eviction;
 use super::super::core::partition::Standing;
-use super::super::directories::Opening;
+use super::super::directories::{Opening, log_key};
 use super::super::{OPEN_PAUSE, OpenFailure, OpenedLog};
 use super::{Driver, Part};
 
@@ -85,15 +85,21 @@ impl Driver {
     pub(super) fn retain_closed(&mut self, now: MonoMillis) -> Option<WallMillis> {
         let replica = self.replica.upgrade()?;
         let compaction = &self.config.log.compaction;
-        let rolls_by_itself = compaction.is_enabled && compaction.lag_max.is_some();
-        if (compaction.is_enabled && self.directories.holds_inactive_segments(&replica))
-            || (rolls_by_itself && self.directories.holds_records(&replica))
-        {
-            self.open(now);
-            None
-        } else {
-            self.expire_closed(now, replica)
+        if !compaction.is_enabled || !self.directories.holds_records(&replica) {
+            return self.expire_closed(now, replica);
         }
+        let has_work =
+            compaction.lag_max.is_some() || self.directories.holds_inactive_segments(&replica);
+        let dir = self
+            .directories
+            .find(replica.directory()?)
+            .filter(|_| !has_work);
+        let idle_at = dir.and_then(|dir| dir.idle_at(log_key(replica.key()), &self.config.log));
+        let Some(idle_at) = idle_at.filter(|at| *at > self.clock.expiry()) else {
+            self.open(now);
+            return None;
+        };
+        Some(self.expire_closed(now, replica)?.min(idle_at))
     }
 
     fn start_opening(&mut self, now: MonoMillis) {

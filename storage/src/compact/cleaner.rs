@@ -231,6 +231,8 @@ impl Shared {
         let result = chosen.log.clean(&tools, &mut &*self);
         let took = self.clock.mono().since(since);
         match &result {
+            // It only found that a log that was opened has no tombstones.
+            Ok(report) if report.segments_before == 0 => {}
             Ok(report) => {
                 self.counters.count_round(report.records_dropped, took);
                 say_done(chosen, report, took);

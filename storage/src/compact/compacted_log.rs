@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::course::Waiting;
+use super::deletes::Deletes;
 use super::error::CleanError;
 use super::range::{self, CleaningRange, Dirtiness, LogFacts, SegmentFacts, choose};
 use super::round::{CleanReport, CleanTools, Round};
@@ -32,6 +33,11 @@ impl CompactedLog {
     /// Whether the log has a segment that the cleaner could take.
     pub fn has_sealed_segments(&self) -> bool {
         self.0.view.load().segments.len() > 1
+    }
+
+    /// Whether a round may find a tombstone or a marker to remove, so that it matters how far other replicas have cleaned.
+    pub fn may_remove_deletes(&self) -> bool {
+        self.has_sealed_segments() && self.0.desk.deletes() != Deletes::Finished
     }
 
     /// Lets rounds drop tombstones and markers below `offset`, which every other replica has cleaned past.
@@ -64,7 +70,24 @@ impl CompactedLog {
     /// Whether a round is due.
     pub fn is_due(&self, dirtiness: &Dirtiness) -> bool {
         let config = self.0.config();
-        dirtiness.is_due(config.compaction.dirty_ppm_min)
+        dirtiness.is_due(config.compaction.dirty_ppm_min) || self.has_due_deletes(dirtiness)
+    }
+
+    /// Whether the clean part needs a round for its tombstones and markers.
+    pub(super) fn has_due_deletes(&self, dirtiness: &Dirtiness) -> bool {
+        let LogShared {
+            desk,
+            directory,
+            key,
+            ..
+        } = &*self.0;
+        // After a start, the high watermark may be behind the clean part for a while.
+        let is_stable = || directory.cleaned.get(*key) <= Some(self.0.stable_end());
+        dirtiness.clean_bytes > 0
+            && desk
+                .deletes()
+                .are_due(directory.clock.expiry(), desk.deletable_end())
+            && is_stable()
     }
 
     pub(super) fn range(
@@ -78,6 +101,7 @@ impl CompactedLog {
             log_end: view.log_end,
             checkpoint: directory.cleaned.get(self.0.key),
             stable_end: self.0.stable_end(),
+            idle_end: self.0.desk.idle_end(),
             now: if config.lag_min.is_zero() {
                 directory.clock.wall()
             } else {

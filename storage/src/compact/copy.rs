@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::course::Course;
+use super::deletes::Expiring;
 use super::error::CleanError;
 use super::group::Member;
 
@@ -28,6 +29,8 @@ pub(super) struct Place {
     /// The leader epoch of the last batch that was met.
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) records_dropped: u64,
+    /// The batch that a later round can shorten first.
+    pub(super) first_expiring: Option<Expiring>,
 }
 
 /// Segments that become one.
@@ -112,6 +115,11 @@ pub(super) fn copy(
             let judged = rules.judge(&batch, &mut place.transactions, is_needed);
             let judged = judged.map_err(|error| batch_fault(&header, error))?;
             place.records_dropped += judged.records_dropped;
+            let expiring = judged.expires.map(|horizon| Expiring {
+                horizon,
+                last_offset: header.last_offset(),
+            });
+            place.first_expiring = place.first_expiring.into_iter().chain(expiring).min();
             if copy.file.is_none() && !matches!(judged.kept, Kept::Whole) {
                 copy.create(log, group, course)?;
                 copy.catch_up(file, course)?;

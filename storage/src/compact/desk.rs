@@ -9,6 +9,7 @@ use std::sync::{Arc, MutexGuard};
 
 use ottla_platform::sync::Mutex;
 
+use super::deletes::Deletes;
 use super::rules::LastOfProducers;
 use super::swap::Cleaned;
 use crate::ids::Offset;
@@ -52,6 +53,9 @@ pub(crate) struct Desk {
     failed_at: AtomicU64,
     /// Tombstones and markers at or above this offset stay, because another replica may still need them. `None` is no limit.
     deletable_end: Mutex<Option<Offset>>,
+    deletes: Mutex<Deletes>,
+    /// Where the log ended when it fell idle. Everything below is cleaned, however small the dirty part is.
+    idle_end: Mutex<Offset>,
 }
 
 impl Desk {
@@ -110,6 +114,22 @@ impl Desk {
 
     pub(crate) fn set_deletable_end(&self, end: Offset) {
         *self.deletable_end.lock() = Some(end);
+    }
+
+    pub(super) fn deletes(&self) -> Deletes {
+        *self.deletes.lock()
+    }
+
+    pub(crate) fn set_deletes(&self, deletes: Deletes) {
+        *self.deletes.lock() = deletes;
+    }
+
+    pub(crate) fn idle_end(&self) -> Offset {
+        *self.idle_end.lock()
+    }
+
+    pub(crate) fn set_idle_end(&self, end: Offset) {
+        *self.idle_end.lock() = end;
     }
 
     /// Whether a round found that the log can't be cleaned.

@@ -29,6 +29,8 @@ pub(crate) struct LogFacts {
     pub(crate) checkpoint: Option<Offset>,
     /// Nothing at or above may be cleaned: high watermark, last stable offset, recovery point.
     pub(crate) stable_end: Offset,
+    /// Where the log ended when it fell idle.
+    pub(crate) idle_end: Offset,
     pub(crate) now: WallMillis,
     pub(crate) lag_min: Duration,
     pub(crate) lag_max: Option<Duration>,
@@ -41,7 +43,7 @@ pub struct Dirtiness {
     pub clean_bytes: u64,
     /// Bytes that the next round would take in.
     pub dirty_bytes: u64,
-    /// A dirty record is older than `max.compaction.lag.ms` allows.
+    /// A dirty record is older than `max.compaction.lag.ms` allows, or the log has fallen idle since it was written.
     pub is_overdue: bool,
 }
 
@@ -70,6 +72,21 @@ pub(crate) struct CleaningRange {
     /// How many segments from the front lie below `end`.
     pub(crate) segment_count: usize,
     pub(crate) dirtiness: Dirtiness,
+    /// Where the segments end that have no dirty record, and how many they are.
+    pub(crate) clean_end: Offset,
+    clean_count: usize,
+}
+
+impl CleaningRange {
+    /// The range without its dirty part.
+    pub(crate) fn clean_part(self) -> Self {
+        Self {
+            first_dirty: self.clean_end,
+            end: self.clean_end,
+            segment_count: self.clean_count,
+            ..self
+        }
+    }
 }
 
 /// Where the dirty part of a log begins.
@@ -94,6 +111,8 @@ pub(crate) fn choose(
             dirty_bytes: 0,
             is_overdue: false,
         },
+        clean_end: base,
+        clean_count: 0,
     };
     for segment in segments {
         let is_dirty = segment.end > first_dirty;
@@ -105,9 +124,11 @@ pub(crate) fn choose(
         let found = &mut range.dirtiness;
         if is_dirty {
             found.dirty_bytes += segment.size;
-            found.is_overdue |= is_overdue(&segment, log);
+            found.is_overdue |= segment.end <= log.idle_end || is_overdue(&segment, log);
         } else {
             found.clean_bytes += segment.size;
+            range.clean_end = segment.end;
+            range.clean_count += 1;
         }
     }
     range
@@ -156,6 +177,7 @@ mod tests {
             log_end: offset(55),
             checkpoint: Some(offset(20)),
             stable_end: offset(50),
+            idle_end: offset(0),
             now: at(10_000),
             lag_min: Duration::ZERO,
             lag_max: None,

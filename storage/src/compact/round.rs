@@ -11,6 +11,7 @@ use super::compacted_log::CompactedLog;
 use super::copy::{Group, Place, copy};
 use super::counters::CleanerCounters;
 use super::course::{Course, Waiting};
+use super::deletes::Deletes;
 use super::desk::{Start, Turn};
 use super::error::CleanError;
 use super::group::{Member, groups};
@@ -94,9 +95,33 @@ impl Round<'_> {
             io_bytes: self.tools.io_bytes,
             records_bytes_max: compaction.records_bytes_max,
         };
-        let range = self.log.range(&view, compaction)?;
-        let known = (shared.stable_end(), &mut producers);
-        let found = survey(&view, &range, known, &mut course)?;
+        let whole = self.log.range(&view, compaction)?;
+        let stable_end = shared.stable_end();
+        // Taking in the dirty part would set new horizons, and each of them would cause another round.
+        let is_for_deletes = !whole.dirtiness.is_due(compaction.dirty_ppm_min)
+            && self.log.has_due_deletes(&whole.dirtiness);
+        let range = if is_for_deletes {
+            whole.clean_part()
+        } else {
+            whole
+        };
+        let found = survey(&view, &range, (stable_end, &mut producers), &mut course)?;
+        let has_decided_work = if is_for_deletes {
+            found.end == range.end && range.end <= stable_end
+        } else {
+            found.end > range.first_dirty
+        };
+        if !has_decided_work {
+            return Err(CleanError::Aborted);
+        }
+        if is_for_deletes && !found.may_have_deletes {
+            return self.finish(
+                whole.first_dirty,
+                generation,
+                Deletes::Finished,
+                CleanReport::default(),
+            );
+        }
         let map = self.map(&view, &range, &found, &mut course)?;
         let rules = Rules {
             map: &map.0,
@@ -112,8 +137,13 @@ impl Round<'_> {
         let work = Work::new(&view, &range, rules.end);
         // From here on a segment that was replaced goes when its readers have let it go: the disk may need the room.
         drop(view);
-        let report = self.copy_all(work, &config, (&rules, &found), &mut course)?;
-        self.finish(rules.end, generation, report)
+        let (report, deletes) = self.copy_all(work, &config, (&rules, &found), &mut course)?;
+        self.finish(
+            rules.end.max(whole.first_dirty),
+            generation,
+            deletes,
+            report,
+        )
     }
 
     /// Has the writer show the log as it is now.
@@ -148,7 +178,7 @@ impl Round<'_> {
         config: &LogConfig,
         (rules, found): (&Rules<'_>, &Survey),
         course: &mut Course<'_>,
-    ) -> Result<CleanReport, CleanError> {
+    ) -> Result<(CleanReport, Deletes), CleanError> {
         let Work {
             members,
             originals,
@@ -159,6 +189,7 @@ impl Round<'_> {
             transactions: TxnCourse::new(&found.aborted, Offset::ZERO),
             epoch: None,
             records_dropped: 0,
+            first_expiring: None,
         };
         let mut report = CleanReport {
             segments_before: members.len(),
@@ -190,7 +221,8 @@ impl Round<'_> {
             drop(own);
         }
         report.records_dropped = place.records_dropped;
-        Ok(report)
+        let deletes = Deletes::after_round(place.first_expiring, rules.now, rules.delete_retention);
+        Ok((report, deletes))
     }
 
     /// Has the writer put a copy in place, and waits until its files are.
@@ -231,6 +263,7 @@ impl Round<'_> {
         &self,
         end: Offset,
         generation: u64,
+        deletes: Deletes,
         report: CleanReport,
     ) -> Result<CleanReport, CleanError> {
         let shared = &*self.log.0;
@@ -238,6 +271,7 @@ impl Round<'_> {
         if !shared.directory.cleaned.set(shared.key, end, is_same) {
             return Err(CleanError::Aborted);
         }
+        shared.desk.set_deletes(deletes);
         shared.directory.cleaned.write(&shared.directory)?;
         Ok(CleanReport {
             first_dirty: end,

@@ -88,6 +88,8 @@ pub(crate) enum Kept {
 pub(crate) struct Judgement {
     pub(crate) kept: Kept,
     pub(crate) records_dropped: u64,
+    /// From when a later round can remove a tombstone or a marker because of this batch.
+    pub(crate) expires: Option<WallMillis>,
 }
 
 /// What a control batch holds; `None` if it is empty, or no end of a transaction.
@@ -116,13 +118,14 @@ impl Rules<'_> {
                 return self.judge_control(batch, is_unneeded, is_needed);
             }
         } else if course.pass_data(header) {
-            return without_records(header, is_needed);
+            return self.without_records(header, is_needed);
         } else if is_mapped {
             return self.judge_data(batch, is_needed);
         }
         Ok(Judgement {
             kept: Kept::Whole,
             records_dropped: 0,
+            expires: None,
         })
     }
 
@@ -135,7 +138,7 @@ impl Rules<'_> {
         let header = batch.header();
         let horizon = header.delete_horizon();
         if header.record_count() == 0 || (is_unneeded && !is_needed && self.is_past(header)) {
-            return without_records(header, is_needed);
+            return self.without_records(header, is_needed);
         }
         let mut kept = Kept::Whole;
         if is_unneeded && horizon.is_none() {
@@ -146,6 +149,7 @@ impl Rules<'_> {
         Ok(Judgement {
             kept,
             records_dropped: 0,
+            expires: (is_unneeded && !is_needed).then(|| self.horizon_of(header)),
         })
     }
 
@@ -171,7 +175,7 @@ impl Rules<'_> {
         }
         let new_horizon = (has_tombstone && horizon.is_none()).then(|| self.next_horizon());
         if kept.is_empty() {
-            return without_records(header, is_needed);
+            return self.without_records(header, is_needed);
         }
         let kept = if records_dropped == 0 && new_horizon.is_none() {
             Kept::Whole
@@ -181,6 +185,7 @@ impl Rules<'_> {
         Ok(Judgement {
             kept,
             records_dropped,
+            expires: has_tombstone.then(|| self.horizon_of(header)),
         })
     }
 
@@ -218,16 +223,31 @@ impl Rules<'_> {
                 || (is_control && header.producer_epoch() == last.marker)
         })
     }
-}
 
-fn without_records(header: &BatchHeader, is_needed: bool) -> Result<Judgement, RuleError> {
-    let kept = match (is_needed, header.record_count()) {
-        (false, _) => Kept::Nothing,
-        (true, 0) => Kept::Whole,
-        (true, _) => Kept::Changed(emptied(header)?),
-    };
-    Ok(Judgement {
-        kept,
-        records_dropped: u64::try_from(header.record_count()).unwrap_or_default(),
-    })
+    fn horizon_of(&self, header: &BatchHeader) -> WallMillis {
+        header
+            .delete_horizon()
+            .unwrap_or_else(|| self.next_horizon())
+    }
+
+    fn without_records(
+        &self,
+        header: &BatchHeader,
+        is_needed: bool,
+    ) -> Result<Judgement, RuleError> {
+        let kept = match (is_needed, header.record_count()) {
+            (false, _) => Kept::Nothing,
+            (true, 0) => Kept::Whole,
+            (true, _) => Kept::Changed(emptied(header)?),
+        };
+        // Only a later round can find that the transaction has no batch left.
+        let attributes = header.attributes();
+        let may_free_marker =
+            !is_needed && attributes.is_transactional() && !attributes.is_control();
+        Ok(Judgement {
+            kept,
+            records_dropped: u64::try_from(header.record_count()).unwrap_or_default(),
+            expires: may_free_marker.then(|| self.next_horizon()),
+        })
+    }
 }

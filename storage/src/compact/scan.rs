@@ -24,6 +24,8 @@ pub(super) struct Survey {
     pub(super) end: Offset,
     /// The last offset of the last batch in the range whose delete horizon has passed.
     pub(super) last_expired: Option<Offset>,
+    /// Whether the range has a marker or a batch with a delete horizon.
+    pub(super) may_have_deletes: bool,
 }
 
 /// Walks the batches from the log's front to the end of the range, and on from there until every transaction that began
@@ -37,6 +39,7 @@ pub(super) fn survey(
 ) -> Result<Survey, CleanError> {
     let mut transactions = TxnScan::default();
     let mut dirty_records: u64 = 0;
+    let mut may_have_deletes = false;
     let (now, mut last_expired) = (course.log.directory.clock.expiry(), None);
     for at in 0..view.segments.len() {
         let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
@@ -65,6 +68,8 @@ pub(super) fn survey(
             if !is_beyond && header.delete_horizon().is_some_and(|it| it <= now) {
                 last_expired = Some(header.last_offset());
             }
+            may_have_deletes |=
+                header.delete_horizon().is_some() || header.attributes().is_control();
             if header.attributes().is_control() {
                 let marker = marker_of(&batch);
                 transactions.observe(
@@ -89,14 +94,12 @@ pub(super) fn survey(
     }
     let end = transactions.first_open();
     let end = end.map_or(range.end, |open| open.min(range.end));
-    if end <= range.first_dirty {
-        return Err(CleanError::Aborted);
-    }
     Ok(Survey {
         aborted: transactions.into_aborted(),
         dirty_records,
         end,
         last_expired,
+        may_have_deletes,
     })
 }
 

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use super::{Growing, PartitionLog, SegmentConfig};
+use crate::compact::deletes::Deletes;
 use crate::compact::desk::{Start, Turn};
 use crate::compact::rules::{LastOfProducer, LastOfProducers};
 use crate::compact::swap::{Cleaned, Swap};
@@ -145,7 +146,11 @@ impl PartitionLog {
     /// from being cleaned may be gone.
     pub(super) fn forget_cleaned_above(&self, end: Offset) {
         self.shared.desk.set_uncleanable(false);
+        self.shared.desk.set_idle_end(Offset::ZERO);
         let directory = &self.shared.directory;
+        if directory.cleaned.get(self.shared.key) > Some(end) {
+            self.shared.desk.set_deletes(Deletes::Unknown);
+        }
         directory.cleaned.lower(self.shared.key, end);
     }
 

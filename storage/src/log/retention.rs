@@ -127,6 +127,7 @@ impl PartitionLog {
             return Removed::default();
         }
         self.roll_if_overdue(now);
+        self.finish_if_idle(now);
         let view = self.shared.view.load_full();
         let expiry = now.min(self.shared.directory.clock.confirmed());
         let due = removable(limits, &view, expiry, high_watermark);
@@ -168,7 +169,8 @@ impl PartitionLog {
         }
         let (limits, view) = (&self.config.retention, self.view());
         let expiry = expires_at(limits, &view, 0).ok()?;
-        let first = expiry.into_iter().chain(self.roll_due()).min();
+        let idle = self.idle_due().ok()?;
+        let first = expiry.into_iter().chain(self.roll_due()).chain(idle).min();
         let is_done = removable(limits, &view, now, view.log_end).is_empty();
         is_done.then(|| first.unwrap_or(WallMillis::MAX))
     }

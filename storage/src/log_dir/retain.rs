@@ -13,11 +13,13 @@ use ottla_platform::sync::Mutex;
 
 use super::{Catalog, Config, LogDir, LogStatus, names, open};
 use crate::directory::{Directory, Fault};
+use crate::fs::OpenMode;
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::log::files::{self, RemovedSegment};
 use crate::log::{expires_at, removable, tell};
 use crate::recovery::{self, OpenError, Site};
+use crate::segment::FileKind;
 use crate::time::WallMillis;
 use crate::view::LogView;
 
@@ -84,6 +86,18 @@ impl LogDir {
         }
         let Looked { config: used, due } = self.catalog.looked(key)?;
         (used == *config && self.directory.clock.expiry() < due).then_some(due)
+    }
+
+    /// When a closed compacted log with one segment becomes idle, and has to be opened for the cleaner. `None` if its file does not say.
+    pub fn idle_at(&self, key: LogKey, config: &Config) -> Option<WallMillis> {
+        let state = self.directory.journal.state(key)?;
+        let home = self
+            .directory
+            .path
+            .join(names::log_dir_name(&state.topic, key.partition));
+        let path = home.join(FileKind::Log.name(state.active_base));
+        let file = self.directory.fs.open(&path, OpenMode::Read).ok()?;
+        Some(config.idle_at(file.stat().ok()?.modified))
     }
 }
 

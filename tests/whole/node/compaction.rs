@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fs;
 
 use ottla::clock::wall;
 use ottla::wire::error_code::ErrorCode;
@@ -13,7 +14,7 @@ use rustix::process::Signal;
 use crate::lab::client::Client;
 use crate::lab::records::{create_topic, produce};
 use crate::lab::run::signal;
-use crate::lab::{Lab, PATIENCE};
+use crate::lab::{IDS, Lab, PATIENCE, until};
 
 const KEYS: usize = 7;
 
@@ -129,5 +130,44 @@ fn the_latest_value_of_each_key_is_served_throughout() {
             lab.stop_and_restart(1);
         }
         assert_eq!(latest(&read_all(&mut lab.connect(1), "t")), wanted);
+    }
+}
+
+/// Whether a segment of `t-0` on this node has these bytes. `None` if a file was replaced meanwhile.
+fn stores(lab: &Lab, id: i32, text: &str) -> Option<bool> {
+    let mut is_found = false;
+    for entry in fs::read_dir(lab.data(id).join("t-0")).ok()? {
+        let path = entry.ok()?.path();
+        if path.extension().is_some_and(|it| it == "log") {
+            is_found |= String::from_utf8_lossy(&fs::read(path).ok()?).contains(text);
+        }
+    }
+    Some(is_found)
+}
+
+/// R10. A tombstone stayed until more was written, and in the active segment it was never seen.
+#[test]
+fn an_idle_topic_loses_its_tombstone_on_all_replicas_after_a_restart() {
+    let mut lab = Lab::three();
+    lab.listen("PLAINTEXT", &["log.cleaner.backoff.ms=50"]);
+    lab.run("cluster health --wait --brokers 3", "");
+    let settings = "-c cleanup.policy=compact -c segment.ms=500 -c delete.retention.ms=500";
+    lab.run(
+        &format!("topic create t --replication-factor 3 {settings}"),
+        "",
+    );
+    lab.run(
+        "produce t -K : --null-on-empty",
+        "deleted:value\nkept:value\ndeleted:\n",
+    );
+    let settings = [
+        "log.cleaner.backoff.ms=50",
+        "log.retention.check.interval.ms=200",
+    ];
+    lab.listen("PLAINTEXT", &settings);
+    for id in IDS {
+        until("only the live key is stored", || {
+            stores(&lab, id, "deleted") == Some(false) && stores(&lab, id, "kept") == Some(true)
+        });
     }
 }

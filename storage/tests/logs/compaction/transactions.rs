@@ -12,7 +12,7 @@ use crate::support::*;
 
 use super::support::*;
 
-fn txn_batch(id: i64, sequence: i32, records: &[Keyed<'_>]) -> Vec<u8> {
+pub(super) fn txn_batch(id: i64, sequence: i32, records: &[Keyed<'_>]) -> Vec<u8> {
     let stamp = ProducerStamp {
         id: ProducerId::from_wire(id).unwrap(),
         epoch: ProducerEpoch::ZERO,
@@ -25,7 +25,7 @@ fn txn_batch(id: i64, sequence: i32, records: &[Keyed<'_>]) -> Vec<u8> {
     )
 }
 
-fn end_txn(log: &mut PartitionLog, id: i64, is_commit: bool) {
+pub(super) fn end_txn(log: &mut PartitionLog, id: i64, is_commit: bool) {
     let stamp = ProducerStamp {
         id: ProducerId::from_wire(id).unwrap(),
         epoch: ProducerEpoch::ZERO,
@@ -45,7 +45,7 @@ fn end_txn(log: &mut PartitionLog, id: i64, is_commit: bool) {
     log.append_as_follower(&bytes, arrival().now).unwrap();
 }
 
-fn markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
+pub(super) fn markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
     let control = batches(log)
         .into_iter()
         .filter(|(h, _)| h.attributes().is_control());

@@ -1,0 +1,54 @@
+//! A compacted log that nobody writes to any more is compacted to its end, so that it loses its last tombstones too.
+//!
+//! - A log is idle when its files have not been written for `segment.ms` and for `delete.retention.ms`. The next record would then
+//!   end the active segment anyway. Timestamps do not count, because clients choose them.
+//! - An idle log gets one roll and one round, whatever its dirty ratio is.
+
+use std::io;
+
+use super::{LogConfig, PartitionLog};
+use crate::time::WallMillis;
+
+impl LogConfig {
+    /// When a compacted log that was last written at `written` becomes idle.
+    pub(crate) fn idle_at(&self, written: WallMillis) -> WallMillis {
+        written.saturating_add(self.segment.age.max(self.compaction.delete_retention))
+    }
+}
+
+impl PartitionLog {
+    /// Hands all records of an idle log to the cleaner.
+    pub(super) fn finish_if_idle(&mut self, now: WallMillis) {
+        let confirmed = now.min(self.shared.directory.clock.confirmed());
+        let is_idle = matches!(self.idle_due(), Ok(Some(due)) if due <= confirmed);
+        if !is_idle || self.is_backlogged() {
+            return;
+        }
+        if self.active.size > 0 {
+            self.roll(now);
+        }
+        self.shared.desk.set_idle_end(self.bounds.log_end);
+    }
+
+    /// When the log becomes idle. `None` if that would change nothing.
+    pub(super) fn idle_due(&self) -> io::Result<Option<WallMillis>> {
+        if !self.config.compaction.is_enabled {
+            return Ok(None);
+        }
+        let cleaned = self.shared.directory.cleaned.get(self.shared.key);
+        let handed_over = self.shared.desk.idle_end().max(self.bounds.log_start);
+        if cleaned.max(Some(handed_over)) >= Some(self.bounds.log_end) {
+            return Ok(None);
+        }
+        let has_active_records = self.active.size > 0;
+        let mut newest_first = self.segments.iter().rev();
+        let Some(last) = newest_first.nth(usize::from(!has_active_records)) else {
+            return Ok(None);
+        };
+        let modified = last.modified()?;
+        // The clock of a network file system may be behind the node's.
+        let created = self.active.created.filter(|_| has_active_records);
+        let written = created.map_or(modified, |created| created.max(modified));
+        Ok(Some(self.config.idle_at(written)))
+    }
+}

@@ -1,0 +1,151 @@
+//! A log that nobody writes to loses its tombstones and markers, and then needs no more rounds.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_storage::log::{CompactionConfig, LogConfig, PartitionLog};
+use ottla_storage::{Clock, Offset};
+
+use super::support::*;
+use super::transactions::{end_txn, markers, txn_batch};
+use crate::support::*;
+
+/// Does what the cleaner would do now, and returns the number of rounds.
+fn run_cleaner(log: &mut PartitionLog, bench: &Bench) -> usize {
+    let compacted = compacted(bench, log.key());
+    for rounds in 0..5 {
+        if !compacted.is_due(&compacted.dirtiness().unwrap()) {
+            return rounds;
+        }
+        clean(log, bench);
+    }
+    panic!("the cleaner does not come to rest");
+}
+
+fn with_tombstone(log: &mut PartitionLog, bench: &Bench) {
+    put(log, &[("gone", Some("value")), ("kept", Some("value"))]);
+    put(log, &[("gone", None), ("other", Some("x"))]);
+    fill(log);
+    settle(log, bench);
+    assert_eq!(run_cleaner(log, bench), 1);
+}
+
+/// Only a dirty part made a round due, so the tombstone stayed until more was written.
+#[test]
+fn an_expired_tombstone_gets_one_round_also_after_the_log_was_closed() {
+    for is_reopened in [false, true] {
+        let (_disk, bench, mut log) = open(&config());
+        with_tombstone(&mut log, &bench);
+        if is_reopened {
+            bench.close(log);
+            log = bench.create(key(0), &config()).unwrap();
+            assert_eq!(run_cleaner(&mut log, &bench), 0, "nothing is stable yet");
+            log.note_high_watermark(log.log_end());
+        }
+        assert_eq!(run_cleaner(&mut log, &bench), usize::from(is_reopened));
+        assert_eq!(offsets_of(&records(&log), "gone"), [2]);
+        bench.clock.advance(DELETE_RETENTION);
+        assert_eq!(run_cleaner(&mut log, &bench), 1);
+        assert!(offsets_of(&records(&log), "gone").is_empty());
+        assert_eq!(offsets_of(&records(&log), "other"), [3]);
+        bench.clock.advance(DELETE_RETENTION);
+        assert_eq!(run_cleaner(&mut log, &bench), 0);
+    }
+}
+
+/// After each change of leader that cut off a record, the cleaner read the whole log again.
+#[test]
+fn a_truncation_above_the_clean_part_causes_no_round() {
+    let (_disk, bench, mut log) = open(&config());
+    with_tombstone(&mut log, &bench);
+    let end = log.view().active_base();
+    assert!(end < log.log_end());
+    log.truncate_to(end, arrival().now).unwrap();
+    bench.dir.run_pending();
+    assert!(log.is_ready());
+    settle(&mut log, &bench);
+    assert_eq!(run_cleaner(&mut log, &bench), 0);
+}
+
+/// R10.
+#[test]
+fn a_tombstone_that_another_replica_needs_causes_no_round() {
+    let (_disk, bench, mut log) = open(&config());
+    log.hold_deletes();
+    with_tombstone(&mut log, &bench);
+    bench.clock.advance(DELETE_RETENTION);
+    assert_eq!(run_cleaner(&mut log, &bench), 0);
+    compacted(&bench, key(0)).allow_deletes_below(Offset::MAX);
+    assert_eq!(run_cleaner(&mut log, &bench), 1);
+    assert!(offsets_of(&records(&log), "gone").is_empty());
+}
+
+#[test]
+fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
+    let config = Arc::new(LogConfig {
+        compaction: CompactionConfig {
+            dirty_ppm_min: 1_000_000,
+            ..config().compaction.clone()
+        },
+        ..LogConfig::clone(&config())
+    });
+    let (_disk, bench, mut log) = open(&config);
+    put(&mut log, &[("gone", Some("value"))]);
+    for id in [1, 2] {
+        append(
+            &mut log,
+            epoch(1),
+            txn_batch(id, 0, &[("aborted", Some("x"))]),
+        )
+        .unwrap();
+        end_txn(&mut log, id, false);
+    }
+    put(&mut log, &[("gone", None)]);
+    put(&mut log, &[("kept", Some("value"))]);
+    settle(&mut log, &bench);
+    let mut rounds_after = |wait: Duration| {
+        bench.clock.advance(wait);
+        log.expire_producers(bench.clock.wall());
+        log.remove_passed(bench.clock.wall());
+        bench.dir.run_pending();
+        run_cleaner(&mut log, &bench)
+    };
+    let day = Duration::from_hours(24);
+    let week = config.segment.age;
+    // The rounds take the values, the tombstone, and the marker.
+    assert_eq!(
+        [day, week, day, day, week].map(&mut rounds_after),
+        [0, 1, 1, 1, 0]
+    );
+    let keys: Vec<_> = records(&log).into_iter().filter_map(|it| it.key).collect();
+    assert_eq!(keys, ["kept"]);
+    assert_eq!(markers(&log), []);
+}
+
+/// This is the load of the two internal topics, whose keys come and go.
+#[test]
+fn a_steady_churn_of_keys_and_transactions_does_not_grow_the_log() {
+    let (_disk, bench, mut log) = open(&config());
+    let mut sizes = Vec::new();
+    for id in 0..200 {
+        let name = format!("group {id}");
+        append(
+            &mut log,
+            epoch(1),
+            txn_batch(id, 0, &[(&name, Some("offset"))]),
+        )
+        .unwrap();
+        end_txn(&mut log, id, id % 2 == 0);
+        put(&mut log, &[(&name, None)]);
+        log.expire_producers(bench.clock.wall().saturating_add(Duration::from_hours(48)));
+        settle(&mut log, &bench);
+        run_cleaner(&mut log, &bench);
+        sizes.push(log.view().size_bytes());
+    }
+    let (early, late) = sizes.split_at(100);
+    let early_max = early.iter().max().unwrap();
+    assert!(
+        late.iter().all(|size| *size < early_max * 3 / 2),
+        "{sizes:?}"
+    );
+}
