@@ -3,6 +3,7 @@
 //! A survey runs before each reading of the list, so that a cure shows at once. It also runs at intervals, so that the age of a
 //! problem is known although nobody has asked.
 
+mod cleanup;
 mod cluster;
 mod node;
 pub(crate) mod settings;
@@ -59,6 +60,7 @@ impl Broker {
             survey.of_metadata.replace(derived, Vec::new());
         }
         found.extend(node::of_replicas(self));
+        found.extend(cleanup::of_logs(self, &image));
         found.extend(node::of_process(self));
         found.extend(self.replicas.counters().holdings.problems());
         found.extend(cluster::of_quorum(self, &image));

@@ -17,6 +17,7 @@ use rustix::io::Errno;
 use crate::checksums::Checksums;
 use crate::compact::checkpoint::CleanedOffsets;
 use crate::fs::{Fs, OpenMode, write_all_at};
+use crate::holdup::{Holdups, Kind};
 use crate::ids::DirectoryId;
 use crate::journal::{Journal, LogKey};
 use crate::log::LogShared;
@@ -127,6 +128,7 @@ pub(crate) struct Directory {
     pub(crate) watch: Arc<Watch>,
     pub(crate) ballast_bytes: u64,
     pub(crate) cleaned: CleanedOffsets,
+    pub(crate) holdups: Holdups,
     pub(crate) doubts: Arc<doubts::Doubts>,
     /// The logs that were set aside, with the names of their subdirectories.
     pub(crate) strays: Mutex<std::collections::BTreeSet<(LogKey, String)>>,
@@ -174,6 +176,7 @@ impl Directory {
             watch: parts.watch,
             ballast_bytes: parts.ballast_bytes,
             cleaned: CleanedOffsets::default(),
+            holdups: Holdups::default(),
             open_files: Arc::new(OpenFiles::new(parts.open_files)),
             crowded_from: parts.crowded_from,
             compacted: Mutex::default(),
@@ -265,6 +268,7 @@ impl Directory {
     /// A log is closed, or not compacted.
     pub(crate) fn remove_compacted(&self, key: LogKey) {
         self.compacted.lock().remove(&key);
+        self.holdups.forget(key, &Kind::OF_CLEANER);
     }
 
     /// The open logs that are compacted.

@@ -14,6 +14,7 @@ mod cursor;
 mod directory;
 pub mod epoch_cache;
 pub mod fs;
+pub mod holdup;
 pub mod ids;
 pub mod import;
 pub mod index;

@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering;
 use crate::batch::BatchView;
 use crate::directory::DirectoryFailure;
 use crate::epoch_cache::EpochCache;
+use crate::holdup::{Holdup, Kind};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::index::{IndexLimits, SegmentIndex};
 use crate::journal::LogKey;
@@ -58,7 +59,7 @@ pub use config::{
 };
 pub use follower::{FollowerAppend, FollowerAppendError};
 pub use retention::Removed;
-pub(crate) use retention::{expires_at, removable, tell};
+pub(crate) use retention::{expires_at, postdated, removable, tell};
 pub(crate) use shared::{LogShared, Opened};
 pub(crate) use transactions::{Doubt, Transactions, VisibleTransactions};
 pub use truncate::TruncateError;
@@ -75,6 +76,8 @@ pub struct PartitionLog {
     epochs: Arc<EpochCache>,
     producers: ProducerStates,
     transactions: Transactions,
+    /// The first offset of the transaction that is noted as a holdup.
+    noted_transaction: Option<Offset>,
     phase: Phase,
     unflushed: Unflushed,
 }
@@ -200,6 +203,7 @@ impl PartitionLog {
             epochs: Arc::clone(&view.epochs),
             producers: found.producers,
             transactions: found.transactions,
+            noted_transaction: None,
             phase: Phase::Ready,
             unflushed: Unflushed::default(),
         }
@@ -270,6 +274,21 @@ impl PartitionLog {
         let open = self.transactions.first_unstable();
         let stable_end = open.map_or(bounded, |open| open.min(bounded));
         self.shared.note_high_watermark(bounded, stable_end);
+        self.note_oldest_transaction();
+    }
+
+    fn note_oldest_transaction(&mut self) {
+        let first_offset = self.producers.first_open_transaction();
+        if std::mem::replace(&mut self.noted_transaction, first_offset) == first_offset {
+            return;
+        }
+        let oldest = self.producers.open_transactions().next().zip(first_offset);
+        let holdup = oldest.map(|((producer, _), first_offset)| Holdup::Transaction {
+            producer,
+            first_offset,
+            since: self.shared.directory.now(),
+        });
+        self.shared.set_holdup(Kind::Transaction, holdup);
     }
 
     /// Asks for a flush of everything committed so far; a [`LogEvent::Flushed`](crate::LogEvent) answers.

@@ -25,6 +25,7 @@ use crate::directory::queue::{Posted, QueueFull};
 use crate::directory::{Directory, DirectoryFailure};
 use crate::directory::{Fault, doubts::Doubts};
 use crate::fs::{File, Fs, OpenMode, Space};
+use crate::holdup::Holdup;
 use crate::ids::{DirectoryId, Offset};
 use crate::journal::{LogKey, LogState};
 use crate::log::{LogConfig, PartitionLog};
@@ -435,6 +436,11 @@ impl LogDir {
                 .max(to_heal)
                 .saturating_sub(space.available)
         })
+    }
+
+    /// What retention and compaction wait for in this directory.
+    pub fn holdups(&self) -> Vec<(LogKey, Holdup)> {
+        self.directory.holdups.all()
     }
 
     /// The open logs that are compacted, for the cleaner.

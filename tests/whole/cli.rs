@@ -29,7 +29,7 @@ mod schema;
 mod scripted;
 mod secured;
 mod trouble;
-mod txn;
+pub(crate) mod txn;
 mod unseen;
 mod upgrade;
 mod user;

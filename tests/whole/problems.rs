@@ -1,5 +1,6 @@
 //! The list of problems. The modules raise and cure the codes that no other test meets on its way.
 
+mod cleanup;
 mod cluster;
 mod coordinators;
 #[cfg(target_os = "linux")]

@@ -252,6 +252,8 @@ metrics! {
             = "Bytes that the process read from disk, excluding reads served by the page cache.";
         DiskWritten: counter [] ottla_disk_written_bytes_total kafka_server_kafkaserver_linux_disk_write_bytes
             = "Bytes that the process caused to be written to disks.";
+        OldestTransaction: gauge [] ottla_oldest_open_transaction_seconds
+            = "The longest time for which an open transaction has held the last stable offset of a partition that this node leads.";
         CleanerRounds: counter [] ottla_cleaner_rounds_total
             = "Finished compactions.";
         CleanerFailed: counter [] ottla_cleaner_failed_rounds_total

@@ -20,6 +20,7 @@ pub(super) fn of_directories(page: &mut Page, broker: &Broker) {
         Metric::OfflineDirs,
         dirs.iter().filter(|dir| dir.failure().is_some()).count(),
     );
+    page.set(Metric::OldestTransaction, broker.oldest_transaction_age());
     for dir in dirs {
         let labels: Labels<'_> = &[&dir.path().display()];
         page.add(Metric::DirOffline, labels, dir.failure().is_some());

@@ -198,6 +198,10 @@ codes! {
         GroupLagIncomplete "group-lag-incomplete"
             "find unused groups with `ottla group list --state Empty` and delete them with `ottla group delete`, \
              or lower offsets.retention.minutes";
+        TransactionHanging "transaction-hanging"
+            "find the transaction with `ottla txn list --hanging`, and end it with `ottla txn abort`";
+        CleanupStopped "cleanup-stopped"
+            "see \"When a log keeps growing\" in docs/troubleshooting.md";
     }
 }
 

@@ -8,6 +8,7 @@ use super::error::CleanError;
 use super::range::{self, CleaningRange, Dirtiness, LogFacts, SegmentFacts, choose};
 use super::round::{CleanReport, CleanTools, Round};
 use crate::directory::Fault;
+use crate::holdup::{Holdup, Kind, Postdated};
 use crate::ids::Offset;
 use crate::journal::LogKey;
 use crate::log::{CompactionConfig, LogShared};
@@ -64,7 +65,35 @@ impl CompactedLog {
         let config = self.0.config();
         let range = self.range(&view, &config.compaction);
         let range = range.map_err(|error| self.judge(error.into()))?;
+        self.note_holdups(&range, &config.compaction);
         Ok(range.dirtiness)
+    }
+
+    /// Notes what keeps a round from being due.
+    fn note_holdups(&self, range: &CleaningRange, config: &CompactionConfig) {
+        let log = &*self.0;
+        let now = log.directory.clock.expiry();
+        let next = range.next.and_then(|next| {
+            Some(Postdated {
+                timestamp: next.latest?,
+                end: next.end,
+                wait: config.lag_min,
+            })
+        });
+        let postdated = next.filter(|next| next.is_far_ahead(now));
+        log.set_holdup(
+            Kind::CompactionTimestamp,
+            postdated.map(Holdup::CompactionTimestamp),
+        );
+        let held_since = log.desk.deletes().held_since(now, log.desk.deletable_end());
+        let held = held_since.map(|horizon| Holdup::Deletes {
+            horizon,
+            delete_retention: config.delete_retention,
+        });
+        log.set_holdup(Kind::Deletes, held);
+        if !self.is_due(&range.dirtiness) {
+            log.set_holdup(Kind::Failures, None);
+        }
     }
 
     /// Whether a round is due.
@@ -152,17 +181,47 @@ impl CompactedLog {
         tools: &CleanTools,
         waiting: &mut dyn Waiting,
     ) -> Result<CleanReport, CleanError> {
+        let advanced_at = self.0.directory.now();
+        self.0
+            .set_holdup(Kind::Round, Some(Holdup::Round { advanced_at }));
         let result = Round { log: self, tools }.run(waiting);
+        self.0.set_holdup(Kind::Round, None);
         let failed_at = match &result {
             Ok(_) => MonoMillis::ZERO,
             // Never zero, which says that it did not.
             Err(_) => self.0.directory.now().max(MonoMillis::from_millis(1)),
         };
         self.0.desk.set_failed_at(failed_at);
-        result.map_err(|error| {
+        let result = result.map_err(|error| {
             tools.counters.count_failed_round();
             self.judge(error)
-        })
+        });
+        self.note_failure(result.as_ref().err());
+        result
+    }
+
+    fn note_failure(&self, error: Option<&CleanError>) {
+        // These two are reported on their own.
+        let is_reported = self.is_uncleanable() || self.0.view.load().holes().next().is_some();
+        let Some(error) = error.filter(|_| !is_reported) else {
+            return self.0.set_holdup(Kind::Failures, None);
+        };
+        let now = self.0.directory.now();
+        let reason = error.to_string();
+        self.0.update_holdup(Kind::Failures, |known| {
+            let (first_at, earlier) = match known {
+                Some(Holdup::Failures {
+                    first_at, count, ..
+                }) => (first_at, count),
+                _ => (now, 0),
+            };
+            Some(Holdup::Failures {
+                first_at,
+                last_at: now,
+                count: earlier.saturating_add(1),
+                reason,
+            })
+        });
     }
 
     /// What an error is in the light of what has become of the log, with its consequences drawn.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::counters::CleanerCounters;
 use super::error::CleanError;
 use super::throttle::Throttle;
+use crate::holdup::{Holdup, Kind};
 use crate::log::LogShared;
 
 /// How a round lets time pass: for the log's writer, or because it has done enough for now.
@@ -70,7 +71,10 @@ impl Course<'_> {
         if bytes == 0 {
             return Ok(());
         }
-        let wait = self.throttle.note(bytes, self.log.directory.now());
+        let now = self.log.directory.now();
+        self.log
+            .set_holdup(Kind::Round, Some(Holdup::Round { advanced_at: now }));
+        let wait = self.throttle.note(bytes, now);
         self.check_after(wait)
     }
 }

@@ -10,7 +10,7 @@ use crate::ids::Offset;
 use crate::time::WallMillis;
 
 /// What the choice depends on, of one sealed segment.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentFacts {
     pub(crate) end: Offset,
     pub(crate) size: u64,
@@ -75,6 +75,8 @@ pub(crate) struct CleaningRange {
     /// Where the segments end that have no dirty record, and how many they are.
     pub(crate) clean_end: Offset,
     clean_count: usize,
+    /// The segment at `end`, unless that is the active one.
+    pub(crate) next: Option<SegmentFacts>,
 }
 
 impl CleaningRange {
@@ -113,10 +115,12 @@ pub(crate) fn choose(
         },
         clean_end: base,
         clean_count: 0,
+        next: None,
     };
     for segment in segments {
         let is_dirty = segment.end > first_dirty;
         if is_dirty && !is_cleanable(&segment, log) {
+            range.next = Some(segment);
             break;
         }
         range.end = segment.end;
@@ -144,7 +148,10 @@ fn is_cleanable(segment: &SegmentFacts, log: &LogFacts) -> bool {
 
 fn is_overdue(segment: &SegmentFacts, log: &LogFacts) -> bool {
     match (log.lag_max, segment.first) {
-        (Some(lag_max), Some(first)) => first.saturating_add(lag_max) < log.now,
+        // A timestamp far in the future does not say how long the record has waited.
+        (Some(lag_max), Some(first)) => {
+            first.saturating_add(lag_max) < log.now || first > log.now.saturating_add(lag_max)
+        }
         _ => false,
     }
 }
@@ -243,5 +250,11 @@ mod tests {
         let lag_max = Some(Duration::from_millis(7500));
         let range = choose(offset(0), segments(5), &LogFacts { lag_max, ..log() });
         assert!(!range.dirtiness.is_overdue);
+        let postdated = segments(5).map(|segment| SegmentFacts {
+            first: Some(at(17_501)),
+            ..segment
+        });
+        let range = choose(offset(0), postdated, &LogFacts { lag_max, ..log() });
+        assert!(range.dirtiness.is_overdue);
     }
 }

@@ -139,6 +139,9 @@ impl PartitionLog {
         } = self.active;
         // A record may claim to be older than it is. One that came just now has not waited for so long: without this, every
         // pass would find another, and end another segment.
+        // One from the future would put the roll off for ever.
+        let latest = self.shared.directory.clock.wall().saturating_add(lag_max);
+        let first_timestamp = first_timestamp.filter(|first| *first <= latest);
         Some(first_timestamp.max(created)?.saturating_add(lag_max))
     }
 

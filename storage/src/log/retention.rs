@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::files::{self, RemovedSegment};
 use super::{LogShared, PartitionLog, RetentionConfig};
 use crate::directory::{Directory, Fault};
+use crate::holdup::{Holdup, Kind, Postdated};
 use crate::ids::Offset;
 use crate::producer_state::ProducerEntry;
 use crate::segment::scan::ScanError;
@@ -80,7 +81,18 @@ impl PartitionLog {
     /// Removes the segments that the settings no longer keep.
     pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Removed {
         let config = Arc::clone(&self.config);
-        self.remove_due(&config.retention, now, high_watermark)
+        let removed = self.remove_due(&config.retention, now, high_watermark);
+        let postdated = postdated(&config.retention, &self.view(), 0, now);
+        // Such a segment never rolls by its age. Once it is sealed, it can be deleted without the records that follow.
+        let is_active = postdated.is_some() && self.segments.len() == 1;
+        if is_active && self.is_ready() && !self.is_swapping() && !self.is_backlogged() {
+            self.roll(now);
+        }
+        self.shared.set_holdup(
+            Kind::RetentionTimestamp,
+            postdated.map(Holdup::RetentionTimestamp),
+        );
+        removed
     }
 
     /// Whether retention would remove all records below `offset` if a segment began there.
@@ -109,6 +121,7 @@ impl PartitionLog {
     /// Removes only the segments that lie below the log start, whatever the settings say about age and size.
     pub fn remove_passed(&mut self, now: WallMillis) -> Removed {
         self.roll_if_passed(now);
+        self.shared.set_holdup(Kind::RetentionTimestamp, None);
         let limits = RetentionConfig {
             is_enabled: false,
             ..self.config.retention
@@ -288,6 +301,22 @@ pub(crate) fn expires_at(
     };
     let just_kept = newest.saturating_add(age_max);
     Ok(Some(just_kept.saturating_add(Duration::from_millis(1))))
+}
+
+/// The segment at `at`, if a timestamp far in the future keeps it from expiring.
+pub(crate) fn postdated(
+    limits: &RetentionConfig,
+    view: &LogView,
+    at: usize,
+    now: WallMillis,
+) -> Option<Postdated> {
+    let segment = Postdated {
+        wait: limits.age.filter(|_| limits.is_enabled)?,
+        // `is_expired` logs the error.
+        timestamp: view.max_timestamp_of(at).ok()??.timestamp,
+        end: view.end_of(at),
+    };
+    segment.is_far_ahead(now).then_some(segment)
 }
 
 fn take_away(

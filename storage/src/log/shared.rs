@@ -174,6 +174,7 @@ impl LogShared {
         self.is_closed.store(true, Ordering::Release);
         // Where no cleaner runs, nobody else would take it off the list.
         self.directory.remove_compacted(self.key);
+        self.directory.holdups.forget_log(self.key);
         // A queued job may keep this value for a while, and these would keep their descriptors.
         self.tails.lock().clear();
         self.leaving.lock().clear();

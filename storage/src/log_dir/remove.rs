@@ -181,6 +181,7 @@ impl Removal {
         // While the name is taken: a log that is made under it would take the line for its own.
         directory.cleaned.forget(self.key);
         directory.cleaned.write(directory)?;
+        directory.holdups.forget_log(self.key);
         let to = names::renamed(&state.topic, self.key, names::DELETE);
         let to = directory.path.join(to);
         if !self.is_renamed {

@@ -14,10 +14,11 @@ use ottla_platform::sync::Mutex;
 use super::{Catalog, Config, LogDir, LogStatus, names, open};
 use crate::directory::{Directory, Fault};
 use crate::fs::OpenMode;
+use crate::holdup::{Holdup, Kind};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::log::files::{self, RemovedSegment};
-use crate::log::{expires_at, removable, tell};
+use crate::log::{expires_at, postdated, removable, tell};
 use crate::recovery::{self, OpenError, Site};
 use crate::segment::FileKind;
 use crate::time::WallMillis;
@@ -186,6 +187,11 @@ fn retain(
         files::remove_later(directory, &site.home, removed, delay);
         tell(&site.home, &view, &reasons);
     }
+    let postdated = postdated(&config.retention, &view, count, directory.clock.wall());
+    let holdup = postdated.map(Holdup::RetentionTimestamp);
+    directory
+        .holdups
+        .update(key, Kind::RetentionTimestamp, |_| holdup);
     let due = expires_at(&config.retention, &view, count)?;
     Ok(Some(due.unwrap_or(WallMillis::MAX)))
 }

@@ -233,7 +233,11 @@ fn open_active(
     scan_into(&mut growing, &**file, base, state.active_size, indexed)?;
     let first = first_timestamp(&**file, state.active_size);
     growing.first_timestamp = first.map_err(|source| ReadError::Segment { base, source })?;
-    growing.created = growing.first_timestamp.or(growing.created);
+    growing.created = Some(
+        growing
+            .first_timestamp
+            .map_or(site.now, |first| first.min(site.now)),
+    );
     Ok(growing)
 }
 

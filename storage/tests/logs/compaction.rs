@@ -21,6 +21,7 @@ use ottla_storage::{Clock, FileRange, LogReader, Offset, ProducerEpoch, Producer
 mod checkpoint;
 mod cleaner;
 mod crash;
+mod holdups;
 mod idle;
 pub mod support;
 mod transactions;

@@ -153,12 +153,8 @@ fn what_a_dead_producer_left_open_times_out_and_stays_aborted_over_crashes() {
     }
 }
 
-#[test]
-fn a_hanging_transaction_is_found_and_aborted() {
-    let lab = lab(&[
-        FEW_PARTITIONS,
-        "transaction.partition.verification.enable=false",
-    ]);
+/// Opens a transaction of producer 5000 in topic `t`, which no coordinator knows. The node must not verify transactions.
+pub(crate) fn begin_hanging_transaction(lab: &Lab) {
     let mut batch = BatchBuilder::new()
         .transactional(true)
         .producer(ProducerStamp {
@@ -186,6 +182,15 @@ fn a_hanging_transaction_is_found_and_aborted() {
         it.responses[0].partition_responses[0].error_code
     });
     assert_eq!(code, ErrorCode::None);
+}
+
+#[test]
+fn a_hanging_transaction_is_found_and_aborted() {
+    let lab = lab(&[
+        FEW_PARTITIONS,
+        "transaction.partition.verification.enable=false",
+    ]);
+    begin_hanging_transaction(&lab);
     lab.run("produce t", "plain\n");
     assert_eq!(read(&lab, "read_committed"), "");
     let hanging = &lab.json("txn list --hanging")["producers"][0];

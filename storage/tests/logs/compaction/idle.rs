@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_storage::holdup::Holdup;
 use ottla_storage::log::{CompactionConfig, LogConfig, PartitionLog};
 use ottla_storage::{Clock, Offset};
 
@@ -75,8 +76,13 @@ fn a_tombstone_that_another_replica_needs_causes_no_round() {
     with_tombstone(&mut log, &bench);
     bench.clock.advance(DELETE_RETENTION);
     assert_eq!(run_cleaner(&mut log, &bench), 0);
+    assert!(matches!(
+        bench.dir.holdups()[..],
+        [(_, Holdup::Deletes { .. })]
+    ));
     compacted(&bench, key(0)).allow_deletes_below(Offset::MAX);
     assert_eq!(run_cleaner(&mut log, &bench), 1);
+    assert_eq!(bench.dir.holdups(), []);
     assert!(offsets_of(&records(&log), "gone").is_empty());
 }
 

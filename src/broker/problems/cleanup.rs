@@ -1,0 +1,118 @@
+//! The problems of logs whose retention or compaction has stopped. Only logs that have noted a holdup are visited.
+
+mod verdict;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_metadata::mirror::Phase;
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
+use ottla_storage::holdup::Holdup;
+use ottla_storage::journal::LogKey;
+use ottla_telemetry::clock;
+use ottla_telemetry::problems::{Code, Problem};
+
+use self::verdict::{Cause, Facts, Stoppage};
+use crate::Broker;
+
+/// A node reports this many partitions for each cause.
+const PARTITIONS_MAX: usize = 10;
+
+/// Each partition gets a problem of its own, because the cure names it and because not every user may see it.
+pub(super) fn of_logs(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+    let mut found: BTreeMap<Cause, Vec<(String, Stoppage)>> = BTreeMap::new();
+    for (facts, holdup) in holdups(broker, image) {
+        if let Some(stoppage) = facts.judge(&holdup) {
+            found
+                .entry(stoppage.cause)
+                .or_default()
+                .push((facts.name(), stoppage));
+        }
+    }
+    let mut problems = Vec::from_iter(of_disabled_cleaner(broker));
+    for (cause, stopped) in found {
+        let code = if cause == Cause::Transaction {
+            Code::TransactionHanging
+        } else {
+            Code::CleanupStopped
+        };
+        let count = stopped.len();
+        for (
+            name,
+            Stoppage {
+                mut message, cure, ..
+            },
+        ) in stopped.into_iter().take(PARTITIONS_MAX)
+        {
+            if count > PARTITIONS_MAX {
+                message = format!("{message} (one of {count} such partitions)");
+            }
+            problems.push(
+                Problem::new(code, message)
+                    .with_cure(cure)
+                    .affecting("partition", [name]),
+            );
+        }
+    }
+    problems
+}
+
+fn of_disabled_cleaner(broker: &Broker) -> Option<Problem> {
+    if broker.live.borrow().cleaner.is_some() {
+        return None;
+    }
+    let mut logs = broker
+        .replicas
+        .directories()
+        .iter()
+        .flat_map(|dir| dir.compacted());
+    logs.any(|log| log.has_sealed_segments()).then(|| {
+        Problem::new(Code::CleanupStopped, "compacted topics keep growing, because this broker's cleaner is disabled")
+            .with_cure("set log.cleaner.enable=true and log.cleaner.threads to at least 1, and restart the broker")
+    })
+}
+
+impl Broker {
+    /// The longest time for which an open transaction has been the oldest one in a partition that this broker leads.
+    pub fn oldest_transaction_age(&self) -> Duration {
+        let image = self.metadata.image();
+        let ages =
+            holdups(self, &image).filter_map(|(facts, holdup)| facts.transaction_age(&holdup));
+        ages.max().unwrap_or(Duration::ZERO)
+    }
+}
+
+fn holdups<'a>(
+    broker: &'a Broker,
+    image: &'a MetadataImage,
+) -> impl Iterator<Item = (Facts<'a>, Holdup)> {
+    let online = broker
+        .replicas
+        .directories()
+        .iter()
+        .filter(|dir| dir.failure().is_none());
+    online
+        .flat_map(|dir| dir.holdups())
+        .filter_map(move |(log, holdup)| Some((facts_of(broker, image, log)?, holdup)))
+}
+
+/// `None` if the topic has been deleted.
+fn facts_of<'a>(broker: &Broker, image: &'a MetadataImage, log: LogKey) -> Option<Facts<'a>> {
+    let id = TopicId::new(log.log.uuid());
+    let partition = PartitionIndex::from_wire(log.partition.try_into().ok()?)?;
+    let topic = image.topics().by_id(id)?;
+    let state = topic.partition(partition)?;
+    let mirrored = image.mirrors().topic(id);
+    let out_of_sync = state.replicas.iter().filter(|it| !state.isr.contains(it));
+    Some(Facts {
+        topic: topic.name(),
+        partition,
+        now: clock::mono(),
+        wall: clock::wall(),
+        is_leader: state.leader == Some(broker.id),
+        is_mirrored: mirrored.is_some_and(|it| !matches!(it.phase, Phase::Promoted(_))),
+        out_of_sync: out_of_sync.copied().collect(),
+        transaction_timeout_max: broker.config.transaction.timeout_max,
+        backoff: broker.live.borrow().cleaner.as_ref().map(|it| it.backoff),
+    })
+}

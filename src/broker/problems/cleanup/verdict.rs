@@ -1,0 +1,309 @@
+//! Whether a holdup of a log's retention or compaction has lasted too long, and what cures it. Pure.
+//!
+//! Every limit follows from the setting that bounds the ordinary case, so that an ordinary day raises nothing.
+
+use std::time::Duration;
+
+use ottla_metadata::{BrokerId, PartitionIndex};
+use ottla_storage::holdup::{Holdup, Postdated};
+use ottla_storage::time::{MonoMillis, WallMillis};
+
+/// The time that a coordinator gets to abort a transaction after its timeout. It covers a failover.
+const ABORT_TIME: Duration = Duration::from_secs(20);
+/// The cleaner may make no progress for this many times `log.cleaner.backoff.ms`, and at least for [`PATIENCE_MIN`].
+const PATIENCE_BACKOFFS: u32 = 20;
+const PATIENCE_MIN: Duration = Duration::from_secs(30);
+/// A truncation or a change of settings makes a round fail too.
+const FAILURES_MIN: u32 = 3;
+
+/// What the verdict depends on, besides the holdup.
+#[derive(Clone, Debug)]
+pub(super) struct Facts<'a> {
+    pub(super) topic: &'a str,
+    pub(super) partition: PartitionIndex,
+    pub(super) now: MonoMillis,
+    pub(super) wall: WallMillis,
+    /// What all replicas have in common is reported by the leader only.
+    pub(super) is_leader: bool,
+    /// The transactions of a mirrored topic end at its source.
+    pub(super) is_mirrored: bool,
+    pub(super) out_of_sync: Vec<BrokerId>,
+    /// `transaction.max.timeout.ms`.
+    pub(super) transaction_timeout_max: Duration,
+    /// `log.cleaner.backoff.ms`, unless the cleaner is off.
+    pub(super) backoff: Option<Duration>,
+}
+
+/// Why a clean-up has stopped. A node reports one problem for each cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    Transaction,
+    RetentionTimestamp,
+    CompactionTimestamp,
+    StalledRound,
+    FailingRounds,
+    AbsentReplica,
+}
+
+/// A clean-up that has stopped.
+#[derive(Debug)]
+pub(super) struct Stoppage {
+    pub(super) cause: Cause,
+    pub(super) message: String,
+    pub(super) cure: String,
+}
+
+impl Facts<'_> {
+    pub(super) fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
+
+    /// For how long the holdup has kept `read_committed` consumers waiting, if it is a transaction that this node answers for.
+    pub(super) fn transaction_age(&self, holdup: &Holdup) -> Option<Duration> {
+        let Holdup::Transaction { since, .. } = holdup else {
+            return None;
+        };
+        (self.is_leader && !self.is_mirrored).then(|| self.now.since(*since))
+    }
+
+    pub(super) fn judge(&self, holdup: &Holdup) -> Option<Stoppage> {
+        let Self {
+            topic, partition, ..
+        } = self;
+        let name = || self.name();
+        match holdup {
+            Holdup::Transaction { producer, first_offset, .. } => {
+                let age = self.transaction_age(holdup)?;
+                (age > self.transaction_timeout_max.saturating_add(ABORT_TIME)).then(|| Stoppage {
+                    cause: Cause::Transaction,
+                    message: format!(
+                        "compaction and read_committed consumers of {} stop at offset {first_offset}, because a transaction of \
+                         producer {producer} has been open for at least {} s, which is longer than transaction.max.timeout.ms",
+                        name(),
+                        age.as_secs()
+                    ),
+                    cure: format!(
+                        "run `ottla txn abort --topic {topic} -p {partition} --start-offset {first_offset}`; \
+                         if a coordinator still tracks the transaction, the command names its transactional id instead"
+                    ),
+                })
+            }
+            Holdup::RetentionTimestamp(segment) => {
+                (self.is_leader && segment.is_far_ahead(self.wall)).then(|| Stoppage {
+                    cause: Cause::RetentionTimestamp,
+                    message: format!("retention.ms deletes nothing in {}, because {}", name(), future_record(segment)),
+                    cure: format!(
+                        "correct the producer's timestamps; when the records below offset {end} are no longer needed, \
+                         delete them with `ottla topic trim {topic} -p {partition} --to-offset {end}`",
+                        end = segment.end
+                    ),
+                })
+            }
+            Holdup::CompactionTimestamp(segment) => {
+                (self.backoff.is_some() && segment.is_far_ahead(self.wall)).then(|| Stoppage {
+                    cause: Cause::CompactionTimestamp,
+                    message: format!(
+                        "compaction of {} waits for min.compaction.lag.ms, because {}",
+                        name(),
+                        future_record(segment)
+                    ),
+                    cure: format!(
+                        "correct the producer's timestamps, run `ottla topic alter {topic} --set min.compaction.lag.ms=0`, \
+                         and restore that setting after the next round"
+                    ),
+                })
+            }
+            Holdup::Round { advanced_at } => {
+                let pause = self.now.since(*advanced_at);
+                (pause > self.patience()?).then(|| Stoppage {
+                    cause: Cause::StalledRound,
+                    message: format!(
+                        "the compaction of {} has not advanced for {} s, and other logs may be waiting for it",
+                        name(),
+                        pause.as_secs()
+                    ),
+                    cure: "raise log.cleaner.io.max.bytes.per.second if it is set; otherwise check the disk and restart the broker"
+                        .to_owned(),
+                })
+            }
+            Holdup::Failures { first_at, last_at, count, reason } => {
+                let has_lasted = last_at.since(*first_at) > self.patience()?;
+                (has_lasted && *count >= FAILURES_MIN).then(|| Stoppage {
+                    cause: Cause::FailingRounds,
+                    message: format!("the compaction of {} has failed {count} times in a row: {reason}", name()),
+                    cure: "correct that cause; the cleaner retries by itself, and needs free space for one segment and 128 MiB"
+                        .to_owned(),
+                })
+            }
+            Holdup::Deletes { horizon, delete_retention } => {
+                // A replica that is in sync cleans at its own pace, and reports it if its cleaner stops.
+                let absent = self.out_of_sync.first().filter(|_| self.is_leader)?;
+                let is_late = horizon.saturating_add(self.patience()?.max(*delete_retention)) < self.wall;
+                is_late.then(|| Stoppage {
+                    cause: Cause::AbsentReplica,
+                    message: format!(
+                        "{} keeps tombstones or markers that expired {} s ago, because its replica on broker {absent} is out of \
+                         sync and may still need them",
+                        name(),
+                        self.wall.millis_since(*horizon) / 1000
+                    ),
+                    cure: format!("start or repair broker {absent}, or remove it with `ottla broker decommission {absent}`"),
+                })
+            }
+        }
+    }
+
+    /// How long the cleaner may make no progress. One that is off has a problem of its own.
+    fn patience(&self) -> Option<Duration> {
+        Some(
+            self.backoff?
+                .saturating_mul(PATIENCE_BACKOFFS)
+                .max(PATIENCE_MIN),
+        )
+    }
+}
+
+fn future_record(segment: &Postdated) -> String {
+    let Postdated { timestamp, end, .. } = segment;
+    format!("a record below offset {end} has the timestamp {timestamp}, which is far in the future")
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_storage::{Offset, ProducerId};
+
+    use super::*;
+
+    const HOUR: u32 = 3600;
+    const DAY: u32 = 24 * HOUR;
+    const NOW: u32 = 100 * DAY;
+
+    fn mono(seconds: u32) -> MonoMillis {
+        MonoMillis::from_millis(u64::from(seconds) * 1000)
+    }
+
+    fn wall(seconds: u32) -> WallMillis {
+        WallMillis::from_millis(i64::from(seconds) * 1000)
+    }
+
+    fn leader() -> Facts<'static> {
+        Facts {
+            topic: "t",
+            partition: PartitionIndex::from_wire(0).unwrap(),
+            now: mono(NOW),
+            wall: wall(NOW),
+            is_leader: true,
+            is_mirrored: false,
+            out_of_sync: Vec::new(),
+            transaction_timeout_max: Duration::from_mins(15),
+            backoff: Some(Duration::from_secs(15)),
+        }
+    }
+
+    fn open_for(seconds: u32) -> Holdup {
+        Holdup::Transaction {
+            producer: ProducerId::from_wire(7).unwrap(),
+            first_offset: Offset::from(3),
+            since: mono(NOW - seconds),
+        }
+    }
+
+    fn ahead_by(seconds: u32) -> Postdated {
+        Postdated {
+            timestamp: wall(NOW + seconds),
+            end: Offset::from(9),
+            wait: Duration::from_hours(24),
+        }
+    }
+
+    fn silent_for(seconds: u32) -> Holdup {
+        Holdup::Round {
+            advanced_at: mono(NOW - seconds),
+        }
+    }
+
+    /// The last failure was an hour ago.
+    fn failed(count: u32, within: u32) -> Holdup {
+        Holdup::Failures {
+            first_at: mono(NOW - HOUR - within),
+            last_at: mono(NOW - HOUR),
+            count,
+            reason: "no space".to_owned(),
+        }
+    }
+
+    fn expired_for(seconds: u32) -> Holdup {
+        Holdup::Deletes {
+            horizon: wall(NOW - seconds),
+            delete_retention: Duration::from_hours(24),
+        }
+    }
+
+    #[test]
+    fn only_a_holdup_that_is_well_past_its_setting_is_a_stoppage() {
+        let leader = leader();
+        let follower = Facts {
+            is_leader: false,
+            ..leader.clone()
+        };
+        let mirror = Facts {
+            is_mirrored: true,
+            ..leader.clone()
+        };
+        let hasty = Facts {
+            backoff: Some(Duration::from_millis(10)),
+            ..leader.clone()
+        };
+        let off = Facts {
+            backoff: None,
+            ..leader.clone()
+        };
+        let out_of_sync = vec![BrokerId::from_wire(2).unwrap()];
+        let degraded = Facts {
+            out_of_sync,
+            ..leader.clone()
+        };
+        let degraded_follower = Facts {
+            is_leader: false,
+            ..degraded.clone()
+        };
+        let retention = |seconds| Holdup::RetentionTimestamp(ahead_by(seconds));
+        let compaction = |seconds| Holdup::CompactionTimestamp(ahead_by(seconds));
+        for (facts, holdup, cause) in [
+            (&leader, open_for(920), None),
+            (&leader, open_for(921), Some(Cause::Transaction)),
+            (&follower, open_for(DAY), None),
+            (&mirror, open_for(DAY), None),
+            (&leader, retention(DAY + HOUR), None),
+            (&leader, retention(2 * DAY), Some(Cause::RetentionTimestamp)),
+            (&follower, retention(2 * DAY), None),
+            (&leader, compaction(DAY + HOUR), None),
+            (
+                &follower,
+                compaction(2 * DAY),
+                Some(Cause::CompactionTimestamp),
+            ),
+            (&off, compaction(2 * DAY), None),
+            (&leader, silent_for(300), None),
+            (&follower, silent_for(301), Some(Cause::StalledRound)),
+            (&hasty, silent_for(30), None),
+            (&hasty, silent_for(31), Some(Cause::StalledRound)),
+            (&leader, failed(20, 300), None),
+            (&leader, failed(2, DAY), None),
+            (&follower, failed(3, 301), Some(Cause::FailingRounds)),
+            (&off, failed(3, 301), None),
+            (&leader, expired_for(9 * DAY), None),
+            (&degraded, expired_for(DAY), None),
+            (&degraded, expired_for(DAY + 1), Some(Cause::AbsentReplica)),
+            (&degraded_follower, expired_for(9 * DAY), None),
+        ] {
+            let stoppage = facts.judge(&holdup);
+            assert_eq!(
+                stoppage.as_ref().map(|it| it.cause),
+                cause,
+                "{holdup:?} with {facts:?}"
+            );
+            assert!(stoppage.is_none_or(|it| it.message.contains("t-0")));
+        }
+    }
+}

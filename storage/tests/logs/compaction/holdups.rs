@@ -1,0 +1,50 @@
+//! What the cleaner notes about a log that it does not get on with.
+
+use std::time::Duration;
+
+use ottla_storage::Clock;
+use ottla_storage::holdup::Holdup;
+
+use super::support::*;
+use crate::support::*;
+
+#[test]
+fn failed_rounds_are_counted_until_one_succeeds_and_a_round_shows_its_progress() {
+    let (disk, bench, mut log) = open(&config());
+    fill(&mut log);
+    settle(&mut log, &bench);
+    disk.limit_space(Some(0));
+    for _ in 0..3 {
+        clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
+    }
+    let holdups = bench.dir.holdups();
+    let [
+        (
+            _,
+            Holdup::Failures {
+                count: 3, reason, ..
+            },
+        ),
+    ] = &holdups[..]
+    else {
+        panic!("{holdups:?}");
+    };
+    assert!(reason.contains("no space"), "{reason}");
+
+    disk.limit_space(None);
+    let mut looks = 0;
+    clean_with(&mut log, &bench, &tools(), |_, bench, _| {
+        let advanced_at = bench.clock.mono();
+        assert!(
+            bench
+                .dir
+                .holdups()
+                .contains(&(key(0), Holdup::Round { advanced_at }))
+        );
+        bench.clock.advance(Duration::from_secs(1));
+        looks += 1;
+    })
+    .unwrap();
+    assert!(looks > 1);
+    assert_eq!(bench.dir.holdups(), []);
+}
