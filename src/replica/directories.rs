@@ -133,6 +133,9 @@ impl Directories {
         if !Feature::Checkups.exists_at(before) && Feature::Checkups.exists_at(level) {
             self.all().iter().for_each(|dir| dir.store_doubts());
         }
+        for dir in self.all() {
+            dir.allow_cheap_rolls(Feature::CheapRolls.exists_at(level));
+        }
     }
 
     pub(crate) fn feature_level(&self) -> u16 {

@@ -3,32 +3,53 @@
 //! - All guarded files can be rebuilt from the log (S8). A file that does not match its entry is rebuilt, never believed.
 //! - A file without an entry is believed, because earlier releases write no entries. A damaged `checksums` file has no entries.
 //! - A crash between the two writes, or a run of an earlier release, leaves a mismatch. That costs only the rebuild.
+//! - A large file takes its changes as additional lines. Earlier releases take such a file for damaged, so it is consolidated when
+//!   its log is closed.
 //!
 //! The format is described in docs/formats/log-directory.md.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
+mod format;
+
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ottla_platform::sync::Mutex;
 
+use self::format::{Change, Contents, Entries, Extent};
 use crate::directory::{Fault, replace_file};
-use crate::fs::{Fs, read_all};
+use crate::fs::{Fs, OpenMode, read_all, write_all_at};
 
 pub(crate) const FILE: &str = "checksums";
-/// Room for the entries of a million segments.
-const FILE_BYTES_MAX: u64 = 128 << 20;
-
-type Entries = BTreeMap<String, u32>;
+/// Room for the entries of a million segments, and for as many outdated lines.
+const FILE_BYTES_MAX: u64 = 512 << 20;
+/// A file with no more entries fits a block of the disk, so appending to it would save nothing.
+const SMALL_ENTRIES_MAX: usize = 64;
 
 /// The checksums of one directory, read on first use. Only one thread at a time writes a directory's files.
 #[derive(Debug)]
 pub(crate) struct Checksums {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
-    entries: Mutex<Option<Entries>>,
+    state: Mutex<Option<State>>,
+    may_append: OnceLock<Arc<AtomicBool>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    contents: Contents,
+    /// The names that have lost their entries since the file was last written.
+    dropped: Vec<String>,
+}
+
+impl State {
+    /// Whether `count` more lines may be appended. A rewrite is due when half of the lines are outdated, which spreads its cost over
+    /// the changes that outdated them.
+    fn has_room_for(&self, count: usize) -> bool {
+        let entry_count = self.contents.entries.len();
+        entry_count > SMALL_ENTRIES_MAX && self.contents.extent.lines + count <= 2 * entry_count
+    }
 }
 
 impl Checksums {
@@ -36,40 +57,49 @@ impl Checksums {
         Self {
             fs,
             dir: dir.to_owned(),
-            entries: Mutex::default(),
+            state: Mutex::default(),
+            may_append: OnceLock::new(),
         }
     }
 
-    fn with<T>(&self, then: impl FnOnce(&mut Entries) -> T) -> io::Result<T> {
-        let mut entries = self.entries.lock();
-        if entries.is_none() {
-            *entries = Some(self.load()?);
-        }
-        Ok(then(entries.get_or_insert_default()))
+    /// Lets changes be appended while `is_allowed` is set. The caller calls [`Self::consolidate`] when it is done with the directory.
+    pub(crate) fn append_while(&self, is_allowed: &Arc<AtomicBool>) {
+        self.may_append.get_or_init(|| Arc::clone(is_allowed));
     }
 
-    fn load(&self) -> io::Result<Entries> {
+    fn with<T>(&self, then: impl FnOnce(&mut State) -> T) -> io::Result<T> {
+        let mut state = self.state.lock();
+        if state.is_none() {
+            *state = Some(State {
+                contents: self.load()?,
+                dropped: Vec::new(),
+            });
+        }
+        Ok(then(state.get_or_insert_default()))
+    }
+
+    fn load(&self) -> io::Result<Contents> {
         let path = self.dir.join(FILE);
-        let entries = match read_all(&*self.fs, &path, FILE_BYTES_MAX) {
-            Ok(bytes) => decode(&bytes),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Some(Entries::new()),
+        let contents = match read_all(&*self.fs, &path, FILE_BYTES_MAX) {
+            Ok(bytes) => format::decode(&bytes),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Some(Contents::default()),
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => None,
             Err(error) => return Err(error),
         };
-        Ok(entries.unwrap_or_else(|| {
+        Ok(contents.unwrap_or_else(|| {
             tracing::warn!(path = %path.display(), "ignoring a damaged file of checksums");
-            Entries::new()
+            Contents::default()
         }))
     }
 
     /// The CRC-32 that the file `name` must have, if it has an entry.
     pub(crate) fn of(&self, name: &str) -> io::Result<Option<u32>> {
-        self.with(|entries| entries.get(name).copied())
+        self.with(|state| state.contents.entries.get(name).copied())
     }
 
     /// The names of all files that have an entry, in ascending order.
     pub(crate) fn names(&self) -> io::Result<Vec<String>> {
-        self.with(|entries| entries.keys().cloned().collect())
+        self.with(|state| state.contents.entries.keys().cloned().collect())
     }
 
     /// Reads a guarded file. The error is `InvalidData` if the file does not match its entry.
@@ -91,36 +121,104 @@ impl Checksums {
 
     /// Stores the entries of files that already have these contents.
     pub(crate) fn note(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
-        self.change(|entries| {
-            for (name, bytes) in files {
-                entries.insert((*name).to_owned(), crc32fast::hash(bytes));
-            }
-        })
+        let changes = files.iter().map(|(name, bytes)| Change {
+            name: (*name).to_owned(),
+            crc: Some(crc32fast::hash(bytes)),
+        });
+        self.change(changes.collect())
     }
 
     /// Removes an entry from the file.
     pub(crate) fn remove(&self, name: &str) -> Result<(), Fault> {
-        self.change(|entries| {
-            entries.remove(name);
-        })
+        self.change(vec![Change::removal(name)])
     }
 
     /// Drops the entries of files that no longer exist. The next change removes them from the file.
-    pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) -> io::Result<()> {
-        self.with(|entries| entries.retain(|name, _| exists(name)))
+    pub(crate) fn forget(&self, names: impl IntoIterator<Item = String>) -> io::Result<()> {
+        self.with(|state| {
+            for name in names {
+                if state.contents.entries.remove(&name).is_some() {
+                    state.dropped.push(name);
+                }
+            }
+        })
     }
 
-    fn change(&self, change: impl FnOnce(&mut Entries)) -> Result<(), Fault> {
-        let old = self
-            .with(|entries| entries.clone())
-            .map_err(Fault::of_call)?;
-        let mut new = old.clone();
-        change(&mut new);
-        if new != old {
-            // The lock is not held during the write, so that readers of indexes never wait for a sync.
-            replace_file(&*self.fs, &self.dir.join(FILE), encode(&new).as_bytes())?;
-            *self.entries.lock() = Some(new);
+    /// Rewrites a file that has additional lines in the form that every release reads. Either form is valid after a crash.
+    pub(crate) fn consolidate(&self) -> Result<(), Fault> {
+        let has_additions = self.with(|state| state.contents.extent.has_additions);
+        if has_additions.map_err(Fault::of_call)? {
+            self.rewrite(&[])?;
         }
+        Ok(())
+    }
+
+    /// The lock is not held during a write, so that readers of indexes never wait for a sync.
+    fn change(&self, mut changes: Vec<Change>) -> Result<(), Fault> {
+        self.with(|state| changes.retain(|it| it.alters(&state.contents.entries)))
+            .map_err(Fault::of_call)?;
+        let may_append = self.may_append.get();
+        let may_append = may_append.is_some_and(|it| it.load(Ordering::Relaxed));
+        if changes.is_empty() || (may_append && self.append(&changes)?) {
+            return Ok(());
+        }
+        self.rewrite(&changes)
+    }
+
+    /// Returns false if the file has to be rewritten instead.
+    fn append(&self, changes: &[Change]) -> Result<bool, Fault> {
+        let planned = self.with(|state| {
+            let removals = state.dropped.iter().map(|name| Change::removal(name));
+            let all: Vec<_> = removals.chain(changes.iter().cloned()).collect();
+            let has_room = state.has_room_for(all.len());
+            has_room.then_some((all, state.contents.extent))
+        });
+        let Some((all, extent)) = planned.map_err(Fault::of_call)? else {
+            return Ok(false);
+        };
+        let file = match self.fs.open(&self.dir.join(FILE), OpenMode::Existing) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            opened => opened.map_err(Fault::of_call)?,
+        };
+        // A crash or a failed write has left a part of a line.
+        if file.stat().map_err(Fault::of_call)?.len != extent.bytes {
+            return Ok(false);
+        }
+        let text = format::encode_additions(&all);
+        write_all_at(&*file, text.as_bytes(), extent.bytes).map_err(Fault::of_call)?;
+        file.sync().map_err(Fault::Sync)?;
+        self.with(|state| {
+            for change in changes {
+                change.apply(&mut state.contents.entries);
+            }
+            state.dropped.clear();
+            state.contents.extent = Extent {
+                bytes: extent.bytes + text.len() as u64,
+                lines: extent.lines + all.len(),
+                has_additions: true,
+            };
+        })
+        .map_err(Fault::of_call)?;
+        Ok(true)
+    }
+
+    fn rewrite(&self, changes: &[Change]) -> Result<(), Fault> {
+        let entries = self.with(|state| state.contents.entries.clone());
+        let mut entries: Entries = entries.map_err(Fault::of_call)?;
+        for change in changes {
+            change.apply(&mut entries);
+        }
+        let text = format::encode(&entries);
+        replace_file(&*self.fs, &self.dir.join(FILE), text.as_bytes())?;
+        let extent = Extent {
+            bytes: text.len() as u64,
+            lines: entries.len(),
+            has_additions: false,
+        };
+        *self.state.lock() = Some(State {
+            contents: Contents { entries, extent },
+            dropped: Vec::new(),
+        });
         Ok(())
     }
 }
@@ -138,30 +236,4 @@ pub(crate) fn is_damage(error: &io::Error) -> bool {
         error.kind(),
         io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge
     )
-}
-
-fn encode(entries: &Entries) -> String {
-    let mut text = String::from("1\n");
-    for (name, crc) in entries {
-        let _ = writeln!(text, "{crc:08x} {name}");
-    }
-    let own = crc32fast::hash(text.as_bytes());
-    let _ = writeln!(text, "{own:08x}");
-    text
-}
-
-fn decode(bytes: &[u8]) -> Option<Entries> {
-    let hex = |text| u32::from_str_radix(text, 16).ok();
-    let text = std::str::from_utf8(bytes).ok()?;
-    let (body, own) = text.split_at_checked(text.len().checked_sub(9)?)?;
-    if hex(own.trim_end())? != crc32fast::hash(body.as_bytes()) {
-        return None;
-    }
-    let lines = body.strip_prefix("1\n")?.lines();
-    lines
-        .map(|line| {
-            let (crc, name) = line.split_once(' ')?;
-            Some((name.to_owned(), hex(crc)?))
-        })
-        .collect()
 }

@@ -350,6 +350,12 @@ impl LogDir {
         self.write_doubts(Doubts::begin_to_store);
     }
 
+    /// Says whether logs may append to their checksums and leave out large producer snapshots, which needs feature level 21.
+    pub fn allow_cheap_rolls(&self, is_allowed: bool) {
+        let flag = &self.directory.has_cheap_rolls;
+        flag.store(is_allowed, std::sync::atomic::Ordering::Relaxed);
+    }
+
     fn write_doubts(&self, write: fn(&Doubts) -> Result<(), Fault>) {
         self.directory.queue.post(Box::new(move |directory| {
             if !directory.is_offline()

@@ -68,9 +68,7 @@ impl RemovedSegment {
                 .map_err(Fault::of_call)?;
         }
         let names = FileKind::ALL.map(|kind| kind.name(self.base));
-        home.checksums
-            .retain(|name| names.iter().all(|gone| gone != name))
-            .map_err(Fault::of_call)
+        home.checksums.forget(names).map_err(Fault::of_call)
     }
 
     fn remove(&self, home: &Home) -> io::Result<()> {
@@ -359,6 +357,7 @@ impl PartitionLog {
             let home = &shared.home;
             home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
         }
+        shared.home.checksums.consolidate()?;
         shared.finish_close(&view, is_ready).map_err(Fault::of_call)
     }
 

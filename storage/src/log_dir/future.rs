@@ -105,6 +105,7 @@ impl LogDir {
         }));
         let dir = self.note_future(key, &state.topic)?;
         let home = Home::new(Arc::clone(&to.fs), dir);
+        home.checksums.append_while(&to.has_cheap_rolls);
         let text = partition_metadata::encode(key.log);
         let path = home.dir.join(partition_metadata::FILE);
         replace_file(&*to.fs, &path, text.as_bytes()).map_err(|fault| judged(to, fault))?;
@@ -374,6 +375,7 @@ impl FutureLog {
             self.home
                 .checksums
                 .write(&[(LEADER_EPOCH_FILE, epochs.as_bytes())])?;
+            self.home.checksums.consolidate()?;
             let synced = self.home.fs.sync_dir(&self.home.dir);
             synced.map_err(Fault::of_sync_dir)
         });

@@ -45,11 +45,10 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
             .binary_search_by_key(&base, |segment| segment.base())
             .is_ok()
     };
-    let is_current = |name: &str| FileKind::parse(name).is_none_or(|(base, _)| has_segment(base));
-    site.home
-        .checksums
-        .retain(is_current)
-        .map_err(Fault::of_call)?;
+    let checksums = &site.home.checksums;
+    let mut gone = checksums.names().map_err(Fault::of_call)?;
+    gone.retain(|name| FileKind::parse(name).is_some_and(|(base, _)| !has_segment(base)));
+    checksums.forget(gone).map_err(Fault::of_call)?;
     (found.producers, found.transactions) = files::rebuild_producers(
         &found.view(),
         &site.home,

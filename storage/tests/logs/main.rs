@@ -15,6 +15,7 @@
     reason = "the helpers are shared by the modules of this binary"
 )]
 
+mod age;
 mod append;
 mod compaction;
 mod crash;

@@ -1,0 +1,186 @@
+//! The bytes of the file `checksums`: a table with one checksum of its own, and additional lines that each have theirs. Pure.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+const VERSION_LINE: &str = "1\n";
+/// Stands in the place of the checksum in a line that removes an entry.
+const REMOVED: &str = "-";
+
+pub(super) type Entries = BTreeMap<String, u32>;
+
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    pub(super) entries: Entries,
+    pub(super) extent: Extent,
+}
+
+/// The valid part of a file.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Extent {
+    pub(super) bytes: u64,
+    /// The lines that name a file.
+    pub(super) lines: usize,
+    /// Whether anything follows the table, valid or not.
+    pub(super) has_additions: bool,
+}
+
+/// Sets or removes one entry.
+#[derive(Clone, Debug)]
+pub(super) struct Change {
+    pub(super) name: String,
+    pub(super) crc: Option<u32>,
+}
+
+impl Change {
+    pub(super) fn removal(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            crc: None,
+        }
+    }
+
+    pub(super) fn alters(&self, entries: &Entries) -> bool {
+        entries.get(&self.name).copied() != self.crc
+    }
+
+    pub(super) fn apply(&self, entries: &mut Entries) {
+        match self.crc {
+            Some(crc) => entries.insert(self.name.clone(), crc),
+            None => entries.remove(&self.name),
+        };
+    }
+}
+
+pub(super) fn encode(entries: &Entries) -> String {
+    let mut text = String::from(VERSION_LINE);
+    for (name, crc) in entries {
+        let _ = writeln!(text, "{crc:08x} {name}");
+    }
+    let own = crc32fast::hash(text.as_bytes());
+    let _ = writeln!(text, "{own:08x}");
+    text
+}
+
+pub(super) fn encode_additions(changes: &[Change]) -> String {
+    let mut text = String::new();
+    for Change { name, crc } in changes {
+        let line = match crc {
+            Some(crc) => format!("{crc:08x} {name}"),
+            None => format!("{REMOVED} {name}"),
+        };
+        let _ = writeln!(text, "{line} {:08x}", crc32fast::hash(line.as_bytes()));
+    }
+    text
+}
+
+/// `None` if the file is damaged. Invalid lines at its end are an append that a crash has interrupted, and are ignored.
+pub(super) fn decode(bytes: &[u8]) -> Option<Contents> {
+    let (mut entries, mut size) = decode_table(bytes)?;
+    let rest = bytes.get(size..)?;
+    let mut lines = entries.len();
+    let mut additions = lines_of(rest);
+    for line in additions.by_ref() {
+        let Some(change) = decode_addition(line) else {
+            break;
+        };
+        change.apply(&mut entries);
+        size += line.len();
+        lines += 1;
+    }
+    if additions.any(|line| decode_addition(line).is_some()) {
+        return None;
+    }
+    let extent = Extent {
+        bytes: size as u64,
+        lines,
+        has_additions: !rest.is_empty(),
+    };
+    Some(Contents { entries, extent })
+}
+
+/// The table at the front of a file, and its size.
+fn decode_table(bytes: &[u8]) -> Option<(Entries, usize)> {
+    let mut entries = Entries::new();
+    let mut size = VERSION_LINE.len();
+    for line in lines_of(bytes.strip_prefix(VERSION_LINE.as_bytes())?) {
+        let text = text_of(line)?;
+        let Some((crc, name)) = text.split_once(' ') else {
+            let is_intact = hex(text)? == crc32fast::hash(bytes.get(..size)?);
+            return is_intact.then_some((entries, size + line.len()));
+        };
+        entries.insert(name.to_owned(), hex(crc)?);
+        size += line.len();
+    }
+    None
+}
+
+fn decode_addition(line: &[u8]) -> Option<Change> {
+    let (body, own) = text_of(line)?.rsplit_once(' ')?;
+    if hex(own)? != crc32fast::hash(body.as_bytes()) {
+        return None;
+    }
+    match body.split_once(' ')? {
+        (REMOVED, name) => Some(Change::removal(name)),
+        (crc, name) => Some(Change {
+            name: name.to_owned(),
+            crc: Some(hex(crc)?),
+        }),
+    }
+}
+
+fn lines_of(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.split_inclusive(|byte| *byte == b'\n')
+}
+
+fn text_of(line: &[u8]) -> Option<&str> {
+    std::str::from_utf8(line).ok()?.strip_suffix('\n')
+}
+
+fn hex(text: &str) -> Option<u32> {
+    u32::from_str_radix(text, 16).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str = "1\n00000001 a\n3518b067\n";
+    const ADDITIONS: &str = "00000002 b cc418e11\n- a 60e579cd\n";
+
+    fn names(bytes: &[u8]) -> Option<String> {
+        Some(decode(bytes)?.entries.into_keys().collect())
+    }
+
+    #[test]
+    fn the_file_keeps_its_bytes() {
+        assert_eq!(encode(&[("a".to_owned(), 1)].into()), TABLE);
+        let added = Change {
+            name: "b".to_owned(),
+            crc: Some(2),
+        };
+        assert_eq!(encode_additions(&[added, Change::removal("a")]), ADDITIONS);
+    }
+
+    #[test]
+    fn an_interrupted_append_loses_only_its_own_lines() {
+        let file = [TABLE, ADDITIONS].concat().into_bytes();
+        let first_end = TABLE.len() + ADDITIONS.find('\n').unwrap() + 1;
+        for cut in 0..file.len() {
+            let expected = if cut < first_end { "a" } else { "ab" };
+            let expected = (cut >= TABLE.len()).then_some(expected);
+            assert_eq!(names(&file[..cut]).as_deref(), expected, "{cut}");
+        }
+        assert_eq!(names(&file).as_deref(), Some("b"));
+    }
+
+    #[test]
+    fn damage_before_a_valid_line_discards_the_file() {
+        let first_newline = TABLE.len() + ADDITIONS.find('\n').unwrap();
+        for at in 0..first_newline {
+            let mut file = [TABLE, ADDITIONS].concat().into_bytes();
+            file[at] ^= 1;
+            assert_eq!(names(&file), None, "{at}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The cost of a roll or a deletion does not grow with the number of segments.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ottla_sim_disk::SimDisk;
+use ottla_storage::fs::{DirEntry, File, Fs, OpenMode, Space};
+use ottla_storage::log::PartitionLog;
+
+use crate::compaction::support::{DATA, file};
+use crate::support::*;
+
+/// Counts how often files whose names end with `suffix` are opened.
+#[derive(Debug)]
+pub struct Opens {
+    fs: Box<dyn Fs>,
+    suffix: &'static str,
+    count: AtomicUsize,
+}
+
+impl Opens {
+    pub fn of(disk: &SimDisk, suffix: &'static str) -> Arc<Self> {
+        Arc::new(Self {
+            fs: Box::new(disk.mount()),
+            suffix,
+            count: AtomicUsize::new(0),
+        })
+    }
+
+    pub fn take(&self) -> usize {
+        self.count.swap(0, Ordering::Relaxed)
+    }
+}
+
+impl Fs for Opens {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        if path.to_str().unwrap().ends_with(self.suffix) {
+            self.count.fetch_add(1, Ordering::Relaxed);
+        }
+        self.fs.open(path, mode)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        self.fs.list(dir)
+    }
+
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        self.fs.create_dir(dir)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.fs.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.fs.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.fs.sync_dir(dir)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        self.fs.lock(path)
+    }
+
+    fn space(&self, dir: &Path) -> io::Result<Space> {
+        self.fs.space(dir)
+    }
+}
+
+pub fn started(disk: &SimDisk) -> (Bench, PartitionLog) {
+    started_on(Arc::new(disk.mount()), true)
+}
+
+pub fn started_on(fs: Arc<dyn Fs>, has_cheap_rolls: bool) -> (Bench, PartitionLog) {
+    let bench = start(fs, Path::new(DATA)).unwrap();
+    bench.dir.allow_cheap_rolls(has_cheap_rolls);
+    bench.recover(&small_config());
+    let log = bench.create(key(0), &small_config()).unwrap();
+    (bench, log)
+}
+
+/// Appends `count` batches that each need a segment of their own.
+pub fn roll(bench: &Bench, log: &mut PartitionLog, count: u32) {
+    for _ in 0..count {
+        append_values(log, epoch(1), &[&"x".repeat(600)]);
+        bench.dir.run_pending();
+    }
+}
+
+/// Whether a release without level 21 reads the file `checksums`: its last line is the checksum of all others.
+fn is_plain_table(disk: &SimDisk) -> bool {
+    let bytes = disk.read(&file("checksums")).unwrap();
+    let (body, own) = bytes.split_at(bytes.len() - 9);
+    own == format!("{:08x}\n", crc32fast::hash(body)).as_bytes()
+}
+
+/// Each roll rewrote the checksums of all segments, as it still does below feature level 21.
+#[test]
+fn a_roll_writes_the_same_however_many_segments_there_are() {
+    for has_cheap_rolls in [true, false] {
+        let disk = SimDisk::new();
+        let rewrites = Opens::of(&disk, "checksums.tmp");
+        let (bench, mut log) = started_on(rewrites.clone(), has_cheap_rolls);
+        roll(&bench, &mut log, 40);
+        rewrites.take();
+        roll(&bench, &mut log, 100);
+        assert_eq!(rewrites.take(), if has_cheap_rolls { 0 } else { 100 });
+        assert_eq!(is_plain_table(&disk), !has_cheap_rolls);
+        bench.close(log);
+        assert!(is_plain_table(&disk));
+    }
+}
+
+#[test]
+fn the_checksums_of_deleted_segments_do_not_pile_up() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = started(&disk);
+    roll(&bench, &mut log, 50);
+    for start in 1..200 {
+        roll(&bench, &mut log, 1);
+        log.advance_log_start(offset(start));
+        assert_eq!(log.remove_passed(arrival().now).segments, 1);
+        let text = String::from_utf8(disk.read(&file("checksums")).unwrap()).unwrap();
+        assert!(text.lines().count() <= 4 * 52, "{start}");
+    }
+}
+
+#[test]
+fn appended_checksums_outlast_a_power_cut_at_any_step() {
+    let full = SimDisk::new();
+    let (bench, mut log) = started(&full);
+    roll(&bench, &mut log, 40);
+    bench.close(log);
+    for changes in 0..30 {
+        let disk = full.fork();
+        disk.kill();
+        let (bench, mut log) = started(&disk);
+        roll(&bench, &mut log, 3);
+        bench.settle();
+        append_values(&mut log, epoch(1), &[&"x".repeat(600)]);
+        disk.crash_in(changes, changes);
+        bench.dir.run_pending();
+        disk.call_off_crash();
+        disk.crash(changes);
+        let (bench, mut log) = started(&disk);
+        assert!(contents(&log).len() >= 43, "{changes}");
+        roll(&bench, &mut log, 1);
+        bench.close(log);
+        assert!(is_plain_table(&disk), "{changes}");
+        let text = String::from_utf8(disk.read(&file("checksums")).unwrap()).unwrap();
+        // The power went while the indexes of segment 42 were written, so those may lack their entries.
+        let unfinished = format!("{:020}", 42);
+        let is_guarded = |name: &&String| name.ends_with("index") && !name.starts_with(&unfinished);
+        for name in bench.files().iter().filter(is_guarded) {
+            let crc = crc32fast::hash(&disk.read(&file(name)).unwrap());
+            assert!(
+                text.contains(&format!("{crc:08x} {name}\n")),
+                "{changes} {name}"
+            );
+        }
+    }
+}
