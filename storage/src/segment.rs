@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwapOption;
+use ottla_platform::sync::Mutex;
 
 use crate::batch::{BatchHeader, BatchView, HEADER_SIZE, is_placeholder};
 use crate::checksums::Checksums;
@@ -20,7 +21,7 @@ use crate::fs::{File, Fs, OpenMode};
 use crate::ids::Offset;
 use crate::index::{SegmentIndex, TimestampOffset};
 use crate::journal::LogKey;
-use crate::log::LogShared;
+use crate::log::{LogShared, aborted_files};
 use crate::time::{MonoMillis, WallMillis};
 
 pub(crate) mod checked;
@@ -98,6 +99,8 @@ pub(crate) struct Home {
     /// Jobs on these files that are posted to the I/O thread and not done.
     pub(crate) jobs: AtomicUsize,
     pub(crate) checksums: Checksums,
+    /// How far the indexes of aborted transactions are known to be up to date.
+    pub(crate) aborted_saved: Mutex<Option<aborted_files::Saved>>,
     /// `None` for files that are only copied or inspected.
     owner: Option<Owner>,
     /// Set once the log is open, so that it can be flushed when its files are to be closed.
@@ -120,6 +123,7 @@ impl Home {
             fs,
             dir,
             jobs: AtomicUsize::new(0),
+            aborted_saved: Mutex::default(),
             owner: None,
             log: OnceLock::new(),
         }

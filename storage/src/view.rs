@@ -384,6 +384,11 @@ impl LogView {
         self.epochs.entries()
     }
 
+    pub(crate) fn begins_a_segment(&self, offset: Offset) -> bool {
+        let found = self.segments.binary_search_by_key(&offset, |it| it.base());
+        found.is_ok()
+    }
+
     /// Bytes of all segments.
     pub fn size_bytes(&self) -> u64 {
         (0..self.segments.len()).map(|at| self.size_of(at)).sum()

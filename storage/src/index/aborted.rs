@@ -61,47 +61,70 @@ impl AbortedTransaction {
 
 /// The writer's list. A log without aborted transactions allocates nothing for it.
 #[derive(Debug, Default)]
-pub(crate) struct AbortedIndex(Option<ActiveList<AbortedTransaction>>);
+pub(crate) struct AbortedIndex {
+    list: Option<ActiveList<AbortedTransaction>>,
+    /// How many entries at the front of the list have been removed.
+    first: usize,
+}
 
 impl AbortedIndex {
     pub(crate) fn push(&mut self, entry: AbortedTransaction) {
-        if !self.0.get_or_insert_with(ActiveList::new).push(entry) {
+        if !self.list.get_or_insert_with(ActiveList::new).push(entry) {
             tracing::error!("the log has more aborted transactions than its index holds");
         }
     }
 
     /// Takes out the entries whose markers are in `from..to`. Snapshots keep them.
+    ///
+    /// Entries at the front are only skipped until they are half of the list, so that retention does not copy it for each segment.
     pub(crate) fn remove(&mut self, from: Offset, to: Offset) {
         let all = self.snapshot();
-        if all.ending_in(from, to).next().is_some() {
-            *self = Self::default();
-            let kept = all.ending_in(Offset::ZERO, from);
-            kept.chain(all.ending_from(to))
-                .for_each(|entry| self.push(entry));
+        let removed = all.position(from)..all.position(to);
+        if removed.is_empty() {
+            return;
         }
+        if removed.start == self.first && removed.end < all.end() / 2 {
+            self.first = removed.end;
+            return;
+        }
+        *self = Self::default();
+        let kept = all.ending_in(Offset::ZERO, from);
+        kept.chain(all.ending_from(to))
+            .for_each(|entry| self.push(entry));
     }
 
     pub(crate) fn snapshot(&self) -> AbortedSnapshot {
-        AbortedSnapshot(self.0.as_ref().map(ActiveList::snapshot))
+        AbortedSnapshot {
+            list: self.list.as_ref().map(ActiveList::snapshot),
+            first: self.first,
+        }
     }
 }
 
 /// What the list held at one moment.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AbortedSnapshot(Option<ListSnapshot<AbortedTransaction>>);
+pub(crate) struct AbortedSnapshot {
+    list: Option<ListSnapshot<AbortedTransaction>>,
+    first: usize,
+}
 
 impl AbortedSnapshot {
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.list.is_none()
     }
 
     fn get(&self, at: usize) -> Option<AbortedTransaction> {
-        self.0.as_ref()?.get(at)
+        self.list.as_ref()?.get(at)
     }
 
-    /// Those whose markers are at or above `from`.
-    pub(crate) fn ending_from(&self, from: Offset) -> impl Iterator<Item = AbortedTransaction> {
-        let (mut low, mut high) = (0, self.0.as_ref().map_or(0, ListSnapshot::len));
+    fn end(&self) -> usize {
+        self.list.as_ref().map_or(0, ListSnapshot::len)
+    }
+
+    /// The position of the first entry whose marker is at or above `from`.
+    fn position(&self, from: Offset) -> usize {
+        let mut low = self.first;
+        let mut high = self.end();
         while low < high {
             let middle = low.midpoint(high);
             if self.get(middle).is_some_and(|it| it.last_offset < from) {
@@ -110,7 +133,12 @@ impl AbortedSnapshot {
                 high = middle;
             }
         }
-        (low..).map_while(|at| self.get(at))
+        low
+    }
+
+    /// Those whose markers are at or above `from`.
+    pub(crate) fn ending_from(&self, from: Offset) -> impl Iterator<Item = AbortedTransaction> {
+        (self.position(from)..).map_while(|at| self.get(at))
     }
 
     /// Those whose markers are in `from..to`.
@@ -141,6 +169,33 @@ impl AbortedSnapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn removed_entries_are_gone_whether_or_not_the_list_is_copied() {
+        let mut index = AbortedIndex::default();
+        for marker in 1..=10_u32 {
+            index.push(AbortedTransaction {
+                producer_id: ProducerId::from_wire(7).unwrap(),
+                first_offset: Offset::ZERO,
+                last_offset: marker.into(),
+                last_stable_offset: marker.into(),
+            });
+        }
+        let steps: [(u32, u32, &[i64], usize); 5] = [
+            (0, 3, &[3, 4, 5, 6, 7, 8, 9, 10], 2),
+            (0, 4, &[4, 5, 6, 7, 8, 9, 10], 3),
+            (5, 7, &[4, 7, 8, 9, 10], 0),
+            (0, 9, &[9, 10], 0),
+            (0, 11, &[], 0),
+        ];
+        for (from, to, left, skipped) in steps {
+            index.remove(from.into(), to.into());
+            let all = index.snapshot();
+            let markers = all.ending_from(Offset::ZERO).map(|it| it.last_offset.get());
+            assert_eq!(markers.collect::<Vec<_>>(), left);
+            assert_eq!((index.first, all.is_empty()), (skipped, left.is_empty()));
+        }
+    }
 
     #[test]
     fn an_entry_is_kafkas_bytes_and_a_damaged_file_is_refused() {

@@ -20,6 +20,13 @@ pub(crate) const FLAG: &str = "has-aborted-transactions";
 /// An entry is shorter than the marker that it stands for, so no index is as large as a segment.
 const FILE_BYTES_MAX: u64 = 1 << 31;
 
+/// The view that [`save_new`] has last saved.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Saved {
+    generation: u64,
+    end: Offset,
+}
+
 fn is_flagged(home: &Home) -> io::Result<bool> {
     match home.fs.open(&home.dir.join(FLAG), OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -70,9 +77,13 @@ pub(crate) fn collect(
     Ok(Some(AbortedTransaction::encode_all(all.into_iter())))
 }
 
-/// The offsets of each segment that holds any below `end`.
-fn segments_below(view: &LogView, end: Offset) -> impl Iterator<Item = (Offset, Offset)> {
-    let all = view.segments.iter().enumerate();
+/// The offsets below `end` of each segment, from the one that holds `from` on.
+fn segments_in(
+    view: &LogView,
+    from: Offset,
+    end: Offset,
+) -> impl Iterator<Item = (Offset, Offset)> {
+    let all = view.segments.iter().enumerate().skip(view.segment_at(from));
     let all = all.map(move |(at, segment)| (segment.base(), view.end_of(at).min(end)));
     all.filter(|(base, end)| base < end)
 }
@@ -84,6 +95,26 @@ pub(super) fn are_in_use(home: &Home, view: &LogView) -> Result<bool, Fault> {
 
 /// Makes the files in `home` say what `view` does, durably.
 pub(crate) fn save(home: &Home, view: &LogView) -> Result<(), Fault> {
+    save_from(home, view, Offset::ZERO)
+}
+
+/// Like [`save`], but skips the segments that an earlier call has saved. Only a truncation outdates their files, because the cleaner
+/// writes the indexes of its copies itself.
+pub(super) fn save_new(home: &Home, view: &LogView) -> Result<(), Fault> {
+    let saved = home.aborted_saved.lock().take();
+    let from = match saved.filter(|saved| saved.generation == view.generation) {
+        Some(saved) if is_flagged(home).map_err(Fault::of_call)? => saved.end,
+        _ => Offset::ZERO,
+    };
+    save_from(home, view, from)?;
+    *home.aborted_saved.lock() = (!view.transactions.aborted.is_empty()).then_some(Saved {
+        generation: view.generation,
+        end: view.log_end,
+    });
+    Ok(())
+}
+
+fn save_from(home: &Home, view: &LogView, from: Offset) -> Result<(), Fault> {
     let aborted = &view.transactions.aborted;
     let flag = home.dir.join(FLAG);
     if aborted.is_empty() {
@@ -91,7 +122,7 @@ pub(crate) fn save(home: &Home, view: &LogView) -> Result<(), Fault> {
         return ignore_missing(home.fs.remove(&flag)).map_err(Fault::of_call);
     }
     let mut files = vec![(FLAG.to_owned(), Vec::new())];
-    for (base, end) in segments_below(view, view.log_end) {
+    for (base, end) in segments_in(view, from, view.log_end) {
         let bytes = AbortedTransaction::encode_all(aborted.ending_in(base, end));
         if read(home, base).map_err(Fault::of_call)?.as_ref() != Some(&bytes) {
             replace_file(
@@ -127,7 +158,7 @@ pub(super) fn load(home: &Home, view: &LogView, end: Offset) -> io::Result<Optio
     if !is_flagged(home)? {
         return Ok(home.checksums.of(FLAG)?.is_none().then_some(aborted));
     }
-    for (base, end) in segments_below(view, end) {
+    for (base, end) in segments_in(view, Offset::ZERO, end) {
         let bytes = read(home, base)?;
         let Some(entries) = bytes.and_then(|bytes| AbortedTransaction::decode_all(&bytes)) else {
             return Ok(None);

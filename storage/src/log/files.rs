@@ -248,9 +248,8 @@ fn read_snapshot(
 /// Removes the snapshots that no one would come back to: every stop leaves one at the log's end. Those where a segment begins
 /// go with it, and the newest stays.
 fn remove_stray_snapshots(home: &Home, view: &LogView, snapshots: &[Offset], used: Offset) {
-    let begins_a_segment = |offset| view.segments.iter().any(|segment| segment.base() == offset);
     for offset in snapshots.iter().copied() {
-        if offset != used && !begins_a_segment(offset) {
+        if offset != used && !view.begins_a_segment(offset) {
             remove_snapshot(home, offset);
         }
     }

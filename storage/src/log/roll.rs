@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use super::{Growing, PartitionLog, files};
+use super::{Growing, PartitionLog, aborted_files};
 use crate::batch::BatchHeader;
 use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
 use crate::index::SegmentIndex;
 use crate::log::LogShared;
-use crate::segment::{Segment, write_index_files};
+use crate::segment::{FileKind, Segment, write_file, write_index_files};
 use crate::time::WallMillis;
 use crate::view::LogView;
 
@@ -171,8 +171,10 @@ impl Sealed {
         let is_out_of_order = self.is_retry
             || log.has_retries()
             || view.segments.iter().any(|segment| segment.is_disowned());
-        if !is_out_of_order || !super::aborted_files::are_in_use(home, view)? {
-            files::write_snapshot(home, view, bytes)?;
+        let may_save = !is_out_of_order || !aborted_files::are_in_use(home, view)?;
+        if may_save && !view.transactions.is_partial {
+            aborted_files::save_new(home, view)?;
+            write_file(home, view.log_end, FileKind::ProducerSnapshot, bytes)?;
         }
         log.names_changed();
         Ok(())

@@ -391,8 +391,7 @@ impl FutureLog {
                 continue;
             };
             let is_at_end = kind == FileKind::ProducerSnapshot && base == view.log_end;
-            let is_shown = view.segments.iter().any(|segment| segment.base() == base);
-            if !is_at_end && !is_shown {
+            if !is_at_end && !view.begins_a_segment(base) {
                 let removed = self.home.fs.remove(&self.home.dir.join(&entry.name));
                 ignore_missing(removed).map_err(Fault::of_call)?;
             }

@@ -13,6 +13,7 @@ use ottla_storage::producer_state::TxnVersion::{self, V1, V2};
 use ottla_storage::producer_state::{AppendOrigin, ProducerError, TxnContext};
 use ottla_storage::{Offset, ProducerEpoch, ProducerId, ReadLimits, Sequence};
 
+use crate::age::{Opens, roll, started_on};
 use crate::compaction::support::{DATA, clean_with, config, file, keyed, open, settle, tools};
 use crate::support::*;
 
@@ -384,4 +385,22 @@ fn markers_and_aborted_batches_are_not_records_that_wait_for_a_consumer() {
     assert_eq!(first(0, 6), Some(offset(0)));
     assert_eq!(first(1, 6), Some(offset(4)));
     assert_eq!((first(1, 4), first(5, 6)), (None, None));
+}
+
+/// Each roll read the index of aborted transactions of every segment.
+#[test]
+fn a_roll_reads_no_transaction_index_of_an_older_segment() {
+    let disk = SimDisk::new();
+    let opens = Opens::of(&disk, ".txnindex");
+    let (bench, mut log) = started_on(opens.clone(), true);
+    take(&mut log, 1, Step::Data(0, 0, V1, Some(0)), "k").unwrap();
+    take(&mut log, 1, Step::Marker(0, 0, V1, false), "k").unwrap();
+    let [_, early, _, late] = [40, 5, 40, 5].map(|count| {
+        roll(&bench, &mut log, count);
+        opens.take()
+    });
+    assert_eq!(early, late);
+    let files = bench.files();
+    let count = |suffix: &str| files.iter().filter(|name| name.ends_with(suffix)).count();
+    assert_eq!(count(".txnindex"), count(".log") - 1);
 }
