@@ -18,6 +18,8 @@ const TURN_COUNT: usize = 16;
 
 /// The longest wait for retention after a start, as in Kafka: a node that restarts often deletes what is due, too.
 const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
+/// Leaves the partition to its producers between two slices of a chore.
+const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
 /// How often the state of clients that have gone is looked for.
 const CLIENT_EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
@@ -67,6 +69,13 @@ async fn every(broker: &Broker, (first, interval): (Duration, Duration), chore: 
         wait = interval;
         for (count, replica) in broker.replicas.take_due(chore).iter().enumerate() {
             replica.attend(chore);
+            while replica.has_more_of(chore) {
+                tokio::time::sleep(SLICE_PAUSE).await;
+                // On a busy partition, another thread does the slice during the pause, and that may have been the last one.
+                if replica.has_more_of(chore) {
+                    replica.attend(chore);
+                }
+            }
             if count % TURN_COUNT == 0 {
                 tokio::task::yield_now().await;
             }

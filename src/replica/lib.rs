@@ -112,6 +112,8 @@ pub struct Replica {
     /// Whether it stands in the line already.
     is_handed_over: AtomicBool,
     is_open_asked: AtomicBool,
+    /// Whether an expiry of producers was asked for and is not known to be finished.
+    is_expiring: AtomicBool,
     /// The moment, in monotonic milliseconds, before which nobody asks.
     no_open_before: AtomicU64,
     /// The directory that the metadata name.
@@ -162,6 +164,7 @@ impl Replica {
                 clock: outbound.clock.clone(),
                 is_handed_over: AtomicBool::new(false),
                 is_open_asked: AtomicBool::new(false),
+                is_expiring: AtomicBool::new(false),
                 no_open_before: AtomicU64::new(0),
                 assigned_directory: Mutex::new(assigned_directory),
                 directory: Mutex::default(),
@@ -325,7 +328,15 @@ impl Replica {
 
     /// Does the periodic work for which [`Replicas::take_due`] has returned this replica.
     pub fn attend(&self, chore: Chore) {
+        if chore == Chore::ExpireProducers {
+            self.is_expiring.store(true, Ordering::Release);
+        }
         self.post(Event::Chore(chore));
+    }
+
+    /// Whether [`Self::attend`] may have done only a slice of the chore, and should be called again after a pause.
+    pub fn has_more_of(&self, chore: Chore) -> bool {
+        chore == Chore::ExpireProducers && self.is_expiring.load(Ordering::Acquire)
     }
 
     /// Looks for followers that lag, if this broker leads the partition.

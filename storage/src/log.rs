@@ -258,8 +258,11 @@ impl PartitionLog {
     }
 
     /// Forgets producers that have been idle for longer than the settings say; how many.
+    ///
+    /// One call forgets a few thousand at most. Call it again while [`Self::producer_expiry_due`] has passed.
     pub fn expire_producers(&mut self, now: WallMillis) -> usize {
-        self.producers.expire(now, self.config.producers.expiry)
+        self.producers
+            .expire_some(now, self.config.producers.expiry)
     }
 
     /// Why the directory is offline, if it is.

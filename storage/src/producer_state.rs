@@ -6,6 +6,7 @@
 //!   dropped, and then nothing has happened.
 //! - The state is a function of the log: replaying the log from a snapshot gives the same state. A snapshot keeps only a producer's
 //!   last batch, so the ones before it are *recalled* from the log when a retry needs them.
+//! - A producer expires by when the broker last saw it, because the timestamps of its records may be of any age.
 //!
 //! ```text
 //! check(staged, append) -> New ---> staged.add(..) ---> write ---> commit(staged)
@@ -14,6 +15,7 @@
 
 mod entry;
 mod snapshot;
+mod table;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -26,6 +28,8 @@ use std::time::Duration;
 pub use entry::{AppendedBatch, ProducerAppend, ProducerEntry};
 pub(crate) use snapshot::ReadSnapshotError;
 pub use snapshot::SnapshotError;
+pub(crate) use table::Received;
+use table::Table;
 pub use transaction::{MarkerAppend, TxnContext, TxnVersion};
 
 use crate::batch::{BatchHeader, BatchView, EndTxnMarker, RecordError, RecordsError};
@@ -137,10 +141,13 @@ pub enum ReplayError {
 /// A control batch is one small record.
 const CONTROL_SIZE_MAX: usize = 1 << 20;
 
-/// The producers of one partition as of the end of its log.
+/// The pages of the table that one slice of an expiry looks at: up to 8 000 producers.
+const EXPIRY_PAGES_MAX: usize = 64;
+
+/// The producers of one partition as of the end of its log. A clone shares their entries until they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerStates {
-    entries: BTreeMap<ProducerId, ProducerEntry>,
+    entries: Table,
     /// The first offsets of the open transactions.
     open: BTreeSet<(Offset, ProducerId)>,
     end: Offset,
@@ -152,7 +159,7 @@ impl ProducerStates {
     /// No producer is known in a log that ends at `end`.
     pub const fn new(end: Offset) -> Self {
         Self {
-            entries: BTreeMap::new(),
+            entries: Table::new(),
             open: BTreeSet::new(),
             end,
             own_from: Offset::ZERO,
@@ -170,9 +177,11 @@ impl ProducerStates {
         expiration: Duration,
     ) -> Result<Self, SnapshotError> {
         let size = snapshot.len() as u64;
-        Self::read((snapshot, size), end, now, expiration).map_err(|error| match error {
-            ReadSnapshotError::Snapshot(error) => error,
-            ReadSnapshotError::Io(_) => SnapshotError::Size { size },
+        Self::read((snapshot, size), end, Received::UNKNOWN, now, expiration).map_err(|error| {
+            match error {
+                ReadSnapshotError::Snapshot(error) => error,
+                ReadSnapshotError::Io(_) => SnapshotError::Size { size },
+            }
         })
     }
 
@@ -180,12 +189,15 @@ impl ProducerStates {
     pub(crate) fn read(
         (snapshot, size): (impl Read, u64),
         end: Offset,
+        received: Received,
         now: WallMillis,
         expiration: Duration,
     ) -> Result<Self, ReadSnapshotError> {
         let mut states = Self::new(end);
+        states.date_by(received);
         snapshot::read(snapshot, size, |id, entry| {
-            if !entry.is_expired(now, expiration) {
+            let seen = received.moment(entry.last_timestamp);
+            if entry.txn_first_offset.is_some() || now < seen.saturating_add(expiration) {
                 states.put(id, entry);
             }
         })?;
@@ -194,7 +206,7 @@ impl ProducerStates {
 
     /// The snapshot file of this state. Of each producer only the last batch is kept.
     pub fn encode(&self) -> Vec<u8> {
-        snapshot::encode(&self.entries)
+        snapshot::encode(self.len(), self.iter())
     }
 
     /// A snapshot of the latest `count` producers whose batches all lie below `offset`. A replica that begins there cannot learn of them from its log.
@@ -213,16 +225,28 @@ impl ProducerStates {
         producers.retain(|(_, entry)| is_below(entry));
         producers
             .sort_unstable_by_key(|(_, entry)| entry.batches.last().map(|it| it.at.last_offset));
-        snapshot::encode(&producers.into_iter().rev().take(count).collect())
+        let mut latest = producers.split_off(producers.len().saturating_sub(count));
+        latest.sort_unstable_by_key(|(id, _)| *id);
+        snapshot::encode(latest.len(), latest.iter().map(|(id, entry)| (*id, entry)))
     }
 
     /// Adds the producers that are not known here.
-    pub(crate) fn inherit(&mut self, earlier: Self) {
-        for (id, entry) in earlier.entries {
-            if !self.entries.contains_key(&id) {
-                self.put(id, entry);
+    pub(crate) fn inherit(&mut self, earlier: &Self) {
+        for (id, entry) in earlier.iter() {
+            if self.get(id).is_none() {
+                self.put(id, entry.clone());
             }
         }
+    }
+
+    /// Says when the broker has received the batches that follow. Until then, their timestamps are believed.
+    pub(crate) fn date_by(&mut self, received: Received) {
+        self.entries.received = received;
+    }
+
+    /// Lets a known producer count as seen at `moment`, unless it was seen later.
+    pub(crate) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
+        self.entries.postpone_expiry(id, moment);
     }
 
     /// Whether `append` may be appended, behind what is staged. Nothing is changed.
@@ -259,7 +283,7 @@ impl ProducerStates {
         search: impl FnOnce(Range<Offset>) -> I,
     ) {
         let latest = staged.entries.get_mut(&id);
-        if let Some(entry) = latest.or_else(|| self.entries.get_mut(&id))
+        if let Some(entry) = latest.or_else(|| self.entries.get_mut(id))
             && let Some(end) = entry.forgotten_below()
         {
             let earlier = search(self.own_from..end);
@@ -273,7 +297,7 @@ impl ProducerStates {
         staged: &'a StagedProducers,
         id: ProducerId,
     ) -> Option<&'a ProducerEntry> {
-        staged.entries.get(&id).or_else(|| self.entries.get(&id))
+        staged.entries.get(&id).or_else(|| self.entries.get(id))
     }
 
     /// Takes over what was staged, once it is in the log, which now ends at `end`.
@@ -316,23 +340,27 @@ impl ProducerStates {
         self.end = self.end.max(end);
     }
 
-    /// Forgets the producers without an open transaction whose last batch is `expiration` old.
+    /// Forgets the producers without an open transaction that were last seen `expiration` ago.
     /// Returns how many.
     pub fn expire(&mut self, now: WallMillis, expiration: Duration) -> usize {
-        let before = self.entries.len();
-        self.entries
-            .retain(|_, entry| !entry.is_expired(now, expiration));
-        before - self.entries.len()
+        self.entries.expire(now, expiration, usize::MAX)
+    }
+
+    /// Like [`Self::expire`], but stops after a bounded amount of work.
+    pub(crate) fn expire_some(&mut self, now: WallMillis, expiration: Duration) -> usize {
+        self.entries.expire(now, expiration, EXPIRY_PAGES_MAX)
+    }
+
+    /// No producer that can expire has been idle for longer.
+    pub(crate) fn idle_since(&self) -> WallMillis {
+        self.entries.idle_since()
     }
 
     /// Forgets what the batches below `offset` have left of the producers with ids below `id`. Another cluster wrote those batches,
     /// so a producer of this one may have the same id.
     pub(crate) fn forget_foreign(&mut self, offset: Offset, id: i64) {
         self.own_from = offset;
-        self.entries.retain(|producer, entry| {
-            if producer.get() >= id {
-                return true;
-            }
+        self.entries.retain_below(id, |entry| {
             entry.batches.retain(|batch| batch.at.base_offset >= offset);
             entry.coordinator_epoch = -1;
             !entry.batches.is_empty() || entry.txn_first_offset.is_some()
@@ -352,7 +380,7 @@ impl ProducerStates {
     /// The producers that have a transaction open, each with its epoch.
     pub fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch)> {
         let open = self.open.iter();
-        open.filter_map(|(_, id)| Some((*id, self.entries.get(id)?.epoch?)))
+        open.filter_map(|(_, id)| Some((*id, self.entries.get(*id)?.epoch?)))
     }
 
     /// How many producers are known.
@@ -362,17 +390,17 @@ impl ProducerStates {
 
     /// Whether none is known.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len() == 0
     }
 
     /// What is known of one producer.
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
-        self.entries.get(&id)
+        self.entries.get(id)
     }
 
     /// Every producer, lowest id first.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
-        self.entries.iter().map(|(id, entry)| (*id, entry))
+        self.entries.iter()
     }
 
     fn replay_marker(
@@ -404,26 +432,23 @@ impl ProducerStates {
     }
 
     fn update<T>(&mut self, id: ProducerId, change: impl FnOnce(&mut ProducerEntry) -> T) -> T {
-        let mut entry = self.take(id).unwrap_or_default();
-        let result = change(&mut entry);
-        self.put(id, entry);
-        result
-    }
-
-    fn take(&mut self, id: ProducerId) -> Option<ProducerEntry> {
-        let entry = self.entries.remove(&id)?;
-        if let Some(first) = entry.txn_first_offset() {
-            self.open.remove(&(first, id));
-        }
-        Some(entry)
+        self.entries.update(id, |entry| {
+            let before = entry.txn_first_offset;
+            let result = change(entry);
+            if entry.txn_first_offset != before {
+                if let Some(first) = before {
+                    self.open.remove(&(first, id));
+                }
+                if let Some(first) = entry.txn_first_offset {
+                    self.open.insert((first, id));
+                }
+            }
+            result
+        })
     }
 
     fn put(&mut self, id: ProducerId, entry: ProducerEntry) {
-        self.take(id);
-        if let Some(first) = entry.txn_first_offset() {
-            self.open.insert((first, id));
-        }
-        self.entries.insert(id, entry);
+        self.update(id, |known| *known = entry);
     }
 }
 

@@ -147,6 +147,10 @@ impl Home {
         self.owner.as_ref().map(|owner| owner.clock.mono())
     }
 
+    pub(crate) fn wall(&self) -> Option<WallMillis> {
+        self.owner.as_ref().map(|owner| owner.clock.wall())
+    }
+
     /// The limit on the directory's open files. Files that are only copied or inspected stay open until they are dropped.
     pub(crate) fn open_files(&self) -> Option<&OpenFiles> {
         self.owner.as_ref().map(|owner| &*owner.open_files)

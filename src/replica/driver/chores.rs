@@ -3,7 +3,8 @@
 //! Any event that may have changed the log or its settings lists the replica for the next round. Only that visit works out when
 //! the next one is due, so an append pays a few comparisons.
 
-use ottla_storage::log::PartitionLog;
+use std::sync::atomic::Ordering;
+
 use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::super::agenda::{Chore, NEVER, NEXT_ROUND};
@@ -35,12 +36,27 @@ impl Driver {
                 Some(NEVER)
             }
             Chore::Retain => self.retain(now),
-            Chore::ExpireProducers => match &mut self.log {
-                Log::Open(log) => expire_producers(log, self.clock.expiry()),
-                _ => Some(NEVER),
-            },
+            Chore::ExpireProducers => self.expire_producers(),
         };
         self.entries.set(chore, next.unwrap_or(NEXT_ROUND));
+    }
+
+    /// Forgets a slice of the producers that have expired and returns when the next one may, or `None` if that is not known.
+    fn expire_producers(&mut self) -> Option<WallMillis> {
+        let now = self.clock.expiry();
+        let due = match &mut self.log {
+            Log::Open(log) => {
+                log.expire_producers(now);
+                // A truncation that is under way may bring other producers back.
+                log.is_ready().then(|| log.producer_expiry_due())
+            }
+            _ => Some(NEVER),
+        };
+        if let Some(replica) = self.replica.upgrade() {
+            let has_more = due.is_some_and(|due| due <= now);
+            replica.is_expiring.store(has_more, Ordering::Release);
+        }
+        due
     }
 
     /// Applies retention and returns when it is due again, or `None` if that is not known.
@@ -88,11 +104,4 @@ impl Driver {
             | Log::Moving(_) => {}
         }
     }
-}
-
-/// Forgets the producers that have expired and returns when the next one will, or `None` if that is not known.
-fn expire_producers(log: &mut PartitionLog, now: WallMillis) -> Option<WallMillis> {
-    log.expire_producers(now);
-    // A truncation that is under way may bring other producers back.
-    log.is_ready().then(|| log.producer_expiry_due())
 }

@@ -17,6 +17,9 @@ use super::super::repair::Refetch;
 use super::Driver;
 use super::log::{Log, bounds};
 
+/// No producer is expected to retry a batch that so many committed records have followed.
+const RECENT_RECORDS_MAX: u64 = 100_000;
+
 impl Driver {
     pub(super) fn hear_leader(&mut self, now: MonoMillis, from: FromLeader) {
         let has_hole_at_end = self.hole_at_end().is_some();
@@ -53,7 +56,13 @@ impl Driver {
                 let mut result = Ok(0);
                 // A hole at the end is about to be cut off, and replication then fills it.
                 if !records.is_empty() && !has_hole_at_end {
-                    let appended = log.append_as_follower(&records, self.clock.wall());
+                    let behind = state.high_watermark.since(log.log_end());
+                    let is_catching_up = behind.is_some_and(|it| it > RECENT_RECORDS_MAX);
+                    let appended = if is_catching_up {
+                        log.append_history(&records, self.clock.wall())
+                    } else {
+                        log.append_as_follower(&records, self.clock.wall())
+                    };
                     result = appended.map(|appended| appended.bytes);
                 }
                 let bounds = bounds(log);

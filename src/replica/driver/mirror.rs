@@ -51,7 +51,7 @@ impl Driver {
         };
         let removal = match &asked.step {
             Step::Append(records) => {
-                let appended = log.append_as_follower(records, self.clock.wall());
+                let appended = log.append_history(records, self.clock.wall());
                 let count = log.log_end().since(asked.log_end).unwrap_or(0);
                 // The batches before a fault are in the log too, and readers must wake up for them.
                 let bytes = appended

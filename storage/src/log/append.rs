@@ -17,8 +17,8 @@ use crate::directory::{DirectoryFailure, Fault};
 use crate::fs::File;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::producer_state::{
-    AppendOrigin, AppendedBatch, MarkerAppend, ProducerAppend, ProducerError, StagedProducers,
-    TxnContext, TxnVersion, Verdict,
+    AppendOrigin, AppendedBatch, MarkerAppend, ProducerAppend, ProducerError, Received,
+    StagedProducers, TxnContext, TxnVersion, Verdict,
 };
 use crate::time::WallMillis;
 use crate::validate::{Arrival, Policy, ValidateError, Validated, validate};
@@ -140,6 +140,8 @@ pub struct AppendGroup<'a> {
     pub(super) bytes: u64,
     pub(super) next_offset: Offset,
     staged: StagedProducers,
+    /// When its last batch arrived.
+    received: Received,
 }
 
 /// A prepared batch.
@@ -196,6 +198,7 @@ impl PartitionLog {
             bytes: 0,
             next_offset: self.bounds.log_end,
             staged: StagedProducers::new(),
+            received: Received::UNKNOWN,
         }
     }
 
@@ -279,6 +282,7 @@ impl PartitionLog {
         }
         group.bytes += header.size() as u64;
         group.next_offset = next_offset;
+        group.received = Received::at(now);
         group.entries.push(Entry { bytes, header });
         Ok(Prepared::Append {
             at,
@@ -439,6 +443,7 @@ impl PartitionLog {
                 self.active.size - entry.header.size() as u64,
             )
         });
+        self.producers.date_by(group.received);
         let headers = || group.entries.iter().map(|entry| &entry.header);
         if headers().any(|header| header.attributes().is_control()) {
             // What a marker ends, and what else is open then, depends on the order of the batches.

@@ -3,6 +3,7 @@
 //! - A file that is already gone is no fault: a crash or an earlier attempt took it.
 //! - A removed segment keeps its bytes under a `.deleted` name for a while, for people and for slow readers.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::fs::{FromStart, OpenMode};
 use crate::ids::Offset;
 use crate::index::AbortedIndex;
-use crate::producer_state::{ProducerStates, ReadSnapshotError};
+use crate::producer_state::{ProducerStates, ReadSnapshotError, Received};
 use crate::segment::checked::CheckedReader;
 use crate::segment::file::{Name, SegmentFile};
 use crate::segment::scan::ScanError;
@@ -26,6 +27,12 @@ pub(crate) const DELETED: &str = "deleted";
 
 /// The size of a log that is read whole in less time than one sync takes.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
+
+/// No file says when a batch arrived. A producer that is read back from a file therefore expires by its timestamp, but no sooner
+/// than this long after the file was written. That is time enough for a retry, and too short for restarts to keep ids alive.
+const RETRY_TIME: Duration = Duration::from_hours(1);
+/// How many of the last batches of a replay get that time. A segment may hold the producers of many days.
+const RECENT_BATCHES_MAX: usize = 10_000;
 
 /// Whether a log is cheap to open without an index and a snapshot. It must still have its first record, because only a snapshot
 /// remembers the producers of deleted records.
@@ -227,7 +234,7 @@ pub(crate) fn rebuild_producers(
         let producers = ProducerStates::new(view.log_start);
         (view.log_start, producers, AbortedIndex::default())
     });
-    let doubts = replay(view, (&mut producers, &mut aborted), from)?;
+    let doubts = replay(view, &mut producers, &mut aborted, from, expiry)?;
     remove_stray_snapshots(home, view, &snapshots, from);
     let transactions = Transactions::new(aborted, &producers, doubts);
     Ok((producers, transactions))
@@ -241,8 +248,19 @@ fn read_snapshot(
 ) -> Result<ProducerStates, ReadSnapshotError> {
     let path = home.path(offset, FileKind::ProducerSnapshot);
     let file = home.fs.open(&path, OpenMode::Read)?;
-    let size = file.stat()?.len;
-    ProducerStates::read((FromStart::of(&*file), size), offset, now, expiry)
+    let stat = file.stat()?;
+    let received = received_in(home, stat.modified, expiry);
+    let source = FromStart::of(&*file);
+    ProducerStates::read((source, stat.len), offset, received, now, expiry)
+}
+
+/// When the producers in a file count as seen, if it was last written at `modified`.
+fn received_in(home: &Home, modified: WallMillis, expiry: Duration) -> Received {
+    Received {
+        earliest: modified.saturating_sub(expiry.saturating_sub(RETRY_TIME)),
+        // Either time may come from a clock that was behind.
+        latest: home.wall().map_or(WallMillis::MAX, |now| now.max(modified)),
+    }
 }
 
 /// Removes the snapshots that no one would come back to: every stop leaves one at the log's end. Those where a segment begins
@@ -264,10 +282,13 @@ pub(super) fn remove_snapshot(home: &Home, offset: Offset) {
 
 fn replay(
     view: &LogView,
-    (producers, aborted): (&mut ProducerStates, &mut AbortedIndex),
+    producers: &mut ProducerStates,
+    aborted: &mut AbortedIndex,
     from: Offset,
+    expiry: Duration,
 ) -> Result<Vec<Doubt>, ReadError> {
     let mut doubts = Vec::new();
+    let mut recent = VecDeque::new();
     for at in view.segment_at(from)..view.segments.len() {
         let Some(visible) = view
             .visible(at)
@@ -281,6 +302,14 @@ fn replay(
         }
         let fault = |source| visible.fault(source);
         let file = visible.file().map_err(fault)?;
+        let stat = file.stat().map_err(|source| {
+            fault(ScanError::Io {
+                position: 0,
+                source,
+            })
+        })?;
+        let received = received_in(visible.segment.home(), stat.modified, expiry);
+        producers.date_by(Received::by(received.latest));
         let mut reader = CheckedReader::new(
             view.expected(at, visible),
             file,
@@ -292,6 +321,10 @@ fn replay(
             if header.last_offset() < from {
                 continue;
             }
+            recent.extend(header.producer_id().map(|id| (id, received.earliest)));
+            if recent.len() > RECENT_BATCHES_MAX {
+                recent.pop_front();
+            }
             if !header.attributes().is_control() {
                 producers.replay_data(header);
             } else if let Err(error) = Transactions::replay_into(aborted, producers, &batch) {
@@ -299,6 +332,9 @@ fn replay(
                     a transaction marker, so its transaction stays open");
             }
         }
+    }
+    for (id, seen) in recent {
+        producers.postpone_expiry(id, seen);
     }
     producers.advance_to(view.log_end);
     Ok(doubts)

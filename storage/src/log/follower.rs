@@ -15,8 +15,7 @@ use crate::batch::{
     rest_of_filler,
 };
 use crate::ids::{LeaderEpoch, Offset};
-use crate::producer_state::AppendOrigin;
-use crate::producer_state::ProducerStates;
+use crate::producer_state::{AppendOrigin, ProducerStates, Received};
 use crate::time::WallMillis;
 
 /// Bytes written at once, so that one partition does not keep a core from the others for long.
@@ -88,11 +87,34 @@ impl PartitionLog {
         records: &[u8],
         now: WallMillis,
     ) -> Result<FollowerAppend, FollowerAppendError> {
+        self.append_fetched(records, now, Received::at(now))
+    }
+
+    /// Like [`Self::append_as_follower`], for batches that may have been written long ago. Their producers expire by the batches'
+    /// timestamps, so that a replica which copies a week of records does not remember a week of producers.
+    ///
+    /// # Errors
+    /// [`FollowerAppendError`]; what was appended before the fault is visible in the view.
+    pub fn append_history(
+        &mut self,
+        records: &[u8],
+        now: WallMillis,
+    ) -> Result<FollowerAppend, FollowerAppendError> {
+        self.append_fetched(records, now, Received::by(now))
+    }
+
+    fn append_fetched(
+        &mut self,
+        records: &[u8],
+        now: WallMillis,
+        received: Received,
+    ) -> Result<FollowerAppend, FollowerAppendError> {
         self.check_writable(AppendOrigin::Client)?;
+        self.producers.date_by(received);
         if let Ok(first) = BatchView::parse(records)
             && let Some(rest) = rest_of_filler(&first, self.bounds.log_end)
         {
-            return self.append_as_follower(&rest, now);
+            return self.append_fetched(&rest, now, received);
         }
         let first = self.make_room_for_straddling(records, now)?;
         let mut appended = 0;
@@ -117,7 +139,7 @@ impl PartitionLog {
                     }
                     None => match self.bridge_to(rest) {
                         Some(bridge) => {
-                            appended += self.append_as_follower(&bridge, now)?.bytes;
+                            appended += self.append_fetched(&bridge, now, received)?.bytes;
                             continue;
                         }
                         None => break,
@@ -210,8 +232,11 @@ impl PartitionLog {
     }
 
     /// Learns of the producers whose last batches lie below the log start, from [`ProducerStates::encode_below`] on another replica.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is public")]
     pub fn inherit_producers(&mut self, earlier: ProducerStates) {
-        self.producers.inherit(earlier);
+        let now = self.shared.directory.clock.wall();
+        self.producers.date_by(Received::at(now));
+        self.producers.inherit(&earlier);
     }
 
     /// Forgets the producers of a mirror's source: those with ids below `first_id`, as far as they wrote before `first_epoch`.

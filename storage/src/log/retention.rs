@@ -14,7 +14,6 @@ use super::{LogShared, PartitionLog, RetentionConfig};
 use crate::directory::{Directory, Fault};
 use crate::holdup::{Holdup, Kind, Postdated};
 use crate::ids::Offset;
-use crate::producer_state::ProducerEntry;
 use crate::segment::scan::ScanError;
 use crate::segment::{Home, Segment};
 use crate::time::WallMillis;
@@ -188,14 +187,10 @@ impl PartitionLog {
         is_done.then(|| first.unwrap_or(WallMillis::MAX))
     }
 
-    /// When [`PartitionLog::expire_producers`] will next forget a producer, unless the log or its settings change before.
+    /// The earliest moment at which [`PartitionLog::expire_producers`] may have work, unless the log or its settings change before.
     pub fn producer_expiry_due(&self) -> WallMillis {
-        let entries = self.producers.iter().map(|(_, entry)| entry);
-        let idle = entries.filter(|entry| entry.txn_first_offset().is_none());
-        let oldest = idle.map(ProducerEntry::last_timestamp).min();
-        oldest.map_or(WallMillis::MAX, |at| {
-            at.saturating_add(self.config.producers.expiry)
-        })
+        let idle_since = self.producers.idle_since();
+        idle_since.saturating_add(self.config.producers.expiry)
     }
 
     fn post_removal(&self, removed: &[Arc<Segment>]) {

@@ -1,7 +1,5 @@
 //! One producer in one partition.
 
-use std::time::Duration;
-
 use super::ProducerError;
 use crate::batch::{BatchHeader, EndTxnMarker};
 use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
@@ -129,7 +127,7 @@ impl ProducerEntry {
         self.batches.last().map(|batch| batch.at)
     }
 
-    /// The time of the last batch or marker; expiry counts from it.
+    /// The timestamp of the last batch or marker.
     pub const fn last_timestamp(&self) -> WallMillis {
         self.last_timestamp
     }
@@ -142,12 +140,6 @@ impl ProducerEntry {
     /// The first offset of the open transaction.
     pub const fn txn_first_offset(&self) -> Option<Offset> {
         self.txn_first_offset
-    }
-
-    /// Record time decides, so that every replica and every replay expires alike.
-    pub(super) fn is_expired(&self, now: WallMillis, expiration: Duration) -> bool {
-        let expired = self.last_timestamp.saturating_add(expiration) <= now;
-        self.txn_first_offset.is_none() && expired
     }
 
     pub(super) fn find_duplicate(&self, append: &ProducerAppend) -> Option<AppendedBatch> {

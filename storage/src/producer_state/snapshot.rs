@@ -3,7 +3,6 @@
 //! - Nothing of a file counts before its CRC is right.
 //! - A file is read piece by piece: a partition may remember millions of producers. See docs/formats/producer-snapshot.md.
 
-use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use super::entry::{AppendedBatch, ProducerEntry, RememberedBatch};
@@ -65,10 +64,14 @@ pub(crate) enum ReadSnapshotError {
     Io(#[from] io::Error),
 }
 
-pub(super) fn encode(entries: &BTreeMap<ProducerId, ProducerEntry>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEAD_SIZE + entries.len() * ENTRY_SIZE);
+/// `entries` are `count` producers, lowest id first.
+pub(super) fn encode<'a>(
+    count: usize,
+    entries: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>,
+) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEAD_SIZE + count * ENTRY_SIZE);
     // A partition of more than 2^31 producers would not fit in memory by far.
-    let count = i32::try_from(entries.len()).unwrap_or(i32::MAX);
+    let count = i32::try_from(count).unwrap_or(i32::MAX);
     out.extend(VERSION.to_be_bytes());
     out.extend([0; 4]);
     out.extend(count.to_be_bytes());

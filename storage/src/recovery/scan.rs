@@ -429,7 +429,10 @@ fn finish(
     files::remove_snapshots_above(home, log_end)?;
     if !stays_bare {
         let expiry = site.config.producers.expiry;
-        let (producers, transactions) = files::rebuild_producers(&view, home, site.expiry, expiry)?;
+        let (mut producers, transactions) =
+            files::rebuild_producers(&view, home, site.expiry, expiry)?;
+        // A new snapshot would give them more time.
+        producers.expire(site.expiry, expiry);
         view.transactions = transactions.visible();
         files::write_snapshot(home, &view, &producers.encode())?;
     }

@@ -2,11 +2,15 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_sim_disk::SimDisk;
-use ottla_storage::log::{PartitionLog, PrepareError, Prepared};
-use ottla_storage::producer_state::ProducerError;
+use ottla_storage::Clock as _;
+use ottla_storage::fs::StdFs;
+use ottla_storage::log::{LeaderAppend, PartitionLog, PrepareError, Prepared};
+use ottla_storage::producer_state::{AppendOrigin, ProducerError, TxnContext};
 use ottla_storage::time::WallMillis;
+use ottla_storage::validate::{Arrival, Policy};
 
 use crate::support::*;
 
@@ -125,4 +129,70 @@ fn x3_the_batches_of_another_cluster_are_not_recalled() {
         matches!(answer, Err(PrepareError::Producer(_))),
         "{answer:?}"
     );
+}
+
+const DAY: Duration = Duration::from_hours(24);
+
+fn is_duplicate(log: &mut PartitionLog, batch: &[u8]) -> bool {
+    let (prepared, _) = append(log, epoch(1), batch.to_vec()).unwrap();
+    matches!(prepared, Prepared::Duplicate { .. })
+}
+
+/// A producer expired by its timestamps, so the retry of a batch of old records was stored twice if a check came between the attempts.
+#[test]
+fn a_producer_expires_by_when_the_broker_saw_it() {
+    let now = arrival().now.saturating_add(3 * DAY);
+    for timestamp in [arrival().now, now.saturating_add(300 * DAY)] {
+        let mut batch = producer_batch(PRODUCER, 0, &["a"], timestamp.as_millis());
+        let (_bench, mut leader) = started(&SimDisk::new());
+        let mut policy = Policy::default();
+        policy.timestamps.after_ms_max = i64::MAX;
+        let mut group = leader.begin();
+        let request = LeaderAppend {
+            batch: &mut batch,
+            policy: &policy,
+            arrival: Arrival { now, ..arrival() },
+            leader_epoch: epoch(1),
+            origin: AppendOrigin::Client,
+            txn: TxnContext::default(),
+        };
+        leader.prepare(&mut group, request).unwrap();
+        leader.write(&group).unwrap();
+        leader.commit(group);
+        let (_bench, mut follower) = started(&SimDisk::new());
+        follower.append_as_follower(&batch, now).unwrap();
+        for mut log in [leader, follower] {
+            assert_eq!(log.expire_producers(now.saturating_add(DAY / 2)), 0);
+            assert_eq!(log.expire_producers(now.saturating_add(DAY)), 1);
+        }
+        let (_bench, mut copy) = started(&SimDisk::new());
+        copy.append_history(&batch, now).unwrap();
+        assert_eq!(copy.expire_producers(now), usize::from(timestamp < now));
+    }
+}
+
+/// Only real files have a time of modification.
+#[test]
+fn an_old_batch_is_recognised_for_an_hour_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let bench = start(Arc::new(StdFs), dir.path()).unwrap();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    let batch = producer_batch(PRODUCER, 0, &["a"], 1_000_000);
+    assert!(!is_duplicate(&mut log, &batch));
+    let files = dir.path().join(format!("{TOPIC}-0"));
+    let written = std::fs::metadata(&files).unwrap().modified().unwrap();
+    bench
+        .clock
+        .advance(written.duration_since(std::time::UNIX_EPOCH).unwrap());
+    let now = bench.clock.wall();
+    for has_snapshot in [true, false] {
+        bench.close(log);
+        if !has_snapshot {
+            std::fs::remove_file(files.join(format!("{:020}.snapshot", 1))).unwrap();
+        }
+        log = bench.create(key(0), &small_config()).unwrap();
+        assert_eq!(log.expire_producers(now.saturating_add(DAY / 48)), 0);
+        assert!(is_duplicate(&mut log, &batch), "{has_snapshot}");
+    }
+    assert_eq!(log.expire_producers(now.saturating_add(DAY / 12)), 1);
 }

@@ -1,0 +1,309 @@
+//! The producers of a partition in the order of their ids, in pages that copies of the table share.
+//!
+//! A partition may know millions of producers. A copy costs one reference for each page, and expiry looks only into the pages that
+//! may have an expired producer, so neither keeps the partition's writer for long.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::ProducerEntry;
+use crate::ids::ProducerId;
+use crate::time::WallMillis;
+
+const PAGE_SLOTS_MAX: usize = 128;
+
+/// When this broker may have received a batch. Within these bounds, the batch's timestamp is believed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Received {
+    pub(crate) earliest: WallMillis,
+    pub(crate) latest: WallMillis,
+}
+
+impl Received {
+    pub(crate) const UNKNOWN: Self = Self::by(WallMillis::MAX);
+
+    pub(crate) const fn at(moment: WallMillis) -> Self {
+        Self {
+            earliest: moment,
+            latest: moment,
+        }
+    }
+
+    pub(crate) const fn by(latest: WallMillis) -> Self {
+        Self {
+            earliest: WallMillis::from_millis(i64::MIN),
+            latest,
+        }
+    }
+
+    pub(super) fn moment(self, timestamp: WallMillis) -> WallMillis {
+        timestamp.max(self.earliest).min(self.latest)
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Slot {
+    id: ProducerId,
+    /// When the broker last saw the producer.
+    seen: WallMillis,
+    entry: ProducerEntry,
+}
+
+impl Slot {
+    /// The moment from which its expiry counts. A producer with an open transaction never expires.
+    fn idle_since(&self) -> WallMillis {
+        match self.entry.txn_first_offset {
+            Some(_) => WallMillis::MAX,
+            None => self.seen,
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Page {
+    /// At most its lowest id, and above all ids of the page before.
+    first: ProducerId,
+    /// No producer in it has been idle for longer.
+    idle_since: WallMillis,
+    slots: Arc<Vec<Slot>>,
+}
+
+impl Page {
+    fn empty(first: ProducerId) -> Self {
+        Self {
+            first,
+            idle_since: WallMillis::MAX,
+            slots: Arc::default(),
+        }
+    }
+
+    /// Moves the upper half of a page that is too full into a new one.
+    fn split(&mut self) -> Option<Self> {
+        if self.slots.len() < PAGE_SLOTS_MAX {
+            return None;
+        }
+        let lower = Arc::make_mut(&mut self.slots);
+        let upper = lower.split_off(PAGE_SLOTS_MAX / 2);
+        // Ids mostly rise, so the lower half will hardly grow again.
+        lower.shrink_to_fit();
+        Some(Self {
+            first: upper.first()?.id,
+            idle_since: self.idle_since,
+            slots: Arc::new(upper),
+        })
+    }
+
+    /// Returns how many producers were removed.
+    fn retain(&mut self, keeps: impl FnMut(&mut Slot) -> bool) -> usize {
+        let slots = Arc::make_mut(&mut self.slots);
+        let before = slots.len();
+        slots.retain_mut(keeps);
+        slots.shrink_to_fit();
+        let oldest = slots.iter().map(Slot::idle_since).min();
+        self.idle_since = oldest.unwrap_or(WallMillis::MAX);
+        before - slots.len()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Table {
+    pages: Vec<Page>,
+    len: usize,
+    /// Dates the changes that follow.
+    pub(super) received: Received,
+}
+
+/// Replicas see a producer at different times, so those do not count.
+impl PartialEq for Table {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Table {}
+
+impl Table {
+    pub(super) const fn new() -> Self {
+        Self {
+            pages: Vec::new(),
+            len: 0,
+            received: Received::UNKNOWN,
+        }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
+        let slots = self.pages.iter().flat_map(|page| page.slots.iter());
+        slots.map(|slot| (slot.id, &slot.entry))
+    }
+
+    fn page_of(&self, id: ProducerId) -> usize {
+        let after = self.pages.partition_point(|page| page.first <= id);
+        after.saturating_sub(1)
+    }
+
+    pub(super) fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
+        let slots = &self.pages.get(self.page_of(id))?.slots;
+        let at = slots.binary_search_by_key(&id, |slot| slot.id).ok()?;
+        Some(&slots[at].entry)
+    }
+
+    fn slot_mut(&mut self, id: ProducerId) -> Option<&mut Slot> {
+        let page = self.page_of(id);
+        let slots = &mut self.pages.get_mut(page)?.slots;
+        let at = slots.binary_search_by_key(&id, |slot| slot.id).ok()?;
+        Arc::make_mut(slots).get_mut(at)
+    }
+
+    /// For a change that is no sign of life, and that neither opens nor ends a transaction.
+    pub(super) fn get_mut(&mut self, id: ProducerId) -> Option<&mut ProducerEntry> {
+        self.slot_mut(id).map(|slot| &mut slot.entry)
+    }
+
+    /// Lets a known producer count as seen at `moment`, unless it was seen later.
+    pub(super) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
+        if let Some(slot) = self.slot_mut(id) {
+            slot.seen = slot.seen.max(moment);
+        }
+    }
+
+    /// Changes a producer, which is added if it is not known, and dates it by [`Self::received`].
+    pub(super) fn update<T>(
+        &mut self,
+        id: ProducerId,
+        change: impl FnOnce(&mut ProducerEntry) -> T,
+    ) -> T {
+        if self.pages.is_empty() {
+            self.pages.push(Page::empty(id));
+        }
+        let index = self.page_of(id);
+        let page = &mut self.pages[index];
+        let slots = Arc::make_mut(&mut page.slots);
+        let at = match slots.binary_search_by_key(&id, |slot| slot.id) {
+            Ok(at) => at,
+            Err(at) => {
+                let new = Slot {
+                    id,
+                    seen: WallMillis::NONE,
+                    entry: ProducerEntry::default(),
+                };
+                slots.insert(at, new);
+                page.first = page.first.min(id);
+                self.len += 1;
+                at
+            }
+        };
+        let slot = &mut slots[at];
+        let result = change(&mut slot.entry);
+        slot.seen = self.received.moment(slot.entry.last_timestamp);
+        page.idle_since = page.idle_since.min(slot.idle_since());
+        if let Some(upper) = page.split() {
+            self.pages.insert(index + 1, upper);
+        }
+        result
+    }
+
+    /// No producer has been idle for longer. It may be too early until [`Self::expire`] has looked at its page.
+    pub(super) fn idle_since(&self) -> WallMillis {
+        let oldest = self.pages.iter().map(|page| page.idle_since).min();
+        oldest.unwrap_or(WallMillis::MAX)
+    }
+
+    /// Removes the expired producers from up to `pages_max` pages, and returns their number.
+    pub(super) fn expire(
+        &mut self,
+        now: WallMillis,
+        expiration: Duration,
+        pages_max: usize,
+    ) -> usize {
+        let is_expired = |idle_since: WallMillis| {
+            idle_since != WallMillis::MAX && idle_since.saturating_add(expiration) <= now
+        };
+        let pages = self.pages.iter_mut();
+        let due = pages.filter(|page| is_expired(page.idle_since));
+        let expire = |page: &mut Page| page.retain(|slot| !is_expired(slot.idle_since()));
+        let removed = due.take(pages_max).map(expire).sum();
+        self.release(removed);
+        removed
+    }
+
+    /// Shows `keeps` the producers with ids below `end`, and removes those that it rejects. It must not open or end a transaction.
+    pub(super) fn retain_below(
+        &mut self,
+        end: i64,
+        mut keeps: impl FnMut(&mut ProducerEntry) -> bool,
+    ) {
+        let pages = self.pages.iter_mut();
+        let below = pages.take_while(|page| page.first.get() < end);
+        let removed = below
+            .map(|page| page.retain(|slot| slot.id.get() >= end || keeps(&mut slot.entry)))
+            .sum();
+        self.release(removed);
+    }
+
+    fn release(&mut self, removed: usize) {
+        if removed == 0 {
+            return;
+        }
+        self.len -= removed;
+        self.pages.retain(|page| !page.slots.is_empty());
+        if self.pages.len() <= self.pages.capacity() / 4 {
+            self.pages.shrink_to_fit();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const COUNT: i64 = 5000;
+
+    fn id(raw: i64) -> ProducerId {
+        ProducerId::from_wire(raw).unwrap()
+    }
+
+    fn ids(table: &Table) -> Vec<i64> {
+        table.iter().map(|(id, _)| id.get()).collect()
+    }
+
+    /// Each producer was seen at the moment of its id. They are added out of order.
+    fn filled() -> Table {
+        let mut table = Table::new();
+        for raw in (1..=COUNT).map(|step| step * 2999 % COUNT) {
+            table.received = Received::at(WallMillis::from_millis(raw));
+            table.update(id(raw), |_| ());
+        }
+        table
+    }
+
+    #[test]
+    fn a_copy_shares_all_pages_but_those_that_change() {
+        let mut table = filled();
+        let copy = table.clone();
+        table.update(id(7), |entry| entry.coordinator_epoch = 3);
+        let pages = table.pages.iter().zip(&copy.pages);
+        let copied = pages.filter(|(own, other)| !Arc::ptr_eq(&own.slots, &other.slots));
+        assert_eq!(copied.count(), 1);
+        assert_eq!(copy.get(id(7)).unwrap().coordinator_epoch, -1);
+        assert_eq!(ids(&table), (0..COUNT).collect::<Vec<_>>());
+        assert!((0..COUNT).all(|raw| table.get(id(raw)).is_some()));
+    }
+
+    #[test]
+    fn expiry_goes_in_slices_and_frees_the_pages() {
+        let mut table = filled();
+        for last in [COUNT / 2, COUNT] {
+            let now = WallMillis::from_millis(last);
+            while table.idle_since() <= now {
+                assert!(table.expire(now, Duration::ZERO, 2) <= 2 * PAGE_SLOTS_MAX);
+            }
+            assert_eq!(ids(&table), (last + 1..COUNT).collect::<Vec<_>>());
+            assert_eq!(table.len(), table.iter().count());
+        }
+        assert_eq!(table.pages.capacity(), 0);
+    }
+}
