@@ -32,7 +32,7 @@ use super::replicas::Outbound;
 use super::request::{AskedBy, Batch, DeleteRecords, Done, Produce, Request, RequestError, Writer};
 use super::settings::PartitionConfig;
 use super::view::Published;
-use super::{OpenFailure, OpenedLog, Producers, Replica};
+use super::{OpenFailure, OpenedLog, Replica};
 
 mod append;
 mod chores;
@@ -95,7 +95,7 @@ pub(crate) enum Event {
     /// A deadline of a waiting request has passed.
     Tick,
     /// Someone wants to know the producers. There is no answer unless the log is open, or was never written.
-    Producers(oneshot::Sender<Producers>),
+    Producers(oneshot::Sender<ProducerStates>),
     /// The directory is lost.
     Offline,
     /// The partition is not this broker's any more. Requests get the refusal, and the judge decides whether the log stays.
@@ -311,11 +311,8 @@ impl Driver {
             }
             Event::Producers(to) => {
                 let producers = match &mut self.log {
-                    Log::Open(log) => log.is_ready().then(|| {
-                        let all = log.producers().iter();
-                        all.map(|(id, entry)| (id, entry.clone())).collect()
-                    }),
-                    Log::Unwritten(_) | Log::Making => Some(Vec::new()),
+                    Log::Open(log) => log.is_ready().then(|| log.producers().clone()),
+                    Log::Unwritten(_) | Log::Making => Some(ProducerStates::new(Offset::ZERO)),
                     _ => None,
                 };
                 if let Some(producers) = producers {

@@ -388,9 +388,19 @@ impl Replica {
 
     /// What the log knows of its producers; `None` if it is not open.
     pub async fn producers(&self) -> Option<Producers> {
-        let (to, producers) = tokio::sync::oneshot::channel();
+        /// How many producers are copied before the thread's other tasks get a turn.
+        const SLICE_COUNT: usize = 4096;
+        let (to, states) = tokio::sync::oneshot::channel();
         self.post(Event::Producers(to));
-        producers.await.ok()
+        let states = states.await.ok()?;
+        let mut producers = Vec::with_capacity(states.len());
+        for (id, entry) in states.iter() {
+            producers.push((id, entry.clone()));
+            if producers.len().is_multiple_of(SLICE_COUNT) {
+                tokio::task::yield_now().await;
+            }
+        }
+        Some(producers)
     }
 
     /// The directory is lost.

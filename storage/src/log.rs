@@ -17,6 +17,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use self::snapshots::Snapshots;
 use crate::batch::BatchView;
 use crate::directory::DirectoryFailure;
 use crate::epoch_cache::EpochCache;
@@ -46,6 +47,7 @@ mod reindex;
 mod retention;
 mod roll;
 mod shared;
+mod snapshots;
 mod transactions;
 mod truncate;
 
@@ -75,6 +77,7 @@ pub struct PartitionLog {
     active: Growing,
     epochs: Arc<EpochCache>,
     producers: ProducerStates,
+    snapshots: Snapshots,
     transactions: Transactions,
     /// The first offset of the transaction that is noted as a holdup.
     noted_transaction: Option<Offset>,
@@ -133,6 +136,8 @@ pub(crate) struct Found {
     /// What the checkpoint holds of them.
     pub(crate) written_epochs: EpochCache,
     pub(crate) producers: ProducerStates,
+    /// The offset from which the producers were replayed.
+    pub(crate) replayed_from: Offset,
     pub(crate) transactions: Transactions,
     /// The names of the files that are set aside.
     pub(crate) set_aside: Vec<String>,
@@ -203,6 +208,7 @@ impl PartitionLog {
             segments: Arc::clone(&view.segments),
             active: found.active,
             epochs: Arc::clone(&view.epochs),
+            snapshots: Snapshots::new(&view, &found.producers, found.replayed_from),
             producers: found.producers,
             transactions: found.transactions,
             noted_transaction: None,
@@ -261,8 +267,9 @@ impl PartitionLog {
     ///
     /// One call forgets a few thousand at most. Call it again while [`Self::producer_expiry_due`] has passed.
     pub fn expire_producers(&mut self, now: WallMillis) -> usize {
-        self.producers
-            .expire_some(now, self.config.producers.expiry)
+        let expiration = self.config.producers.expiry;
+        self.snapshots.expire_some(now, expiration);
+        self.producers.expire_some(now, expiration)
     }
 
     /// Why the directory is offline, if it is.
@@ -366,7 +373,10 @@ impl PartitionLog {
             && slot.is_done.load(Ordering::Acquire)
         {
             if let Some(rebuilt) = slot.take_rebuilt() {
-                (self.producers, self.transactions) = rebuilt;
+                self.producers = rebuilt.producers;
+                self.transactions = rebuilt.transactions;
+                self.snapshots =
+                    Snapshots::new(&self.view(), &self.producers, rebuilt.replayed_from);
                 self.publish();
             }
             self.phase = Phase::Ready;

@@ -209,6 +209,11 @@ impl ProducerStates {
         snapshot::encode(self.len(), self.iter())
     }
 
+    /// The length of [`Self::encode`].
+    pub(crate) fn snapshot_size(&self) -> u64 {
+        snapshot::size(self.len()) as u64
+    }
+
     /// A snapshot of the latest `count` producers whose batches all lie below `offset`. A replica that begins there cannot learn of them from its log.
     pub fn encode_below(
         mut producers: Vec<(ProducerId, ProducerEntry)>,

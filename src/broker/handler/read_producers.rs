@@ -37,13 +37,14 @@ async fn read(cx: &Context, request: &ReadProducersRequest) -> Result<Vec<u8>, E
     let (replica, _) =
         partitions::find_led_replica(cx, named, request.partition_index, request.leader_epoch)
             .await?;
-    let producers = replica
+    let mut producers = replica
         .producers()
         .await
         .ok_or(ErrorCode::OffsetNotAvailable)?;
-    Ok(ProducerStates::encode_below(
-        producers,
-        below,
-        PRODUCERS_MAX,
-    ))
+    // It sorts all producers, of which there may be millions.
+    let encode = move |_| {
+        let all = std::mem::take(&mut producers);
+        Some(ProducerStates::encode_below(all, below, PRODUCERS_MAX))
+    };
+    Ok(cx.broker.workers.finish(encode).await)
 }

@@ -10,10 +10,10 @@ use std::sync::{Arc, MutexGuard};
 use ottla_platform::sync::Mutex;
 
 use super::deletes::Deletes;
-use super::rules::LastOfProducers;
 use super::swap::Cleaned;
 use crate::ids::Offset;
 use crate::log::LogConfig;
+use crate::producer_state::ProducerStates;
 use crate::time::MonoMillis;
 use crate::view::LogView;
 
@@ -22,7 +22,7 @@ use crate::view::LogView;
 pub(crate) struct Start {
     pub(crate) view: Arc<LogView>,
     pub(crate) config: Arc<LogConfig>,
-    pub(crate) producers: LastOfProducers,
+    pub(crate) producers: ProducerStates,
 }
 
 /// What lies there.

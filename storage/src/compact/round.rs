@@ -17,7 +17,7 @@ use super::error::CleanError;
 use super::group::{Member, groups};
 use super::offset_map::{HashKey, OffsetMap};
 use super::range::CleaningRange;
-use super::rules::Rules;
+use super::rules::{Rules, last_of_each};
 use super::scan::{Survey, map_keys, survey};
 use super::swap::{self, Cleaned};
 use super::throttle::Throttle;
@@ -81,8 +81,9 @@ impl Round<'_> {
         let Start {
             view,
             config,
-            mut producers,
+            producers,
         } = *self.begin(waiting)?;
+        let mut producers = last_of_each(&producers);
         let compaction = &config.compaction;
         let directory = &shared.directory;
         let generation = view.generation;

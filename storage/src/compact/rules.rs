@@ -22,6 +22,7 @@ use crate::batch::{
     emptied, retained,
 };
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
+use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::time::WallMillis;
 
 /// A control batch is one small record; a larger one is not read to find out.
@@ -52,6 +53,18 @@ pub(crate) struct LastOfProducer {
 
 /// The last of each active producer.
 pub(crate) type LastOfProducers = BTreeMap<ProducerId, LastOfProducer>;
+
+pub(super) fn last_of_each(producers: &ProducerStates) -> LastOfProducers {
+    let last = |entry: &ProducerEntry| LastOfProducer {
+        // Found when the log is surveyed.
+        data: None,
+        marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
+    };
+    producers
+        .iter()
+        .map(|(id, entry)| (id, last(entry)))
+        .collect()
+}
 
 /// What decides about every record of a round.
 #[derive(Debug)]

@@ -206,6 +206,7 @@ impl NewLog {
             epochs,
             transactions: Transactions::new(replay.aborted, &replay.producers, Vec::new()),
             producers: replay.producers,
+            replayed_from: log_start,
             set_aside: Vec::new(),
         };
         let view = found.view();

@@ -10,12 +10,10 @@ use std::sync::Arc;
 use super::{Growing, PartitionLog, SegmentConfig};
 use crate::compact::deletes::Deletes;
 use crate::compact::desk::{Start, Turn};
-use crate::compact::rules::{LastOfProducer, LastOfProducers};
 use crate::compact::swap::{Cleaned, Swap};
 use crate::ids::Offset;
 use crate::index::SegmentIndex;
 use crate::log::files::RemovedSegment;
-use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::segment::Segment;
 use crate::time::WallMillis;
 
@@ -53,10 +51,12 @@ impl PartitionLog {
         {
             return None;
         }
+        // The log may have left out snapshots before it became a compacted one.
+        self.post_owed_snapshot(self.bounds.log_start);
         Some(Box::new(Start {
             view: self.shared.view.load_full(),
             config: Arc::clone(&self.config),
-            producers: last_of_each(&self.producers),
+            producers: self.producers.clone(),
         }))
     }
 
@@ -161,18 +161,6 @@ impl PartitionLog {
     pub(super) fn is_swapping(&self) -> bool {
         self.shared.desk.is_swapping()
     }
-}
-
-fn last_of_each(producers: &ProducerStates) -> LastOfProducers {
-    let last = |entry: &ProducerEntry| LastOfProducer {
-        // Found when the log is surveyed.
-        data: None,
-        marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
-    };
-    producers
-        .iter()
-        .map(|(id, entry)| (id, last(entry)))
-        .collect()
 }
 
 /// What a copy's index begins with.

@@ -175,7 +175,13 @@ pub(crate) fn remove_snapshots_above(home: &Home, end: Offset) -> Result<(), Fau
 }
 
 /// What reading a log back finds.
-pub(crate) type Rebuilt = (ProducerStates, Transactions);
+#[derive(Debug)]
+pub(crate) struct Rebuilt {
+    pub(crate) producers: ProducerStates,
+    pub(crate) transactions: Transactions,
+    /// The offset of the snapshot that was used, or the log start.
+    pub(crate) replayed_from: Offset,
+}
 
 /// Writes the snapshot of the producers at the end of `view`, after the aborted transactions that it takes for saved.
 pub(crate) fn write_snapshot(home: &Home, view: &LogView, snapshot: &[u8]) -> Result<(), Fault> {
@@ -237,7 +243,11 @@ pub(crate) fn rebuild_producers(
     let doubts = replay(view, &mut producers, &mut aborted, from, expiry)?;
     remove_stray_snapshots(home, view, &snapshots, from);
     let transactions = Transactions::new(aborted, &producers, doubts);
-    Ok((producers, transactions))
+    Ok(Rebuilt {
+        producers,
+        transactions,
+        replayed_from: from,
+    })
 }
 
 fn read_snapshot(

@@ -56,6 +56,7 @@ impl PartitionLog {
         if to <= self.bounds.log_start {
             return false;
         }
+        self.snapshot_before_losing(to);
         self.bounds.log_start = to;
         Arc::make_mut(&mut self.epochs).truncate_from_start(to);
         if self.view().transactions.is_partial {
@@ -149,6 +150,7 @@ impl PartitionLog {
         if count == 0 || (is_all && self.is_backlogged()) {
             return Removed::default();
         }
+        self.snapshot_before_losing(view.end_of(count - 1));
         let removed = view.segments.get(..count).unwrap_or_default();
         self.shared.add_leaving(removed);
         let next = is_all.then(|| self.next_segment(now).0);
@@ -189,7 +191,7 @@ impl PartitionLog {
 
     /// The earliest moment at which [`PartitionLog::expire_producers`] may have work, unless the log or its settings change before.
     pub fn producer_expiry_due(&self) -> WallMillis {
-        let idle_since = self.producers.idle_since();
+        let idle_since = self.producers.idle_since().min(self.snapshots.idle_since());
         idle_since.saturating_add(self.config.producers.expiry)
     }
 

@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use super::{Growing, PartitionLog, aborted_files};
+use super::snapshots::Saving;
+use super::{Growing, PartitionLog};
 use crate::batch::BatchHeader;
 use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
 use crate::index::SegmentIndex;
 use crate::log::LogShared;
-use crate::segment::{FileKind, Segment, write_file, write_index_files};
+use crate::segment::{Segment, write_index_files};
 use crate::time::WallMillis;
-use crate::view::LogView;
 
 /// A batch that is to be appended, as far as the segment's limits are concerned.
 #[derive(Clone, Copy, Debug)]
@@ -73,8 +73,8 @@ impl PartitionLog {
             self.replace_last(next);
             return;
         }
-        let snapshot = (view, self.producers.encode());
-        self.seal(&segment, old, snapshot);
+        let saving = self.snapshot_at_roll(view);
+        self.seal(&segment, old, saving);
         self.segments = self.segments.iter().cloned().chain([next]).collect();
         self.publish();
     }
@@ -102,12 +102,7 @@ impl PartitionLog {
     }
 
     /// Ends `segment` where it is and posts the writing of its files.
-    pub(super) fn seal(
-        &self,
-        segment: &Arc<Segment>,
-        mut growing: Growing,
-        snapshot: (LogView, Vec<u8>),
-    ) {
+    pub(super) fn seal(&self, segment: &Arc<Segment>, mut growing: Growing, saving: Saving) {
         if let Err(error) = growing.index.close() {
             // Only batches shown out of order could do this; the index is a cache, so the log goes on.
             tracing::error!(log = %self.shared.key, %error, "could not finish the index of a \
@@ -118,7 +113,7 @@ impl PartitionLog {
             is_retry: false,
             segment: Arc::clone(segment),
             index: growing.index,
-            snapshot,
+            saving,
         };
         self.shared
             .post(move |directory, log| sealed.finish(directory, log));
@@ -129,8 +124,7 @@ impl PartitionLog {
 struct Sealed {
     segment: Arc<Segment>,
     index: SegmentIndex,
-    /// The log up to the segment's end, and its producers there.
-    snapshot: (LogView, Vec<u8>),
+    saving: Saving,
     /// Later jobs may have run since the first try.
     is_retry: bool,
 }
@@ -165,17 +159,7 @@ impl Sealed {
     fn write_files(&self, log: &Arc<LogShared>) -> Result<(), Fault> {
         let home = self.segment.home();
         write_index_files(home, self.segment.base(), &self.index)?;
-        let (view, bytes) = &self.snapshot;
-        // Out of order, this view would overwrite what later jobs have saved of aborted transactions, or vouch for a swap that has not
-        // happened. An earlier snapshot does as well.
-        let is_out_of_order = self.is_retry
-            || log.has_retries()
-            || view.segments.iter().any(|segment| segment.is_disowned());
-        let may_save = !is_out_of_order || !aborted_files::are_in_use(home, view)?;
-        if may_save && !view.transactions.is_partial {
-            aborted_files::save_new(home, view)?;
-            write_file(home, view.log_end, FileKind::ProducerSnapshot, bytes)?;
-        }
+        self.saving.write(log, self.is_retry)?;
         log.names_changed();
         Ok(())
     }

@@ -16,6 +16,7 @@ use ottla_platform::sync::Mutex;
 
 use super::files::{self, Rebuilt, RemovedSegment};
 use super::shared::Tail;
+use super::snapshots::Snapshots;
 use super::{Growing, LogShared, PartitionLog, Phase, aside, index_limits};
 use crate::directory::events::LogEvent;
 use crate::directory::{Directory, Fault, is_shortage};
@@ -68,6 +69,8 @@ struct Truncation {
     producer_expiry: Duration,
     /// Whether the records that are cut off are set aside rather than deleted.
     sets_aside: bool,
+    /// The producers from before the cut. Freeing them may take long, so the I/O thread does that.
+    outdated: Option<(ProducerStates, Snapshots)>,
 }
 
 /// Why a log could not be truncated.
@@ -326,7 +329,9 @@ impl PartitionLog {
         self.segments = Arc::clone(&view.segments);
         self.epochs = epochs;
         self.active = active;
-        self.producers = ProducerStates::new(end);
+        let producers = std::mem::replace(&mut self.producers, ProducerStates::new(end));
+        let snapshots = Snapshots::new(&view, &self.producers, end);
+        let snapshots = std::mem::replace(&mut self.snapshots, snapshots);
         self.transactions = transactions;
         self.shared.view.store(Arc::clone(&view));
         self.forget_cleaned_above(end);
@@ -345,6 +350,7 @@ impl PartitionLog {
             now,
             producer_expiry: self.config.producers.expiry,
             sets_aside,
+            outdated: Some((producers, snapshots)),
         };
         self.shared
             .post_counted(move |directory, log| truncation.run(directory, log));
@@ -395,6 +401,7 @@ pub(crate) fn observe(
 
 impl Truncation {
     fn run(mut self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
+        drop(self.outdated.take());
         // A log that was removed meanwhile has no files here any more, and those of its name may be another's.
         if directory.is_offline() || log.is_closed() {
             return;

@@ -64,12 +64,16 @@ pub(crate) enum ReadSnapshotError {
     Io(#[from] io::Error),
 }
 
+pub(super) const fn size(count: usize) -> usize {
+    HEAD_SIZE + count * ENTRY_SIZE
+}
+
 /// `entries` are `count` producers, lowest id first.
 pub(super) fn encode<'a>(
     count: usize,
     entries: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEAD_SIZE + count * ENTRY_SIZE);
+    let mut out = Vec::with_capacity(size(count));
     // A partition of more than 2^31 producers would not fit in memory by far.
     let count = i32::try_from(count).unwrap_or(i32::MAX);
     out.extend(VERSION.to_be_bytes());

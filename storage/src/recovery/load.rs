@@ -49,12 +49,15 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
     let mut gone = checksums.names().map_err(Fault::of_call)?;
     gone.retain(|name| FileKind::parse(name).is_some_and(|(base, _)| !has_segment(base)));
     checksums.forget(gone).map_err(Fault::of_call)?;
-    (found.producers, found.transactions) = files::rebuild_producers(
+    let rebuilt = files::rebuild_producers(
         &found.view(),
         &site.home,
         site.expiry,
         site.config.producers.expiry,
     )?;
+    found.producers = rebuilt.producers;
+    found.transactions = rebuilt.transactions;
+    found.replayed_from = rebuilt.replayed_from;
     Ok(Some(found))
 }
 
@@ -94,6 +97,7 @@ pub(crate) fn load_segments(site: &Site, state: &LogState) -> Result<Option<Foun
         epochs: EpochCache::new(),
         written_epochs: EpochCache::new(),
         producers: ProducerStates::new(state.log_end),
+        replayed_from: state.log_end,
         transactions: Transactions::default(),
         set_aside: listing.set_aside,
     }))

@@ -323,6 +323,7 @@ fn apply(
         written_epochs: epochs.clone(),
         epochs,
         producers: ProducerStates::new(log_end),
+        replayed_from: log_end,
         transactions: Transactions::default(),
         set_aside: Vec::new(),
     };
@@ -429,12 +430,11 @@ fn finish(
     files::remove_snapshots_above(home, log_end)?;
     if !stays_bare {
         let expiry = site.config.producers.expiry;
-        let (mut producers, transactions) =
-            files::rebuild_producers(&view, home, site.expiry, expiry)?;
+        let mut rebuilt = files::rebuild_producers(&view, home, site.expiry, expiry)?;
         // A new snapshot would give them more time.
-        producers.expire(site.expiry, expiry);
-        view.transactions = transactions.visible();
-        files::write_snapshot(home, &view, &producers.encode())?;
+        rebuilt.producers.expire(site.expiry, expiry);
+        view.transactions = rebuilt.transactions.visible();
+        files::write_snapshot(home, &view, &rebuilt.producers.encode())?;
     }
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
     Ok(LogState {

@@ -1,4 +1,4 @@
-//! The cost of a roll or a deletion does not grow with the number of segments.
+//! The cost of a roll or a deletion does not grow with the number of segments or producers.
 
 use std::io;
 use std::path::Path;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_sim_disk::SimDisk;
+use ottla_storage::Offset;
 use ottla_storage::fs::{DirEntry, File, Fs, OpenMode, Space};
 use ottla_storage::log::PartitionLog;
 
@@ -163,4 +164,83 @@ fn appended_checksums_outlast_a_power_cut_at_any_step() {
             );
         }
     }
+}
+
+const PRODUCERS: u32 = 600;
+
+/// Appends one batch for each of many producers. A segment holds about fourteen.
+fn churn(bench: &Bench, log: &mut PartitionLog) {
+    for id in 0..PRODUCERS {
+        append(
+            log,
+            epoch(1),
+            producer_batch(id.into(), 0, &["v"], 1_000_000),
+        )
+        .unwrap();
+        bench.dir.run_pending();
+    }
+}
+
+fn after_a_kill(disk: &SimDisk) -> PartitionLog {
+    let killed = disk.fork();
+    killed.kill();
+    started(&killed).1
+}
+
+/// Each roll stored all producers again, as it still does below feature level 21.
+#[test]
+fn snapshots_take_less_room_than_the_log() {
+    for has_cheap_rolls in [true, false] {
+        let disk = SimDisk::new();
+        let (bench, mut log) = started_on(Arc::new(disk.mount()), has_cheap_rolls);
+        churn(&bench, &mut log);
+        let mut snapshots = bench.files();
+        snapshots.retain(|name| name.ends_with(".snapshot"));
+        let size_of = |name: &String| disk.read(&file(name)).unwrap().len() as u64;
+        let size: u64 = snapshots.iter().map(size_of).sum();
+        assert_eq!(size < log.view().size_bytes(), has_cheap_rolls, "{size}");
+        assert_eq!(
+            after_a_kill(&disk).producers().encode(),
+            log.producers().encode()
+        );
+    }
+}
+
+#[test]
+fn the_producers_of_deleted_segments_outlast_a_kill_and_a_truncation() {
+    for is_truncated_before in [false, true] {
+        let disk = SimDisk::new();
+        let (bench, mut log) = started(&disk);
+        churn(&bench, &mut log);
+        if is_truncated_before {
+            log.truncate_to(offset(PRODUCERS - 5), arrival().now)
+                .unwrap();
+            bench.dir.run_pending();
+            assert!(log.is_ready());
+        }
+        let known = log.producers().len();
+        assert_eq!(Offset::from(u32::try_from(known).unwrap()), log.log_end());
+        log.advance_log_start(offset(PRODUCERS - 50));
+        assert!(log.remove_passed(arrival().now).segments > 30);
+        bench.dir.run_pending();
+        assert_eq!(after_a_kill(&disk).producers().len(), known);
+        append_many(&mut log, 2);
+        log.truncate_to(log.log_end().saturating_sub(1), arrival().now)
+            .unwrap();
+        bench.dir.run_pending();
+        assert!(log.is_ready());
+        assert_eq!(log.producers().len(), known);
+    }
+}
+
+/// The roll that followed left its snapshot out, although no other one could be used any more.
+#[test]
+fn the_producers_outlast_a_kill_after_all_records_were_deleted() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = started(&disk);
+    churn(&bench, &mut log);
+    log.advance_log_start(log.log_end());
+    log.remove_passed(arrival().now);
+    bench.dir.run_pending();
+    assert_eq!(after_a_kill(&disk).producers().len(), PRODUCERS as usize);
 }

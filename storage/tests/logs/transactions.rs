@@ -8,7 +8,8 @@ use ottla_sim_disk::SimDisk;
 use ottla_sim_disk::rng::Rng;
 use ottla_storage::batch::{BatchBuilder, BatchView, Batches, EndTxnMarker, ProducerStamp};
 use ottla_storage::compact::CleanTools;
-use ottla_storage::log::{PartitionLog, PrepareError, Prepared};
+use ottla_storage::fs::{Fs, OpenMode};
+use ottla_storage::log::{LogConfig, PartitionLog, PrepareError, Prepared, RetentionConfig};
 use ottla_storage::producer_state::TxnVersion::{self, V1, V2};
 use ottla_storage::producer_state::{AppendOrigin, ProducerError, TxnContext};
 use ottla_storage::{Offset, ProducerEpoch, ProducerId, ReadLimits, Sequence};
@@ -403,4 +404,58 @@ fn a_roll_reads_no_transaction_index_of_an_older_segment() {
     let files = bench.files();
     let count = |suffix: &str| files.iter().filter(|name| name.ends_with(suffix)).count();
     assert_eq!(count(".txnindex"), count(".log") - 1);
+}
+
+/// Small segments, of which retention keeps about two.
+fn briefly_kept() -> Arc<LogConfig> {
+    let retention = RetentionConfig {
+        bytes: Some(1500),
+        ..RetentionConfig::default()
+    };
+    Arc::new(LogConfig {
+        retention,
+        ..LogConfig::clone(&small_config())
+    })
+}
+
+/// The owed snapshot took away the sign of aborted transactions before the new log start was durable. A power cut then brought
+/// the aborted record back as a committed one.
+#[test]
+fn r7_a_power_cut_during_retention_forgets_no_abort_and_no_producer() {
+    const PRODUCERS: usize = 150;
+    let config = briefly_kept();
+    let started = |disk: &SimDisk| {
+        let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+        bench.dir.allow_cheap_rolls(true);
+        bench.recover(&config);
+        let log = bench.create(key(0), &config).unwrap();
+        (bench, log)
+    };
+    for seed in 0..120 {
+        let disk = SimDisk::new();
+        let (bench, mut log) = started(&disk);
+        take(&mut log, 0, Step::Data(0, 0, V1, Some(0)), "k").unwrap();
+        take(&mut log, 0, Step::Marker(0, 0, V1, false), "k").unwrap();
+        for id in 1..PRODUCERS {
+            take(&mut log, id as i64, Step::Plain(0, 0), "k").unwrap();
+        }
+        bench.settle();
+        assert!(log.apply_retention(arrival().now, log.log_end()).segments > 7);
+        disk.crash_in(seed % 30, seed);
+        bench.dir.run_pending();
+        disk.call_off_crash();
+        disk.crash(seed);
+        let first = file(&format!("{:020}.log", 0));
+        let has_first_segment = Fs::open(&disk.mount(), &first, OpenMode::Read).is_ok();
+        let (_bench, mut log) = started(&disk);
+        log.note_high_watermark(log.log_end());
+        assert!(
+            !read_committed(&log, 1 << 20).contains(&offset(0)),
+            "{seed}"
+        );
+        assert!(
+            has_first_segment || log.producers().len() == PRODUCERS,
+            "{seed}"
+        );
+    }
 }

@@ -1,0 +1,175 @@
+//! Which producer snapshots a running log writes.
+//!
+//! - A snapshot holds all producers. A roll writes a large one only when the log has grown by several times its size since the last,
+//!   so the snapshots that are written and kept are a fraction of the log, and a replay is bounded.
+//! - A snapshot that a roll has left out is *owed*. It is written before the log start passes the last written one, because only a
+//!   snapshot remembers the producers of deleted records.
+//! - A compacted log leaves out none. A replay from an old snapshot could miss a marker that the cleaner has removed since.
+//! - The writer only clones the producers. The I/O thread encodes them.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::{LogShared, PartitionLog, aborted_files};
+use crate::directory::Fault;
+use crate::ids::Offset;
+use crate::producer_state::ProducerStates;
+use crate::segment::{FileKind, write_file};
+use crate::time::WallMillis;
+use crate::view::LogView;
+
+/// A snapshot that fits a block of the disk is always written.
+const SMALL_BYTES_MAX: u64 = 4096;
+/// The bytes of log that pay for one byte of a larger snapshot.
+const LOG_BYTES_PER_BYTE: u64 = 4;
+
+/// The producers of the log below `offset`.
+#[derive(Debug)]
+struct Snapshot {
+    offset: Offset,
+    producers: ProducerStates,
+}
+
+impl Snapshot {
+    fn of(producers: &ProducerStates, offset: Offset) -> Self {
+        let producers = producers.clone();
+        Self { offset, producers }
+    }
+}
+
+/// What the writer knows of its log's snapshots.
+#[derive(Debug)]
+pub(super) struct Snapshots {
+    /// Where a replay would begin.
+    written: Offset,
+    /// The bytes of the segments that have ended since. If they are not known, the next roll writes a snapshot.
+    bytes_since: Option<u64>,
+    owed: Option<Box<Snapshot>>,
+}
+
+impl Snapshots {
+    /// Of a log whose `producers` were just read back, with a replay from `written` on.
+    pub(super) fn new(view: &LogView, producers: &ProducerStates, written: Offset) -> Self {
+        let is_owed = written < view.active_base() && !producers.is_empty();
+        Self {
+            written,
+            bytes_since: None,
+            owed: is_owed.then(|| Box::new(Snapshot::of(producers, view.log_end))),
+        }
+    }
+
+    /// The owed snapshot must not keep expired producers in memory.
+    pub(super) fn expire_some(&mut self, now: WallMillis, expiration: Duration) {
+        if let Some(owed) = &mut self.owed {
+            owed.producers.expire_some(now, expiration);
+        }
+    }
+
+    pub(super) fn idle_since(&self) -> WallMillis {
+        let owed = self.owed.as_ref();
+        owed.map_or(WallMillis::MAX, |owed| owed.producers.idle_since())
+    }
+}
+
+fn is_worth_writing(snapshot_bytes: u64, log_bytes: u64) -> bool {
+    snapshot_bytes <= SMALL_BYTES_MAX || log_bytes / LOG_BYTES_PER_BYTE >= snapshot_bytes
+}
+
+/// The file work that saves the aborted transactions of a view, and maybe a snapshot at or below its end.
+#[derive(Debug)]
+pub(super) struct Saving {
+    view: LogView,
+    snapshot: Option<Box<Snapshot>>,
+    /// Freeing it may take long, so the I/O thread does that.
+    _outdated: Option<Box<Snapshot>>,
+}
+
+impl Saving {
+    /// With `is_retry`, later jobs may have run since the first try. The caller sees to the sync of the directory.
+    pub(super) fn write(&self, log: &LogShared, is_retry: bool) -> Result<(), Fault> {
+        let view = &self.view;
+        let home = &log.home;
+        // Out of order, this view would overwrite what later jobs have saved of aborted transactions, or vouch for a swap that has not
+        // happened. An earlier snapshot does as well.
+        let is_out_of_order = is_retry
+            || log.has_retries()
+            || view.segments.iter().any(|segment| segment.is_disowned());
+        let is_unsafe = is_out_of_order && aborted_files::are_in_use(home, view)?;
+        if is_unsafe || view.transactions.is_partial {
+            return Ok(());
+        }
+        aborted_files::save_new(home, view)?;
+        let Some(snapshot) = &self.snapshot else {
+            return Ok(());
+        };
+        let bytes = snapshot.producers.encode();
+        write_file(home, snapshot.offset, FileKind::ProducerSnapshot, &bytes)
+    }
+}
+
+impl PartitionLog {
+    /// Decides about the snapshot at the end of `view`, whose active segment is being sealed.
+    pub(super) fn snapshot_at_roll(&mut self, view: LogView) -> Saving {
+        let has_cheap_rolls = &self.shared.directory.has_cheap_rolls;
+        let has_usable_snapshot = self.snapshots.written >= self.bounds.log_start;
+        let may_leave_out = has_cheap_rolls.load(Ordering::Relaxed)
+            && has_usable_snapshot
+            && !self.config.compaction.is_enabled;
+        let size = self.producers.snapshot_size();
+        let snapshots = &mut self.snapshots;
+        let bytes_since = snapshots.bytes_since.map(|it| it + view.active.size);
+        let outdated = snapshots.owed.take();
+        let mut snapshot = Some(Box::new(Snapshot::of(&self.producers, view.log_end)));
+        if may_leave_out && bytes_since.is_some_and(|bytes| !is_worth_writing(size, bytes)) {
+            snapshots.owed = snapshot.take();
+            snapshots.bytes_since = bytes_since;
+        } else {
+            snapshots.written = view.log_end;
+            snapshots.bytes_since = Some(0);
+        }
+        Saving {
+            view,
+            snapshot,
+            _outdated: outdated,
+        }
+    }
+
+    /// Posts the owed snapshot if a replay would otherwise need batches below `offset`, which is about to become the log start.
+    ///
+    /// The log must still list the aborted transactions of those batches. The job saves that list before the new log start is
+    /// durable, so a crash may bring the batches back.
+    pub(super) fn snapshot_before_losing(&mut self, offset: Offset) {
+        if self.snapshots.written >= offset {
+            return;
+        }
+        self.post_owed_snapshot(offset.max(self.bounds.log_start));
+    }
+
+    /// Does nothing if the snapshot lies below `log_start`, because no replay would use it.
+    pub(super) fn post_owed_snapshot(&mut self, log_start: Offset) {
+        let Some(owed) = self.snapshots.owed.take_if(|it| it.offset >= log_start) else {
+            return;
+        };
+        self.snapshots.written = owed.offset;
+        self.snapshots.bytes_since = Some(0);
+        let saving = Saving {
+            view: self.next_view(),
+            snapshot: Some(owed),
+            _outdated: None,
+        };
+        self.shared.post(move |directory, log| {
+            if directory.is_offline() || log.is_closed() {
+                return;
+            }
+            // The next job may remove the segments.
+            let write_durably = || {
+                saving.write(log, false)?;
+                let synced = log.home.fs.sync_dir(&log.home.dir);
+                synced.map_err(Fault::of_sync_dir)
+            };
+            if let Err(fault) = log.in_directory(write_durably) {
+                directory.handle(fault);
+            }
+        });
+    }
+}
