@@ -93,6 +93,8 @@ pub struct Learned {
     pub(crate) last_fetch: LastFetch,
     /// The share sessions that it has opened, and that end with it.
     pub(crate) share_sessions: RefCell<Vec<Arc<crate::share::session::Lease>>>,
+    /// The client id of its last produce request, and that client's account in the ledger of clients' state.
+    pub(crate) producer: RefCell<Option<(String, Holder)>>,
     /// For each partition, the first batch of a transaction, until it is in the log or refused for good.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
     /// For each partition, the first batch that must be sent again because the schema registry was unavailable.

@@ -105,6 +105,8 @@ impl ToErrorCode for RequestError {
             Self::Prepare(error) => error.code(),
             Self::Write(_) => ErrorCode::KafkaStorageError,
             Self::UsedSequence => ErrorCode::OutOfOrderSequenceNumber,
+            // Clients do not retry this one. A retry could come after the producer's next batch, which may start at any sequence.
+            Self::TooManyProducers(_) => ErrorCode::PolicyViolation,
         }
     }
 }

@@ -11,6 +11,7 @@ use ottla_replica::Replica;
 use ottla_replica::request::{AskedBy, Asker, Done, Refusal, RequestError};
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
+use ottla_telemetry::holdings::Holder;
 
 use super::context::Context;
 use super::purgatory::WakeCell;
@@ -23,6 +24,7 @@ pub(crate) type Outcome = Result<Done, RequestError>;
 pub(crate) struct Wait {
     state: Mutex<State>,
     waker: WakeCell,
+    holder: Option<Holder>,
 }
 
 #[derive(Debug)]
@@ -34,6 +36,11 @@ struct State {
 impl Wait {
     /// No part is asked yet.
     pub(crate) fn new(part_count: usize) -> Arc<Self> {
+        Self::of_client(part_count, None)
+    }
+
+    /// For a request whose new producer ids count for `holder`.
+    pub(crate) fn of_client(part_count: usize, holder: Option<Holder>) -> Arc<Self> {
         let outcomes = (0..part_count).map(|_| None).collect();
         let state = Mutex::new(State {
             undecided: 0,
@@ -42,6 +49,7 @@ impl Wait {
         Arc::new(Self {
             state,
             waker: WakeCell::default(),
+            holder,
         })
     }
 
@@ -119,6 +127,10 @@ impl Wait {
 }
 
 impl Asker for Wait {
+    fn holder(&self) -> Option<&Holder> {
+        self.holder.as_ref()
+    }
+
     fn decided(&self, part: usize, outcome: Outcome) {
         let is_last = {
             let mut state = self.state.lock();

@@ -28,6 +28,7 @@ use super::directories::Directories;
 use super::following::FromLeader;
 use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
 use super::last_fetches::LastFetches;
+use super::producer_holds::ProducerHolds;
 use super::replicas::Outbound;
 use super::request::{AskedBy, Batch, DeleteRecords, Done, Produce, Request, RequestError, Writer};
 use super::settings::PartitionConfig;
@@ -176,6 +177,7 @@ pub(crate) struct Driver {
     may_have_foreign_producers: bool,
     /// The producers of uploaded records, which wait until this follower's log starts after them.
     earlier_producers: Option<Box<ProducerStates>>,
+    producer_holds: ProducerHolds,
     entries: Entries,
     last_fetches: Arc<LastFetches>,
 }
@@ -209,6 +211,7 @@ impl combining::Writer<Event> for Driver {
         self.append_group(now);
         self.tend_tier(now);
         self.tend(now);
+        self.count_producers();
         self.publish();
         self.answer();
         self.resume_later();
@@ -251,6 +254,7 @@ impl Driver {
             flush_asked: None,
             may_have_foreign_producers: true,
             earlier_producers: None,
+            producer_holds: ProducerHolds::default(),
             entries,
             last_fetches,
         }

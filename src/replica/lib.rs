@@ -18,6 +18,7 @@ mod last_fetches;
 pub mod mirrored;
 pub mod news;
 pub mod placement;
+mod producer_holds;
 pub mod repair;
 pub mod replicas;
 pub mod request;

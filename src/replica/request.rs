@@ -9,6 +9,7 @@ use ottla_storage::producer_state::{TxnContext, TxnVersion};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::Checked;
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::holdings::{self, Holder};
 
 pub use super::core::effect::{Acks, FollowerFetch, Refusal};
 use super::driver::Event;
@@ -18,6 +19,11 @@ use super::driver::Event;
 pub trait Asker: fmt::Debug + Send + Sync {
     /// The part of the request that was submitted as `part` is decided.
     fn decided(&self, part: usize, outcome: Result<Done, RequestError>);
+
+    /// The client for which new producer ids count. Without one, they are never refused.
+    fn holder(&self) -> Option<&Holder> {
+        None
+    }
 }
 
 /// Whom to tell about a request, and which of its partitions the answer is about.
@@ -184,6 +190,9 @@ pub enum RequestError {
         "the producer used these sequence numbers for other records before the topic was deleted and restored: restart the producer"
     )]
     UsedSequence,
+    /// The partition does not know the batch's producer, and its client may not make the broker remember another one.
+    #[error(transparent)]
+    TooManyProducers(holdings::Refusal),
 }
 
 /// Why a group was not written.

@@ -4,5 +4,6 @@
 mod cold_reads;
 mod connections;
 mod groups;
+mod producers;
 mod sessions;
 mod steps;

@@ -50,9 +50,11 @@ impl Answer {
             Err(RequestError::Prepare(PrepareError::Producer(_)) | RequestError::UsedSequence) => {
                 Self::OutOfSequence
             }
-            Err(RequestError::Prepare(_) | RequestError::Refused(Refusal::NotEnoughReplicas)) => {
-                Self::NotWritten
-            }
+            Err(
+                RequestError::Prepare(_)
+                | RequestError::TooManyProducers(_)
+                | RequestError::Refused(Refusal::NotEnoughReplicas),
+            ) => Self::NotWritten,
             Err(RequestError::Refused(Refusal::Mirrored)) => Self::ReadOnly,
             Err(RequestError::Refused(_) | RequestError::Write(_)) => Self::Unclear,
         }

@@ -34,6 +34,7 @@ use ottla_storage::log::PrepareError;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, RejectedRecord, ValidateError};
 use ottla_telemetry::clock;
+use ottla_telemetry::holdings::Holder;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::produce::{
@@ -340,7 +341,7 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
     if cx.broker.contact.is_outdated() {
         plan = plan.refused(ErrorCode::NotLeaderOrFollower);
     }
-    let wait = Wait::new(plan.parts.len());
+    let wait = Wait::of_client(plan.parts.len(), holder(&cx));
     let image = cx.broker.metadata.load();
     let mut left = Vec::new();
     let turn_end = (plan.parts.len() > APPENDS_AT_ONCE).then(|| clock::uptime() + APPEND_TIME);
@@ -401,6 +402,18 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
         submit(left, plan.deadline).await;
         finish(cx, plan, wait)
     })
+}
+
+/// The client for which new producer ids count. The connection remembers it, because looking it up takes the ledger's lock.
+fn holder(cx: &Context) -> Option<Holder> {
+    if cx.is_own_work() {
+        return None;
+    }
+    let client_id = cx.client_id.as_deref().unwrap_or_default();
+    let mut last = cx.connection.learned.producer.borrow_mut();
+    last.take_if(|(known, _)| known.as_str() != client_id);
+    let (_, holder) = last.get_or_insert_with(|| (client_id.to_owned(), cx.holder()));
+    Some(holder.clone())
 }
 
 /// A broker that is shutting down acknowledges nothing alone, because it will soon exit whether or not its followers have caught up.

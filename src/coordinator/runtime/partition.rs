@@ -555,7 +555,9 @@ fn may_pass(error: &RequestError) -> bool {
     match error {
         RequestError::Prepare(error) => matches!(error, DiskFull | Truncating),
         RequestError::Write(failure) => *failure != WriteFailure::Disk,
-        RequestError::Refused(_) | RequestError::UsedSequence => false,
+        RequestError::Refused(_)
+        | RequestError::UsedSequence
+        | RequestError::TooManyProducers(_) => false,
     }
 }
 

@@ -4,17 +4,21 @@
 //!   success.
 //! - A batch that the log cannot take before its disk has caught up waits, and so does everything behind it.
 
+use std::collections::HashMap;
+
 use ottla_storage::batch::{BatchView, TimestampType};
 use ottla_storage::log::{LeaderAppend, PartitionLog, PrepareError, Prepared};
 use ottla_storage::producer_state::{AppendOrigin, AppendedBatch, TxnContext};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, Policy};
-use ottla_storage::{LeaderEpoch, Offset};
+use ottla_storage::{LeaderEpoch, Offset, ProducerId};
+use ottla_telemetry::holdings::Holder;
 use ottla_telemetry::traffic::ReplicaTraffic;
 
 use super::super::core::effect::{self, Acks, Refusal, Ticket};
+use super::super::producer_holds;
 use super::super::request::{Batch, Done, Produce, Request, RequestError, Writer};
-use super::{Driver, Log, Turn};
+use super::{Asked, Driver, Log, Turn};
 
 /// A batch that is to be appended with its neighbours.
 #[derive(Debug)]
@@ -27,6 +31,34 @@ pub(super) struct ToAppend {
     pub(super) result: Option<Result<Prepared, RequestError>>,
 }
 
+/// The producers that one group of appends makes known to the log.
+struct Newcomers<'a> {
+    asked: &'a HashMap<Ticket, Asked>,
+    admitted: Vec<(ProducerId, &'a Holder)>,
+}
+
+impl Newcomers<'_> {
+    /// Asks the ledger of clients' state, if this is a client's first batch of a producer that the log does not know.
+    fn admit(&mut self, log: &mut PartitionLog, append: &ToAppend) -> Result<(), RequestError> {
+        let batch = BatchView::parse(&append.batch.bytes).ok();
+        let Some(id) = batch.and_then(|batch| batch.header().producer_id()) else {
+            return Ok(());
+        };
+        // During a truncation the log knows no producer, and refuses the batch by itself.
+        let is_new = log.is_ready()
+            && log.producers().get(id).is_none()
+            && self.admitted.iter().all(|(admitted, _)| *admitted != id);
+        if is_new
+            && let Some(asked) = self.asked.get(&append.ticket)
+            && let Some(holder) = asked.by.asker.holder()
+        {
+            producer_holds::admit(holder).map_err(RequestError::TooManyProducers)?;
+            self.admitted.push((id, holder));
+        }
+        Ok(())
+    }
+}
+
 impl Driver {
     /// Appends the produces that came one after the other, in as few writes as their bytes allow.
     pub(super) fn append_group(&mut self, now: MonoMillis) {
@@ -35,10 +67,16 @@ impl Driver {
         while let Some(rest) = appends.get_mut(start..).filter(|rest| !rest.is_empty()) {
             self.forget_foreign_producers();
             let Log::Open(log) = &mut self.log else { break };
+            let wall = self.clock.wall();
+            let mut newcomers = Newcomers {
+                asked: &self.asked,
+                admitted: Vec::new(),
+            };
             let count = append_one_group(
                 log,
                 rest,
-                self.clock.wall(),
+                &mut newcomers,
+                wall,
                 &self.config.policy,
                 &mut self.turn,
                 &self.traffic,
@@ -46,6 +84,12 @@ impl Driver {
             if count == 0 {
                 self.hold_back(now, appends.split_off(start));
                 break;
+            }
+            for (id, holder) in newcomers.admitted {
+                if log.producers().get(id).is_some() {
+                    self.producer_holds
+                        .add(holder, wall, log.config().producers.expiry);
+                }
             }
             let log_start = log.log_start();
             self.moved(now);
@@ -136,6 +180,7 @@ fn is_repeat(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
 fn append_one_group(
     log: &mut PartitionLog,
     appends: &mut [ToAppend],
+    newcomers: &mut Newcomers<'_>,
     now: WallMillis,
     policy: &Policy,
     turn: &mut Turn,
@@ -150,6 +195,11 @@ fn append_one_group(
         ..*policy
     };
     for append in appends.iter_mut() {
+        if let Err(error) = newcomers.admit(log, append) {
+            append.result = Some(Err(error));
+            count += 1;
+            continue;
+        }
         let (policy, origin, txn) = match append.batch.writer {
             Writer::Client => (policy, AppendOrigin::Client, TxnContext::default()),
             Writer::Verified(_, txn) => (policy, AppendOrigin::Client, txn),

@@ -47,6 +47,8 @@ impl Driver {
         let due = match &mut self.log {
             Log::Open(log) => {
                 log.expire_producers(now);
+                self.producer_holds
+                    .expire(now, log.config().producers.expiry);
                 // A truncation that is under way may bring other producers back.
                 log.is_ready().then(|| log.producer_expiry_due())
             }
@@ -57,6 +59,21 @@ impl Driver {
             replica.is_expiring.store(has_more, Ordering::Release);
         }
         due
+    }
+
+    /// Tells the ledger of clients' state how many producers the log knows.
+    pub(super) fn count_producers(&mut self) {
+        let mut count = 0;
+        if let Log::Open(log) = &mut self.log {
+            // A truncation that is under way will bring most of them back.
+            if log.producers().is_empty() && self.producer_holds.total() > 0 && !log.is_ready() {
+                return;
+            }
+            count = log.producers().len() as u64;
+        }
+        if count != self.producer_holds.total() {
+            self.producer_holds.measure(count, &self.counters.holdings);
+        }
     }
 
     /// Applies retention and returns when it is due again, or `None` if that is not known.
