@@ -4,6 +4,8 @@
 //!   the restoration only if its process has run ever since. The others are last known members, whose logs `recovery` compares.
 //! - A restoration and the changes that take the old leaders away are one entry.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{DELETED_TOPIC_RETENTION, Layers, agreement};
@@ -12,7 +14,7 @@ use ottla_metadata::image::Deletion;
 use ottla_metadata::mirror::FORMER_MIRROR;
 use ottla_metadata::record::{DeferredMarker, PartitionChange, Record};
 use ottla_metadata::{
-    BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, is_internal,
+    BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, is_internal, schemas,
 };
 use ottla_storage::time::WallMillis;
 
@@ -25,6 +27,10 @@ use crate::decide::{Decision, STEP_RECORDS_MAX, Settings};
 const TRANSACTIONS_END_WITHIN: Duration = Duration::from_hours(1);
 /// How long a purge is remembered. A broker that returns later sets the logs aside instead of removing them.
 const PURGE_REMEMBERED: Duration = Duration::from_hours(7 * 24);
+/// How many purges are remembered for that long while all brokers are running.
+const PURGES_MAX: usize = 1000;
+/// The time in which the running brokers and their coordinators act on a purge. No purge is forgotten sooner.
+const PURGE_SETTLES_WITHIN: Duration = Duration::from_mins(5);
 
 /// The fact that deletes a topic and keeps it, unless the topic is to go at once.
 pub(super) fn keep(
@@ -55,9 +61,13 @@ pub(super) fn keep(
 
 /// The topics that the controller purges at `now`, or whose deletions it forgets.
 pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = TopicId> {
+    let surplus = surplus_purges(image, now);
     let expired = image.deletions().iter().filter(move |deletion| {
         if deletion.topic.is_some() {
             return deletion.kept_until <= now;
+        }
+        if surplus.contains(&deletion.id) {
+            return true;
         }
         let longer = if image.is_purged(deletion.id) {
             PURGE_REMEMBERED
@@ -67,6 +77,29 @@ pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = T
         deletion.kept_until.saturating_add(longer) <= now && deletion.unwritten().next().is_none()
     });
     expired.map(|deletion| deletion.id)
+}
+
+/// The oldest purges, which are forgotten early so that the metadata do not grow with the rate at which topics are deleted.
+///
+/// A broker that is down still needs all of them. The schema registry needs the purge of its topic, so that it gives out no id twice.
+fn surplus_purges(image: &MetadataImage, now: WallMillis) -> BTreeSet<TopicId> {
+    let are_all_running = image.brokers().iter().all(|broker| broker.is_active());
+    if !are_all_running {
+        return BTreeSet::new();
+    }
+    let is_purge =
+        |it: &&Arc<Deletion>| it.topic.is_none() && image.topics().by_id(it.id).is_none();
+    let mut purges: Vec<_> = image.deletions().iter().filter(is_purge).collect();
+    let surplus = purges.len().saturating_sub(PURGES_MAX);
+    if surplus == 0 {
+        return BTreeSet::new();
+    }
+    let (oldest, ..) = purges.select_nth_unstable_by_key(surplus, |it| it.kept_until);
+    let has_settled = |it: &Deletion| it.kept_until.saturating_add(PURGE_SETTLES_WITHIN) <= now;
+    let forgotten = oldest
+        .iter()
+        .filter(|it| has_settled(it) && *it.name != *schemas::TOPIC);
+    forgotten.map(|it| it.id).collect()
 }
 
 pub(super) fn alter(

@@ -175,6 +175,38 @@ fn a_topic_is_purged_when_its_time_has_passed_and_the_purge_is_remembered_for_a_
     assert!(world.image.deletions().is_empty());
 }
 
+/// Every purge was remembered for a week, so the metadata of a cluster with short-lived topics grew for that long.
+#[test]
+fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running() {
+    const MINUTE: i64 = 60_000;
+    let mut world = World::with_brokers(settings(), 3);
+    let mut purge = |names: Vec<String>, now: i64| {
+        let created = world.create(names.iter().map(|name| topic(name)).collect());
+        let ids: Vec<_> = created.into_iter().map(|it| it.unwrap().id).collect();
+        let topics = names.into_iter().map(TopicRef::Name).collect();
+        world.run(Command::DeleteAndKeepTopics(DeleteTopics { topics }, at(0)));
+        world.run(Command::AlterKeptTopics(AlterKeptTopics::Expire(at(now))));
+        ids
+    };
+    let oldest = purge(vec!["old".to_owned(), "_schemas".to_owned()], DAY);
+    purge((0..1000).map(|it| format!("t{it}")).collect(), DAY + MINUTE);
+    for (broker_state, now, remembered) in [
+        (BrokerState::Unfenced, DAY + 5 * MINUTE - 1, 1002),
+        (BrokerState::Fenced, 2 * DAY, 1002),
+        (BrokerState::Unfenced, 2 * DAY, 1001),
+        (BrokerState::Unfenced, 3 * DAY, 1001),
+    ] {
+        let is_fenced = world.image.brokers().find(broker(3)).unwrap().is_fenced;
+        if is_fenced != matches!(broker_state, BrokerState::Fenced) {
+            world.change(3, broker_state);
+        }
+        world.alter_kept(AlterKeptTopics::Expire(at(now))).unwrap();
+        assert_eq!(world.image.deletions().iter().count(), remembered);
+    }
+    assert!(!world.image.is_purged(oldest[0]));
+    assert!(world.image.is_purged(oldest[1]));
+}
+
 /// C3: the producer's later transactions are in a new topic of the same name.
 #[test]
 fn the_first_outcome_of_a_producer_is_kept_until_it_is_written() {
