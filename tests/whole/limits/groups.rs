@@ -167,3 +167,34 @@ fn the_largest_holder_gets_no_new_group_member_or_transactional_id_and_keeps_its
     shows_metrics(&lab, &[&gauge("groups", 2)]);
     assert_eq!(join(&lab, "again"), ErrorCode::MemberIdRequired);
 }
+
+/// The limit was fixed, and the log asked for a bug report.
+#[test]
+fn a_group_that_is_too_large_is_admitted_once_the_named_setting_is_raised() {
+    let settings = [
+        "offsets.topic.segment.bytes=1048576",
+        "group.initial.rebalance.delay.ms=0",
+    ];
+    let lab = Lab::with(&[&FEW_PARTITIONS[..], &settings].concat());
+    lab.run("topic create t", "");
+    commit_as_tool(&lab, "wide");
+    let request = JoinGroupRequest {
+        group_id: "wide".into(),
+        session_timeout_ms: 10_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![JoinGroupRequestProtocol {
+            name: "range".into(),
+            metadata: vec![0; 300_000].into(),
+        }],
+        ..JoinGroupRequest::default()
+    };
+    let join = || lab.connect(1).call(3, &request, |it| it.error_code);
+    assert_eq!(once_served(join), ErrorCode::GroupMaxSizeReached);
+    let cure = "topic alter __consumer_offsets --set segment.bytes=";
+    assert!(
+        lab.node(1)
+            .says(&["WARN", cure], std::time::Duration::from_secs(30))
+    );
+    lab.run(&format!("{cure}2097152"), "");
+    until_answer(join, |code| *code == ErrorCode::None);
+}
