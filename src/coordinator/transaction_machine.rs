@@ -55,6 +55,9 @@ impl Machine for TransactionMachine {
     fn list(&self, cx: &Cx<'_>, request: &Request) -> Option<Response> {
         match request {
             Request::List(filter) => Some(Ok(self.shard.list(filter, cx.wall))),
+            Request::ListPage(filter, after) => {
+                Some(Ok(self.shard.list_page(filter, after.as_deref(), cx.wall)))
+            }
             Request::Of(..) => None,
         }
     }

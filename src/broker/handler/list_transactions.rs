@@ -6,6 +6,7 @@ use ottla_config::pattern::Pattern;
 use ottla_coordinator::core::Unserved;
 use ottla_coordinator::transaction::request::{Answer, ListFilter, Listed, Request, TxnError};
 use ottla_coordinator::transaction::state::State;
+use ottla_metadata::PartitionIndex;
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::list_transactions::{
@@ -74,20 +75,40 @@ async fn list(
         older_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
         pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
     };
-    let coordinators = &cx.broker.transactions;
     let mut all = Vec::new();
-    for partition in coordinators.led(&cx.broker.metadata.image()) {
-        match coordinators
-            .submit(partition, Request::List(filter.clone()))
+    for partition in cx.broker.transactions.led(&cx.broker.metadata.image()) {
+        all.extend(of_partition(cx, partition, &filter).await?);
+    }
+    Ok(all)
+}
+
+/// Asks for one page at a time, so that the coordinator serves producers in between.
+async fn of_partition(
+    cx: &Context,
+    partition: PartitionIndex,
+    filter: &ListFilter,
+) -> Result<Vec<Listed>, ErrorCode> {
+    let mut all = Vec::new();
+    let mut after = None;
+    loop {
+        let request = Request::ListPage(filter.clone(), after);
+        let (listed, next) = match cx
+            .broker
+            .transactions
+            .submit(partition, request)
             .get()
             .await
         {
-            Ok(Ok(Answer::Listed(listed))) => all.extend(listed),
+            Ok(Ok(Answer::Page(listed, next))) => (listed, next),
             Ok(other) => unreachable!("an answer to another question: {other:?}"),
             // The metadata are ahead of the coordinator, or behind it: a list without that partition could miss ids.
             Err(Unserved::NotCoordinator) => return Err(ErrorCode::CoordinatorLoadInProgress),
             Err(why) => return Err(TxnError::from(why).code()),
+        };
+        all.extend(listed);
+        if next.is_none() {
+            return Ok(all);
         }
+        after = next;
     }
-    Ok(all)
 }

@@ -62,7 +62,7 @@ pub(super) async fn serve(
             };
             broker
                 .transactions
-                .submit(index, Request::List(nothing))
+                .submit(index, Request::ListPage(nothing, None))
                 .get()
                 .await
                 .ok()?

@@ -47,6 +47,8 @@ pub(crate) async fn write_markers(
     let wait = Wait::new(partitions.len());
     let mut begun = Vec::with_capacity(partitions.len());
     for (part, of) in partitions.iter().enumerate() {
+        // A transaction may have thousands of partitions, and other transactions or connections share this thread.
+        tokio::task::coop::consume_budget().await;
         let leader = find_leader_now(broker, Named::Name(&of.topic), of.partition).await;
         let of_groups =
             PartitionIndex::from_wire(of.partition).filter(|_| *of.topic == *GROUP_TOPIC);

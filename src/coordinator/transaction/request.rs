@@ -17,8 +17,10 @@ pub type TransactionalId = Arc<str>;
 pub enum Request {
     /// Something about one transactional id.
     Of(TransactionalId, Operation),
-    /// Which ids are there?
+    /// Which ids are there? This looks at all of them in one step, so a node uses [`Request::ListPage`] instead.
     List(ListFilter),
+    /// The same for a limited number of ids, from the first one or after this one. Answered with [`Answer::Page`].
+    ListPage(ListFilter, Option<TransactionalId>),
 }
 
 /// What is asked about one transactional id.
@@ -115,6 +117,8 @@ pub enum Answer {
     Described(Box<Transaction>),
     /// The ids that pass the filter.
     Listed(Vec<Listed>),
+    /// The ids of one page that pass the filter, and the id after which the next page starts, if there may be one.
+    Page(Vec<Listed>, Option<TransactionalId>),
 }
 
 /// The answer to a [`Request`].

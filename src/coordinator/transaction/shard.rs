@@ -6,7 +6,8 @@
 //! - C3: markers are asked for when the outcome is committed, not earlier.
 //! - A request that comes while markers are written waits for them a moment. Kafka refuses it, and the client sleeps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::ops::Bound;
 use std::time::Duration;
 
 use ottla_config::TransactionConfig;
@@ -38,7 +39,13 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Records that may be on their way; who would write more is told to come again.
 const RECORDS_MAX: usize = 20_000;
 /// Timeouts and expiries that are seen to before requests have their turn.
-const DUE_COUNT_MAX: usize = 256;
+const DUE_COUNT_MAX: usize = 64;
+/// Timeouts and expiries wait while this many records are on their way, so that they leave room for requests.
+const DUE_RECORDS_MAX: usize = RECORDS_MAX / 4;
+/// Loaded ids that get their deadline in one step.
+const SCHEDULE_COUNT_MAX: usize = 256;
+/// Ids that one page of a listing looks at.
+const PAGE_COUNT_MAX: usize = 1024;
 
 /// What is true of a transactional id from now on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +90,10 @@ pub struct Shard {
     all: BTreeMap<TransactionalId, Transaction>,
     /// When each open transaction times out, and each idle id expires.
     deadlines: Deadlines<TransactionalId>,
+    /// While loaded ids lack their deadline: when the last step was, and the last id that it has reached.
+    scheduling: Option<(MonoMillis, TransactionalId)>,
+    /// Until the start: the ids whose markers are being written according to the log.
+    prepared: BTreeSet<TransactionalId>,
     /// What the next batch holds.
     open: Vec<Record>,
     open_bytes: usize,
@@ -106,6 +117,12 @@ impl Shard {
 
     /// A record of the log, in its order, before [`Shard::start`].
     pub fn replay(&mut self, Record { id, value }: Record) {
+        let state = value.as_ref().map(|it| it.state);
+        if matches!(state, Some(State::Prepare { .. })) {
+            self.prepared.insert(id.clone());
+        } else {
+            self.prepared.remove(&id);
+        }
         match value {
             Some(value) => self.all.insert(id, value.restored()),
             None => self.all.remove(&id),
@@ -114,10 +131,32 @@ impl Shard {
 
     /// Everything in the log was replayed, and is committed: what was decided is driven on.
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
-        for (id, transaction) in &self.all {
-            self.deadlines.put(id.clone(), deadline(cx, transaction));
-            actions.extend(markers_of(id, transaction).map(Action::WriteMarkers));
+        for id in std::mem::take(&mut self.prepared) {
+            let markers = self.all.get(&id).and_then(|it| markers_of(&id, it));
+            actions.extend(markers.map(Action::WriteMarkers));
         }
+        self.schedule(cx, None);
+    }
+
+    /// Gives the next loaded ids their deadlines. An id that a request has changed meanwhile may have one already.
+    fn schedule(&mut self, cx: &Cx<'_>, after: Option<&str>) {
+        let mut ids = ids_after(&self.all, after);
+        let mut last = None;
+        for (id, transaction) in ids.by_ref().take(SCHEDULE_COUNT_MAX) {
+            if self.deadlines.get(id).is_none() {
+                self.deadlines.put(id.clone(), deadline(cx, transaction));
+            }
+            last = Some(id);
+        }
+        self.scheduling = ids.next().and(last).map(|id| (cx.now, id.clone()));
+    }
+
+    fn records_on_their_way(&self) -> usize {
+        self.uncommitted.record_count() + self.open.len()
+    }
+
+    fn has_room_for_due(&self) -> bool {
+        self.records_on_their_way() < DUE_RECORDS_MAX
     }
 
     /// Decides about one event. What it wants to append waits for [`Shard::flush`], for others to share the batch.
@@ -128,6 +167,10 @@ impl Shard {
             }
             Event::Ask(ask, Request::List(filter)) => {
                 actions.push(Action::Answer(ask, Ok(self.list(&filter, cx.wall))));
+            }
+            Event::Ask(ask, Request::ListPage(filter, after)) => {
+                let page = self.list_page(&filter, after.as_deref(), cx.wall);
+                actions.push(Action::Answer(ask, Ok(page)));
             }
             Event::Tick => self.tick(cx, actions),
             Event::Appended(batch, end) => self.uncommitted.appended(batch, end),
@@ -170,7 +213,8 @@ impl Shard {
     /// When [`Event::Tick`] has something to do.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
         let all = [
-            self.deadlines.next(),
+            self.deadlines.next().filter(|_| self.has_room_for_due()),
+            self.scheduling.as_ref().map(|(since, _)| *since),
             self.waiting_until.next(),
             self.uncommitted.next_deadline(),
         ];
@@ -241,7 +285,7 @@ impl Shard {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
             return Ok(step);
         };
-        if self.uncommitted.record_count() + self.open.len() >= RECORDS_MAX {
+        if self.records_on_their_way() >= RECORDS_MAX {
             return Err(Unserved::NotAvailable.into());
         }
         if next.state == State::Ongoing
@@ -318,6 +362,12 @@ impl Shard {
             let waiting = self.waiting.remove(&id).into_iter().flatten();
             actions.extend(waiting.map(|(ask, _)| Action::Answer(ask, Err(TxnError::Concurrent))));
         }
+        if let Some((_, last)) = self.scheduling.take() {
+            self.schedule(cx, Some(&last));
+        }
+        if !self.has_room_for_due() {
+            return;
+        }
         for _ in 0..DUE_COUNT_MAX {
             let Some(id) = self.deadlines.pop_due(cx.now) else {
                 break;
@@ -347,30 +397,58 @@ impl Shard {
 
     /// The ids that pass the filter, whether or not the shard has started.
     pub(crate) fn list(&self, filter: &ListFilter, now: WallMillis) -> Answer {
-        let passes = |(id, it): &(&TransactionalId, &Transaction)| {
-            filter
-                .states
-                .as_ref()
-                .is_none_or(|states| states.contains(&it.state))
-                && filter
-                    .producer_ids
-                    .as_ref()
-                    .is_none_or(|ids| ids.contains(&it.producer.id))
-                && filter
-                    .older_than_ms
-                    .is_none_or(|age| now.millis_since(it.started_at) > age)
-                && filter
-                    .pattern
-                    .as_ref()
-                    .is_none_or(|pattern| pattern.matches(id))
-        };
-        let listed = self.all.iter().filter(passes).map(|(id, it)| Listed {
-            id: id.clone(),
-            producer_id: it.producer.id,
-            state: it.state,
-        });
-        Answer::Listed(listed.collect())
+        Answer::Listed(passing(self.all.iter(), filter, now))
     }
+
+    /// The same for the next ids after this one.
+    pub(crate) fn list_page(
+        &self,
+        filter: &ListFilter,
+        after: Option<&str>,
+        now: WallMillis,
+    ) -> Answer {
+        let page = ids_after(&self.all, after).take(PAGE_COUNT_MAX);
+        let last = page.clone().nth(PAGE_COUNT_MAX - 1);
+        Answer::Page(passing(page, filter, now), last.map(|(id, _)| id.clone()))
+    }
+}
+
+fn ids_after<'a>(
+    all: &'a BTreeMap<TransactionalId, Transaction>,
+    after: Option<&str>,
+) -> btree_map::Range<'a, TransactionalId, Transaction> {
+    let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+    all.range::<str, _>((from, Bound::Unbounded))
+}
+
+fn passing<'a>(
+    ids: impl Iterator<Item = (&'a TransactionalId, &'a Transaction)>,
+    filter: &ListFilter,
+    now: WallMillis,
+) -> Vec<Listed> {
+    let passes = |(id, it): &(&TransactionalId, &Transaction)| {
+        filter
+            .states
+            .as_ref()
+            .is_none_or(|states| states.contains(&it.state))
+            && filter
+                .producer_ids
+                .as_ref()
+                .is_none_or(|ids| ids.contains(&it.producer.id))
+            && filter
+                .older_than_ms
+                .is_none_or(|age| now.millis_since(it.started_at) > age)
+            && filter
+                .pattern
+                .as_ref()
+                .is_none_or(|pattern| pattern.matches(id))
+    };
+    let listed = ids.filter(passes).map(|(id, it)| Listed {
+        id: id.clone(),
+        producer_id: it.producer.id,
+        state: it.state,
+    });
+    listed.collect()
 }
 
 /// Whether one of the topics was restored and still lacks the marker of the producer's earlier transaction. That marker would end

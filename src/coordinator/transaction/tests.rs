@@ -13,7 +13,7 @@ use super::request::TxnError::{
     self, Concurrent, EmptyId, Fenced, InvalidState, InvalidTimeout, NeedsProducerId, NotFound,
     TooLarge, WrongProducerId,
 };
-use super::request::{Answer, End, Init, Operation, Partitions, Request, Response};
+use super::request::{Answer, End, Init, ListFilter, Operation, Partitions, Request, Response};
 use super::shard::{Action, Cx, Event, Markers, Record, Shard};
 use super::state::{LAST_EPOCH, Producer, State, Transaction};
 use crate::core::{AskId, BatchId, TopicPartition, Unserved};
@@ -505,4 +505,25 @@ fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
         world.pass(0);
     }
     assert_eq!(world.shard.id_count(), 1);
+}
+
+#[test]
+fn the_pages_of_a_listing_have_every_id_once() {
+    for (count, expected_pages) in [(1, 1), (1_024, 2), (2_500, 3)] {
+        let mut world = with_idle_ids(count);
+        let mut all = Vec::new();
+        let mut after = None;
+        for page in 1..=expected_pages {
+            let request = Request::ListPage(ListFilter::default(), after);
+            world.event(Event::Ask(AskId(0), request));
+            let Some(Ok(Answer::Page(listed, next))) = world.answers.remove(&AskId(0)) else {
+                panic!("no page");
+            };
+            assert_eq!(next.is_none(), page == expected_pages);
+            all.extend(listed);
+            after = next;
+        }
+        assert_eq!(all.len(), count);
+        assert!(all.is_sorted_by(|one, next| one.id < next.id));
+    }
 }
