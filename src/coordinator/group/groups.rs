@@ -124,6 +124,8 @@ struct Group {
     metadata_changes: u64,
     /// While it is deleted in parts, nobody may use it until this moment.
     closed_until: MonoMillis,
+    /// An offset of a deleted topic can move only once a transaction has ended.
+    awaits_transaction: bool,
 }
 
 impl Group {
@@ -135,6 +137,7 @@ impl Group {
             members_changed_at: None,
             metadata_changes: 0,
             closed_until: MonoMillis::ZERO,
+            awaits_transaction: false,
         }
     }
 
@@ -325,6 +328,7 @@ impl Groups {
         for id in self.transactions.remove(&producer).into_iter().flatten() {
             if let Some(group) = self.all.get_mut(&id) {
                 group.offsets.end_transaction(producer, is_commit);
+                self.walk.is_wanted |= std::mem::take(&mut group.awaits_transaction);
                 self.looked_at(&id);
             }
         }
@@ -859,7 +863,7 @@ impl Groups {
                 ));
             }
             // A member was faster.
-            if starts_added && group.offsets.knows(&new.of) {
+            if starts_added && group.offsets.will_have(&new.of) {
                 return Ok(());
             }
             let value = OffsetValue {

@@ -173,6 +173,15 @@ impl Offsets {
         [rescue, copy, removal].into_iter().flatten().collect()
     }
 
+    /// Whether the end of a transaction will leave something to move or remove there.
+    pub(super) fn awaits_transaction(&self, homes: Homes<'_>, of: &TopicPartition) -> bool {
+        let open = self.in_transactions(of);
+        let stored = self.latest(of).map(|value| value.topic);
+        let is_misplaced =
+            |id: &Option<TopicId>| homes.of(&of.topic, *id).as_ref() != Some(&of.topic);
+        !open.is_empty() && open.iter().chain(&stored).any(is_misplaced)
+    }
+
     /// The fact that copies an offset, unless its topic has one at `to` that takes precedence.
     fn copy(&self, homes: Homes<'_>, from: &TopicPartition, to: &TopicPartition) -> Option<Fact> {
         let found = self.latest(from)?;
@@ -378,6 +387,11 @@ impl Offsets {
     /// Whether there is one, or one is on its way.
     pub(super) fn knows(&self, of: &TopicPartition) -> bool {
         self.find(of).is_some() || self.is_undecided(of)
+    }
+
+    /// Whether there is one once everything on its way has arrived, or a transaction may bring one.
+    pub(super) fn will_have(&self, of: &TopicPartition) -> bool {
+        self.latest(of).is_some() || !self.in_transactions(of).is_empty()
     }
 
     /// Whether there are at most this many, and nothing is on its way or pending.

@@ -310,6 +310,10 @@ impl Shard {
             }
         }
         self.last_slice.take_if(|last| *last <= reached.last);
+        // The end of a transaction may have freed offsets that had to stay under a deleted topic's name.
+        if self.last_slice.is_none() && self.groups.wants_pass() {
+            self.slice(cx, Groups::sweep_briefly, actions);
+        }
         self.about_members.retain(|_, last| *last > reached.last);
         for (ask, held) in reached.waiters {
             match held {

@@ -137,6 +137,11 @@ impl Groups {
         self.advance(cx, FIRST_SLICE)
     }
 
+    /// Whether something has asked for a pass that has not begun.
+    pub(in crate::group) const fn wants_pass(&self) -> bool {
+        self.walk.is_wanted
+    }
+
     /// The expiries for the operator's log. During a pass they wait for a full line, unless this is the last call.
     pub(crate) fn take_expiries(&mut self, is_last_call: bool) -> Option<String> {
         let is_time = is_last_call || self.walk.pass.is_none() || self.walk.report.is_full();
@@ -376,6 +381,7 @@ impl Group {
     ) {
         let facts = self.offsets.relocation(homes, of);
         self.is_kept |= !facts.is_empty();
+        self.awaits_transaction |= self.offsets.awaits_transaction(homes, of);
         self.write_apart(id, facts, outcomes);
     }
 

@@ -99,7 +99,7 @@ fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
     for _ in 0..5 {
         world.event(Event::Tick);
         world.event(Event::Tick);
-        assert!(world.shard.next_deadline() > Some(MonoMillis::ZERO));
+        assert_ne!(world.shard.next_deadline(), Some(MonoMillis::ZERO));
         let before = world.log.len();
         world.append();
         world.commit();
