@@ -1,5 +1,6 @@
 //! The client behind a request, for the ledger of clients' state.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -25,5 +26,11 @@ impl Caller {
 
     pub(crate) fn holder(&self, holdings: &Arc<Holdings>) -> Holder {
         holdings.holder(&self.principal, &self.client_id, self.address)
+    }
+}
+
+impl fmt::Display for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "client {:?} at {}", self.client_id, self.address)
     }
 }

@@ -80,6 +80,10 @@ impl Machine for GroupMachine {
         }
     }
 
+    fn kind_of(request: &Request) -> &'static str {
+        request.kind()
+    }
+
     fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
         let (shard, attributes) = (&mut self.shard, batch.header().attributes());
         let written_at = batch.header().max_timestamp();

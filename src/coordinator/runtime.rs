@@ -56,6 +56,11 @@ pub trait Machine: Debug + Default + Send + 'static {
         Self::default()
     }
 
+    /// The kind of a request, for the log line about a long step.
+    fn kind_of(_request: &Self::Request) -> &'static str {
+        Self::SUBJECT
+    }
+
     /// Takes over a batch of the log, in its order, before [`Machine::start`].
     ///
     /// # Errors

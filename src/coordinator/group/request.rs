@@ -142,6 +142,12 @@ macro_rules! refusals {
                     $(Self::$kind(_) => Response::$kind(Err(error)),)*
                 }
             }
+
+            pub(crate) const fn kind(&self) -> &'static str {
+                match self {
+                    $(Self::$kind(_) => stringify!($kind),)*
+                }
+            }
         }
 
         impl Response {

@@ -6,6 +6,7 @@
 //!   rests on a batch that was refused is never written. Nothing rests on a producer's batch, so its refusal ends no shard.
 
 use std::collections::{HashMap, VecDeque};
+use std::fmt;
 use std::sync::{Arc, Weak, mpsc};
 use std::task::{Wake, Waker};
 use std::time::Duration;
@@ -24,6 +25,7 @@ use ottla_storage::{LeaderEpoch, LogView, Offset};
 use ottla_telemetry::counters::Counters;
 use ottla_telemetry::holdings::Holdings;
 use ottla_telemetry::problems::{Code, Problem, Reporter};
+use ottla_telemetry::steps;
 
 use super::inbox::{Appended, Asked, Inbox, News, ReplyTo};
 use super::load::Load;
@@ -182,7 +184,14 @@ impl<M: Machine> Partition<M> {
                 serving.next_ask += 1;
                 serving.asked.insert(ask, asked.to);
                 let caller = asked.caller.as_ref();
-                return serving.shard.handle_request(cx, ask, asked.request, caller);
+                let kind = M::kind_of(&asked.request);
+                let cause = fmt::from_fn(|f| match caller {
+                    Some(caller) => write!(f, "a request ({kind}) of {caller}"),
+                    None => write!(f, "a request ({kind})"),
+                });
+                return steps::time(&cause, || {
+                    serving.shard.handle_request(cx, ask, asked.request, caller);
+                });
             }
             State::Elsewhere => Unserved::NotCoordinator,
             State::Settling(_, _, shard) => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex};
 use ottla_replica::Replicas;
-use ottla_telemetry::clock;
+use ottla_telemetry::{clock, steps};
 
 use super::Machine;
 use super::inbox::{Asked, Inbox, Mail, News};
@@ -57,6 +57,7 @@ impl<M: Machine> Worker<M> {
     }
 
     pub(super) fn run(mut self) {
+        self.replicas.counters().steps.attach();
         loop {
             let mail = self.inbox.take(self.nap(), self.asked.count());
             if mail.is_stopping {
@@ -80,7 +81,9 @@ impl<M: Machine> Worker<M> {
         if let Some(mut news) = mail.news {
             news.concerns_shards |= news.image.feature_level() < self.image.feature_level();
             news.concerns_shards |= news.image.read_only() != self.image.read_only();
-            self.news(&news, &mut touched);
+            steps::time(&"a change of the metadata", || {
+                self.news(&news, &mut touched);
+            });
         }
         let image = self.image.clone();
         let cx = Cx {
@@ -117,7 +120,9 @@ impl<M: Machine> Worker<M> {
         }
         for index in touched {
             if let Some(partition) = self.partitions.get_mut(&index) {
-                self.deadlines.put(index, partition.serve(&cx));
+                let cause = format_args!("the writes and answers of {}-{index}", M::TOPIC);
+                let next = steps::time(&cause, || partition.serve(&cx));
+                self.deadlines.put(index, next);
             }
         }
         while let Some(index) = self.deadlines.pop_due(cx.now) {
@@ -127,7 +132,9 @@ impl<M: Machine> Worker<M> {
         }
         for index in for_a_share(|| self.due.pop_front()) {
             if let Some(partition) = self.partitions.get_mut(&index) {
-                self.deadlines.put(index, partition.work(&cx));
+                let cause = format_args!("the loading or the timers of {}-{index}", M::TOPIC);
+                let next = steps::time(&cause, || partition.work(&cx));
+                self.deadlines.put(index, next);
             }
         }
     }
