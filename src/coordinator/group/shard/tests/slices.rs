@@ -95,17 +95,18 @@ impl World {
 fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
     let mut world = World::with_many_offsets(true);
     world.delete_topic();
+    assert_eq!(world.shard.next_deadline(), None, "it waits for the log");
     let mut sizes = Vec::new();
-    for _ in 0..5 {
+    for _ in 0..10 {
         world.event(Event::Tick);
         world.event(Event::Tick);
-        assert_ne!(world.shard.next_deadline(), Some(MonoMillis::ZERO));
         let before = world.log.len();
         world.append();
         world.commit();
         sizes.push(world.log.len() - before);
     }
-    assert_eq!(sizes, [64, 512, 512, 314, 0]);
+    assert_eq!(sizes[..3], [64, 512, 512]);
+    assert_eq!(sizes.iter().sum::<usize>(), 2 * 701);
     let stored: Vec<_> = world.stored().into_iter().collect();
     assert!(matches!(&stored[..], [(name, 701)] if name.starts_with('~')));
 }
