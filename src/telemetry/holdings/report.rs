@@ -40,7 +40,7 @@ fn amount(pool: Pool, amount: u64) -> String {
 
 fn described_limit(pool: Pool, limit: u64) -> String {
     let setting = match pool {
-        Pool::Descriptors => "which follows from its limit of open files, ulimit -n",
+        Pool::Descriptors => "which follows from ulimit -n and from its memory",
         Pool::Memory => "client.state.max.bytes",
     };
     format!("{} ({setting})", amount(pool, limit))
