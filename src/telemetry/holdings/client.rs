@@ -42,8 +42,13 @@ fn stem(client_id: &str) -> &str {
     let Some(digit) = text.find(|c: char| c.is_ascii_digit()) else {
         return text;
     };
-    let end = text[..digit].rfind(|c: char| !c.is_alphabetic());
-    &text[..end.unwrap_or(digit)]
+    let before = &text[..digit];
+    match before.rfind(|c: char| !c.is_alphabetic()) {
+        Some(end) => &before[..end],
+        // The letters at the start of a random id are no name.
+        None if before.chars().all(|c| c.is_ascii_hexdigit()) => "",
+        None => before,
+    }
 }
 
 impl Display for Client {

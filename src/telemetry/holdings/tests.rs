@@ -44,6 +44,7 @@ fn the_instances_of_an_application_are_one_client() {
         (ANONYMOUS, "rdkafka", r#"client "rdkafka" at 10.0.0.7"#),
         (ANONYMOUS, "job42", r#"client "job" at 10.0.0.7"#),
         (ANONYMOUS, "", "the client at 10.0.0.7"),
+        (ANONYMOUS, "ffd3-0a", "the client at 10.0.0.7"),
         (
             "User:a",
             "consumer-run-ab3f-77c0-1",
