@@ -204,6 +204,60 @@ fn no_answer_depends_on_how_far_the_offsets_have_moved() {
     }
 }
 
+/// The log has no topic id for an offset with a retention time, so a new coordinator took it for one of the name's deleted topic.
+#[test]
+fn an_offset_with_its_own_retention_stays_with_its_topic_at_the_next_coordinator() {
+    use Step::{Commit, Create, Delete, Purge, Restore};
+    #[rustfmt::skip]
+    let table = [
+        (vec![Commit(7), Delete, Create], vec![]),
+        (vec![Delete, Create, Commit(1)], vec![("t", 1)]),
+        (vec![Delete, Purge, Create, Commit(1)], vec![("t", 1)]),
+        (vec![Commit(7), Delete, Restore("t")], vec![("t", 7)]),
+        (vec![Commit(7), Delete, Create, Commit(1), Restore("old")], vec![("old", 7), ("t", 1)]),
+    ];
+    for (steps, expected) in table {
+        let expected: Vec<_> = expected.iter().map(|it| (it.0.to_owned(), it.1)).collect();
+        let mut world = World::new();
+        world.image.apply_records(&[creation(OLD)]).unwrap();
+        for step in &steps {
+            world.tick_after(Duration::from_secs(1));
+            match *step {
+                Commit(offset) => commit_with_retention(&mut world, offset),
+                Delete => delete_now(&mut world),
+                other => take(&mut world, other),
+            }
+            world.finish();
+            for record in &mut world.log {
+                if let Fact::Offset(_, Some(value)) = &mut record.fact {
+                    value.topic = None;
+                }
+            }
+            world.move_on();
+            world.finish();
+        }
+        assert_eq!(world.seen(), expected, "{steps:?}");
+    }
+}
+
+fn commit_with_retention(world: &mut World, offset: i64) {
+    let Request::CommitOffsets(mut request) = commit("g", offset) else {
+        unreachable!()
+    };
+    request.retention = Some(Duration::from_hours(24));
+    let answer = world.carry_out(Request::CommitOffsets(request));
+    assert!(is_accepted(Some(&answer)));
+}
+
+fn delete_now(world: &mut World) {
+    let mut deleted = deletion();
+    if let Metadata::TopicDeletion { deleted_at, .. } = &mut deleted {
+        world.with(|_, cx, _| *deleted_at = cx.wall.as_millis());
+    }
+    world.image.apply_records(&[deleted]).unwrap();
+    world.event(Event::Metadata(vec!["t".into()]));
+}
+
 #[test]
 fn two_topics_that_swap_their_names_keep_their_offsets() {
     let mut world = World::with_many_offsets(true);
