@@ -3,6 +3,7 @@
 use ottla_config::group::ADDED_PARTITIONS_MEMBER;
 use ottla_metadata::record::{PartitionState, Record as Metadata, Resource};
 
+use super::conversion::classic_join;
 use super::share::call;
 use super::*;
 use crate::group::request::ConsumerHeard;
@@ -108,4 +109,28 @@ fn the_start_of_an_added_partition_passes_members_and_replaces_no_offset() {
     assert_eq!(world.committed("g", false), None);
     assert_eq!(start(world, ADDED_PARTITIONS_MEMBER, 0), Ok(()));
     assert_eq!(world.committed("g", false), Some(0));
+}
+
+/// The limit used to follow only from the node's setting, so a topic whose segments were made smaller holds such groups.
+#[test]
+fn a_group_that_fits_a_lowered_segment_size_is_not_refused() {
+    const MIB: u32 = 1 << 20;
+    let table = [
+        (MIB, MIB / 2, true),
+        (MIB, MIB, false),
+        (32 * MIB, 15 * MIB, true),
+        (32 * MIB, 16 * MIB, false),
+        (100 * MIB, 24 * MIB, true),
+        (100 * MIB, 25 * MIB, false),
+    ];
+    for (segment_bytes, member_bytes, fits) in table {
+        let mut world = World::new();
+        world.settings.limit_events(segment_bytes);
+        let mut join = classic_join("", None, &["t"]);
+        join.protocols[0].metadata = Bytes::from(vec![0; member_bytes as usize]);
+        let ask = world.ask(Request::Join(join));
+        let answer = world.answers.get(&ask);
+        let is_refused = matches!(answer, Some(Response::Join(Err(GroupError::TooLarge))));
+        assert_eq!(is_refused, !fits, "{member_bytes} of {segment_bytes}");
+    }
 }
