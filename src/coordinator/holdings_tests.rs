@@ -12,6 +12,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_telemetry::holdings::{Holdings, Kind, Pool, Size};
 
 use crate::core::{AskId, Cx, Event, TopicPartition};
+use crate::group::census::TakeCensus;
 use crate::group::error::GroupError;
 use crate::group::request::{
     Client, CommitOffsets, ConsumerHeartbeat, Identity, Join, NewOffset, Protocol, Request,
@@ -256,6 +257,28 @@ fn the_size_of_a_group_follows_its_offsets_and_ends_with_its_coordinator() {
     assert_eq!(bytes_with(""), plain);
     drop(world.machine);
     assert_eq!(world.holdings.used(Pool::Memory), 0);
+}
+
+/// A new coordinator knew only the last commit, so abandoned groups displaced the dead consumer of a quiet topic.
+#[test]
+fn a_group_ranks_by_the_loss_of_its_last_member_also_after_a_load() {
+    let mut world = World::<GroupMachine>::new();
+    world.ask(None, commit("died", ""));
+    world.ask(None, join_consumer("died", "m"));
+    world.elapsed += Duration::from_secs(1);
+    world.ask(None, commit("abandoned", ""));
+    world.elapsed += Duration::from_mins(2);
+    world.step(|machine, cx| machine.handle(cx, Event::Tick));
+    for _ in 0..2 {
+        let answers = world.ask(None, Request::TakeCensus(TakeCensus));
+        let [Response::TakeCensus(Ok(census))] = &answers[..] else {
+            panic!("{answers:?}")
+        };
+        let ranked = census.candidates.iter().map(|it| it.group.as_str());
+        assert_eq!(ranked.collect::<Vec<_>>(), ["died", "abandoned"]);
+        assert_eq!(census.states.get("Empty"), Some(&2));
+        world.reload();
+    }
 }
 
 #[test]
