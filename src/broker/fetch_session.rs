@@ -10,7 +10,7 @@
 //!   starves none.
 //! - Sessions are bounded in number and in the memory that they take; to create none is always legal. One that grows
 //!   beyond its bounds is gone, and its client begins with a full request, as after an eviction.
-//! - One client's sessions leave room for those of others (decision 0053). Followers are exempt.
+//! - The sessions of clients count in the ledger of clients' state (decision 0053). Those of followers do not.
 //! - Partitions that nobody knows are kept like others, as in Kafka: the client hears of it when they come to be.
 //! - A session watches its partitions between fetches, and a fetch looks only at those that have changed: see [`Partitions`].
 //!
@@ -28,7 +28,7 @@ use std::time::Duration;
 use ottla_metadata::TopicId;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
-use ottla_telemetry::holdings::{Hold, Holder, Kind, Size, exceeds_share};
+use ottla_telemetry::holdings::{Hold, Holder, Kind, Size};
 
 pub(crate) use last_fetch::{LastFetch, Room};
 pub use line::Grant;
@@ -274,12 +274,6 @@ impl Slot {
             hold.resize(size);
         }
     }
-
-    fn is_of(&self, holder: &Holder) -> bool {
-        self.hold
-            .as_ref()
-            .is_some_and(|hold| hold.holder() == holder)
-    }
 }
 
 /// What sessions may take.
@@ -460,31 +454,16 @@ impl SessionCache {
         }
     }
 
-    /// Like [`SessionCache::make_room`], within the client's share. A refusal is reported.
+    /// Like [`SessionCache::make_room`], if the ledger admits the client's session. A refusal is reported.
     fn make_room_for(&mut self, holder: &Holder, now: MonoMillis, new: &Slot) -> bool {
         if holder.admit(Kind::Sessions, new.held_size()).is_err() {
             return false;
         }
-        while self.is_share_used_up(holder)
-            && let Some(idle) = self.idle_victim(now)
-        {
-            self.close(idle);
-        }
-        let has_room = !self.is_share_used_up(holder) && self.make_room(now, new);
+        let has_room = self.make_room(now, new);
         if !has_room {
             holder.report_refusal(Kind::Sessions, LIMIT_NAME);
         }
         has_room
-    }
-
-    fn is_share_used_up(&self, holder: &Holder) -> bool {
-        let own = self.slots.values().filter(|slot| slot.is_of(holder));
-        let own_bytes: usize = own.clone().map(|slot| slot.size).sum();
-        let exceeds = |limit: usize, used: usize, held: usize| {
-            exceeds_share(limit as u64, used.min(limit) as u64, held as u64)
-        };
-        exceeds(self.limits.slot_count, self.slots.len(), own.count())
-            || exceeds(self.limits.cache_bytes, self.size, own_bytes)
     }
 
     /// Evicts sessions that must go for `new` and may go; whether there is room.
@@ -512,14 +491,10 @@ impl SessionCache {
         }
     }
 
-    /// The session that has been idle longest, if any other may take its place.
-    fn idle_victim(&self, now: MonoMillis) -> Option<i32> {
-        let (id, idlest) = self.slots.iter().min_by_key(|(_, slot)| slot.last_used)?;
-        (now.since(idlest.last_used) > EVICTION_AFTER).then_some(*id)
-    }
-
     /// The session that is the first to go for `new`, if any may.
     fn victim(&self, now: MonoMillis, new: &Slot) -> Option<i32> {
+        let idlest = self.slots.iter().min_by_key(|(_, slot)| slot.last_used);
+        let idle = idlest.filter(|(_, slot)| now.since(slot.last_used) > EVICTION_AFTER);
         let value = |slot: &Slot| (slot.is_follower, slot.partition_count);
         let lesser = || {
             let evictable = self.slots.iter().filter(|(_, slot)| {
@@ -527,11 +502,9 @@ impl SessionCache {
                 let yields_to_follower = new.is_follower && !slot.is_follower;
                 (is_old || yields_to_follower) && value(slot) < value(new)
             });
-            evictable
-                .min_by_key(|(_, slot)| value(slot))
-                .map(|(id, _)| *id)
+            evictable.min_by_key(|(_, slot)| value(slot))
         };
-        self.idle_victim(now).or_else(lesser)
+        idle.or_else(lesser).map(|(id, _)| *id)
     }
 }
 

@@ -55,8 +55,11 @@ pub(crate) struct Push<'a> {
 
 /// Counts the series of one instance for its client, until it is dropped.
 pub(super) trait Account: std::fmt::Debug + Send {
-    /// Whether the client may have `growth` more bytes of series, when those of all clients have `size`.
-    fn admits(&self, growth: usize, size: usize) -> bool;
+    /// Whether the client may have `growth` more bytes of series.
+    fn admits(&self, growth: usize) -> bool;
+
+    /// Reports that points were dropped because the series of all clients have reached [`SIZE_MAX`].
+    fn report_full(&self);
 
     fn count(&mut self, series: &Series);
 }
@@ -177,13 +180,16 @@ impl Instances {
         let pushed_count = points.len();
         let new = points.iter().filter(|it| !instance.series.contains(&it.id));
         let growth: usize = new.map(|it| instance.client.size() + it.id.size()).sum();
-        if growth > 0 && !account.admits(growth.min(INSTANCE_SIZE_MAX), self.size) {
+        if growth > 0 && !account.admits(growth.min(INSTANCE_SIZE_MAX)) {
             points.retain(|point| instance.series.contains(&point.id));
         }
         let refused_count = (pushed_count - points.len()) as u64;
         let of_others = self.size - instance.series.size();
         let room = (SIZE_MAX - of_others).min(INSTANCE_SIZE_MAX);
         let (series, dropped_count) = instance.series.after(points, instance.client.size(), room);
+        if dropped_count > 0 && room < INSTANCE_SIZE_MAX {
+            account.report_full();
+        }
         self.size = of_others + series.size();
         account.count(&series);
         instance.account = Some(account);

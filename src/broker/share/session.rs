@@ -11,7 +11,7 @@ use ottla_coordinator::group::names::{GroupId, MemberId};
 use ottla_platform::sync::Mutex;
 use ottla_replica::Replica;
 use ottla_security::shortened;
-use ottla_telemetry::holdings::{Hold, Holder, Kind, Size, exceeds_share};
+use ottla_telemetry::holdings::{Hold, Holder, Kind, Size};
 use ottla_wire::error_code::ErrorCode;
 
 use super::inbox::Inbox;
@@ -41,7 +41,6 @@ pub(crate) struct Session {
     pub(super) client_id: String,
     pub(super) peer: SocketAddr,
     pub(super) inbox: Arc<Inbox>,
-    holder: Holder,
     sessions: Weak<Sessions>,
     state: Mutex<State>,
 }
@@ -90,11 +89,8 @@ impl Session {
         let lenders = if let Some(previous) = sessions.get(&name) {
             previous.end()
         } else {
-            admit(
-                &sessions,
-                cx.broker.config.group.share.sessions_max,
-                &holder,
-            )?;
+            let max = cx.broker.config.group.share.sessions_max;
+            admit(sessions.len(), max, &holder)?;
             BTreeMap::new()
         };
         let (group, member) = name.clone();
@@ -110,7 +106,6 @@ impl Session {
             client_id: shortened(cx.client_id.as_deref().unwrap_or_default()).to_owned(),
             peer: cx.connection.peer,
             inbox: Arc::default(),
-            holder,
             sessions: Arc::downgrade(all),
             state,
         });
@@ -290,23 +285,14 @@ impl Session {
     }
 }
 
-/// Whether the client may have one more session.
-fn admit(
-    sessions: &BTreeMap<Name, Arc<Session>>,
-    max: usize,
-    holder: &Holder,
-) -> Result<(), Refusal> {
+/// Whether the client may have one more session on a broker that has `count` of them.
+fn admit(count: usize, max: usize, holder: &Holder) -> Result<(), Refusal> {
     let refused = |message: String| Refusal::new(ErrorCode::ShareSessionLimitReached, message);
-    if sessions.len() >= max {
+    if count >= max {
         holder.report_refusal(Kind::Sessions, LIMIT_NAME);
         return Err(refused(format!(
             "This broker already has {max} share sessions. Stop some members, or raise group.share.max.share.sessions."
         )));
-    }
-    let held = sessions.values().filter(|it| it.holder == *holder).count();
-    if exceeds_share(max as u64, sessions.len() as u64, held as u64) {
-        let refusal = holder.report_refusal(Kind::Sessions, LIMIT_NAME);
-        return Err(refused(refusal.to_string()));
     }
     let admitted = holder.admit(Kind::Sessions, Size::one(SESSION_BYTES));
     admitted.map_err(|refusal| refused(refusal.to_string()))
