@@ -12,12 +12,12 @@ mod format;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_platform::sync::Mutex;
 
 use self::format::{Change, Contents, Entries, Extent};
+use crate::directory::cheap_rolls::CheapRolls;
 use crate::directory::{Fault, replace_file};
 use crate::fs::{Fs, OpenMode, read_all, write_all_at};
 
@@ -33,7 +33,7 @@ pub(crate) struct Checksums {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     state: Mutex<Option<State>>,
-    may_append: OnceLock<Arc<AtomicBool>>,
+    cheap_rolls: OnceLock<Arc<CheapRolls>>,
 }
 
 #[derive(Debug, Default)]
@@ -47,8 +47,7 @@ impl State {
     /// Whether `count` more lines may be appended. A rewrite is due when half of the lines are outdated, which spreads its cost over
     /// the changes that outdated them.
     fn has_room_for(&self, count: usize) -> bool {
-        let entry_count = self.contents.entries.len();
-        entry_count > SMALL_ENTRIES_MAX && self.contents.extent.lines + count <= 2 * entry_count
+        self.contents.extent.lines + count <= 2 * self.contents.entries.len()
     }
 }
 
@@ -58,13 +57,13 @@ impl Checksums {
             fs,
             dir: dir.to_owned(),
             state: Mutex::default(),
-            may_append: OnceLock::new(),
+            cheap_rolls: OnceLock::new(),
         }
     }
 
-    /// Lets changes be appended while `is_allowed` is set. The caller calls [`Self::consolidate`] when it is done with the directory.
-    pub(crate) fn append_while(&self, is_allowed: &Arc<AtomicBool>) {
-        self.may_append.get_or_init(|| Arc::clone(is_allowed));
+    /// Lets changes be appended whenever `cheap_rolls` allows it. Call [`Self::consolidate`] when you are done with the directory.
+    pub(crate) fn append_under(&self, cheap_rolls: &Arc<CheapRolls>) {
+        self.cheap_rolls.get_or_init(|| Arc::clone(cheap_rolls));
     }
 
     fn with<T>(&self, then: impl FnOnce(&mut State) -> T) -> io::Result<T> {
@@ -157,9 +156,7 @@ impl Checksums {
     fn change(&self, mut changes: Vec<Change>) -> Result<(), Fault> {
         self.with(|state| changes.retain(|it| it.alters(&state.contents.entries)))
             .map_err(Fault::of_call)?;
-        let may_append = self.may_append.get();
-        let may_append = may_append.is_some_and(|it| it.load(Ordering::Relaxed));
-        if changes.is_empty() || (may_append && self.append(&changes)?) {
+        if changes.is_empty() || self.append(&changes)? {
             return Ok(());
         }
         self.rewrite(&changes)
@@ -167,11 +164,15 @@ impl Checksums {
 
     /// Returns false if the file has to be rewritten instead.
     fn append(&self, changes: &[Change]) -> Result<bool, Fault> {
+        let Some(cheap_rolls) = self.cheap_rolls.get() else {
+            return Ok(false);
+        };
         let planned = self.with(|state| {
             let removals = state.dropped.iter().map(|name| Change::removal(name));
             let all: Vec<_> = removals.chain(changes.iter().cloned()).collect();
-            let has_room = state.has_room_for(all.len());
-            has_room.then_some((all, state.contents.extent))
+            let is_small = state.contents.entries.len() <= SMALL_ENTRIES_MAX;
+            let may_append = cheap_rolls.apply_to(is_small) && state.has_room_for(all.len());
+            may_append.then_some((all, state.contents.extent))
         });
         let Some((all, extent)) = planned.map_err(Fault::of_call)? else {
             return Ok(false);

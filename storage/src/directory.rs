@@ -25,6 +25,7 @@ use crate::segment::open_files::OpenFiles;
 use crate::time::MonoMillis;
 
 pub(crate) mod ballast;
+pub(crate) mod cheap_rolls;
 pub(crate) mod doubts;
 pub(crate) mod events;
 pub(crate) mod flush;
@@ -133,8 +134,7 @@ pub(crate) struct Directory {
     /// The logs that were set aside, with the names of their subdirectories.
     pub(crate) strays: Mutex<std::collections::BTreeSet<(LogKey, String)>>,
     pub(crate) checksums: Checksums,
-    /// Whether the cluster's feature level lets logs append to their checksums and leave out producer snapshots.
-    pub(crate) has_cheap_rolls: Arc<AtomicBool>,
+    pub(crate) cheap_rolls: Arc<cheap_rolls::CheapRolls>,
     pub(crate) open_files: Arc<OpenFiles>,
     crowded_from: usize,
     /// The open logs that are compacted.
@@ -168,7 +168,7 @@ impl Directory {
             doubts: Arc::new(doubts::Doubts::new(Arc::clone(&parts.fs), &parts.path)),
             strays: Mutex::default(),
             checksums: Checksums::new(Arc::clone(&parts.fs), &parts.path),
-            has_cheap_rolls: Arc::default(),
+            cheap_rolls: Arc::default(),
             path: parts.path,
             id: parts.id,
             fs: parts.fs,

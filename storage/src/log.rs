@@ -194,8 +194,8 @@ impl PartitionLog {
         let view = shared.view.load_full();
         shared.set_config(&config);
         shared.home.log.get_or_init(|| Arc::downgrade(&shared));
-        let has_cheap_rolls = &shared.directory.has_cheap_rolls;
-        shared.home.checksums.append_while(has_cheap_rolls);
+        let cheap_rolls = &shared.directory.cheap_rolls;
+        shared.home.checksums.append_under(cheap_rolls);
         Self {
             shared,
             config,

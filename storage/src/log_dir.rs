@@ -352,8 +352,13 @@ impl LogDir {
 
     /// Says whether logs may append to their checksums and leave out large producer snapshots, which needs feature level 21.
     pub fn allow_cheap_rolls(&self, is_allowed: bool) {
-        let flag = &self.directory.has_cheap_rolls;
-        flag.store(is_allowed, std::sync::atomic::Ordering::Relaxed);
+        self.directory.cheap_rolls.allow(is_allowed);
+    }
+
+    /// Extends cheap rolls to small files. Only simulations need this, because their logs have few segments and producers.
+    #[doc(hidden)]
+    pub fn treat_files_as_large(&self) {
+        self.directory.cheap_rolls.include_small_files();
     }
 
     fn write_doubts(&self, write: fn(&Doubts) -> Result<(), Fault>) {

@@ -39,6 +39,12 @@ impl World<'_> {
             .map_err(|error| {
                 Violation::new("S6", format!("node {} does not start: {error}", node + 1))
             })?;
+        // These histories append to their checksums and leave out producer snapshots, as large logs do.
+        if self.plan.seed.is_multiple_of(7)
+            && let Some(process) = &machine_here.process
+        {
+            process.directory.treat_files_as_large();
+        }
         self.schedule_on(node, 1, Event::Tick);
         self.schedule_on(node, 1, Event::Follow);
         self.touch(node);

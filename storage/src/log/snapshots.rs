@@ -7,7 +7,6 @@
 //! - A compacted log leaves out none. A replay from an old snapshot could miss a marker that the cleaner has removed since.
 //! - The writer only clones the producers. The I/O thread encodes them.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{LogShared, PartitionLog, aborted_files};
@@ -71,10 +70,6 @@ impl Snapshots {
     }
 }
 
-fn is_worth_writing(snapshot_bytes: u64, log_bytes: u64) -> bool {
-    snapshot_bytes <= SMALL_BYTES_MAX || log_bytes / LOG_BYTES_PER_BYTE >= snapshot_bytes
-}
-
 /// The file work that saves the aborted transactions of a view, and maybe a snapshot at or below its end.
 #[derive(Debug)]
 pub(super) struct Saving {
@@ -110,17 +105,17 @@ impl Saving {
 impl PartitionLog {
     /// Decides about the snapshot at the end of `view`, whose active segment is being sealed.
     pub(super) fn snapshot_at_roll(&mut self, view: LogView) -> Saving {
-        let has_cheap_rolls = &self.shared.directory.has_cheap_rolls;
+        let size = self.producers.snapshot_size();
+        let cheap_rolls = &self.shared.directory.cheap_rolls;
         let has_usable_snapshot = self.snapshots.written >= self.bounds.log_start;
-        let may_leave_out = has_cheap_rolls.load(Ordering::Relaxed)
+        let may_leave_out = cheap_rolls.apply_to(size <= SMALL_BYTES_MAX)
             && has_usable_snapshot
             && !self.config.compaction.is_enabled;
-        let size = self.producers.snapshot_size();
         let snapshots = &mut self.snapshots;
         let bytes_since = snapshots.bytes_since.map(|it| it + view.active.size);
         let outdated = snapshots.owed.take();
         let mut snapshot = Some(Box::new(Snapshot::of(&self.producers, view.log_end)));
-        if may_leave_out && bytes_since.is_some_and(|bytes| !is_worth_writing(size, bytes)) {
+        if may_leave_out && bytes_since.is_some_and(|bytes| bytes / LOG_BYTES_PER_BYTE < size) {
             snapshots.owed = snapshot.take();
             snapshots.bytes_since = bytes_since;
         } else {

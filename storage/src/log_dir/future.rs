@@ -105,7 +105,7 @@ impl LogDir {
         }));
         let dir = self.note_future(key, &state.topic)?;
         let home = Home::new(Arc::clone(&to.fs), dir);
-        home.checksums.append_while(&to.has_cheap_rolls);
+        home.checksums.append_under(&to.cheap_rolls);
         let text = partition_metadata::encode(key.log);
         let path = home.dir.join(partition_metadata::FILE);
         replace_file(&*to.fs, &path, text.as_bytes()).map_err(|fault| judged(to, fault))?;

@@ -177,6 +177,11 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
         }
     };
     let bench = start_with(Arc::new(disk.mount()), Path::new("/data"), tune).unwrap();
+    if seed % 4 >= 2 {
+        // Some lives run at a lower feature level.
+        bench.dir.allow_cheap_rolls(leader != 3);
+        bench.dir.treat_files_as_large();
+    }
     let config = config(rng);
     bench.recover(&config);
     let mut log = bench

@@ -249,13 +249,29 @@ fn append_any(log: &mut PartitionLog, rng: &mut Rng) {
     take(log, id, step, &rng.below(30).to_string()).unwrap();
 }
 
-fn history(seed: u64) -> usize {
-    let (mut rng, disk, config) = (Rng::new(seed), SimDisk::new(), config());
+/// A compacted log leaves out no snapshot, so with cheap rolls it is compacted only in its last life.
+fn history(seed: u64, has_cheap_rolls: bool) -> usize {
+    let mut rng = Rng::new(seed);
+    let disk = SimDisk::new();
     let mut cleaned = 0;
-    for _ in 0..4 {
+    for life in 0..4 {
+        let is_compacted = !has_cheap_rolls || life == 3;
+        let config = if is_compacted {
+            config()
+        } else {
+            briefly_kept()
+        };
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+        bench.dir.allow_cheap_rolls(has_cheap_rolls);
+        bench.dir.treat_files_as_large();
         bench.recover(&config);
         let mut log = bench.create(key(0), &config).unwrap();
+        if has_cheap_rolls {
+            // With these producers, a snapshot is written for about every fourth segment.
+            for id in 10..25 {
+                take(&mut log, id, Step::Marker(0, 0, V1, true), "k").unwrap();
+            }
+        }
         // Neither a truncation nor a crash takes what the cleaner was told is committed.
         let mut committed = log.log_end();
         for _ in 0..40 {
@@ -297,7 +313,7 @@ fn history(seed: u64) -> usize {
                     }
                     log = bench.create(key(0), &config).unwrap();
                 }
-                4 => {
+                4 if is_compacted => {
                     settle(&mut log, &bench);
                     committed = log.log_end();
                     // A small map ends a round in the middle of a segment.
@@ -317,6 +333,12 @@ fn history(seed: u64) -> usize {
                 _ => (0..=rng.below(6)).for_each(|_| append_any(&mut log, &mut rng)),
             }
         }
+        if has_cheap_rolls {
+            log.apply_retention(arrival().now, log.log_end());
+            disk.crash_in(rng.below(40), rng.next_u64());
+            bench.dir.run_pending();
+            disk.call_off_crash();
+        }
         disk.crash(rng.next_u64());
     }
     cleaned
@@ -328,8 +350,10 @@ fn r7_s8_consumers_see_the_committed_records_and_no_others() {
     let seeds = std::env::var("OTTLA_SEEDS")
         .ok()
         .and_then(|seeds| seeds.parse().ok());
-    let cleaned: usize = (0..seeds.unwrap_or(100)).map(history).sum();
-    assert!(cleaned > 0);
+    for has_cheap_rolls in [false, true] {
+        let histories = (0..seeds.unwrap_or(100)).map(|seed| history(seed, has_cheap_rolls));
+        assert!(histories.sum::<usize>() > 0);
+    }
 }
 
 /// The files of a roll found no descriptor and were written a second later, after those of the next roll. They took away the
