@@ -13,7 +13,7 @@ use ottla_metadata::{GROUP_TOPIC, PartitionIndex};
 use ottla_storage::Sequence;
 use ottla_storage::batch::{BatchBuilder, BatchView, ProducerStamp};
 use ottla_storage::producer_state::TxnContext;
-use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_storage::time::MonoMillis;
 use ottla_telemetry::holdings::Holdings;
 
 use super::Caller;
@@ -40,12 +40,12 @@ pub struct GroupMachine {
 }
 
 impl GroupMachine {
-    /// Counts the groups that have changed since the last call. `now` is `None` while the log is being read.
-    fn recount(&mut self, now: Option<WallMillis>) {
+    /// Counts the groups that have changed since the last call.
+    fn recount(&mut self) {
         for id in self.shard.take_touched() {
             let footprint = self.shard.groups().footprint(&id);
             self.accounts.update(&id, footprint.as_ref());
-            self.ranking.update(&id, footprint.as_ref(), now);
+            self.ranking.update(&id, footprint.as_ref());
         }
     }
 }
@@ -98,7 +98,7 @@ impl Machine for GroupMachine {
             }
             _ => batch::replay(batch, &mut |record| shard.replay_at(record, written_at))?,
         }
-        self.recount(None);
+        self.recount();
         Ok(())
     }
 
@@ -116,7 +116,7 @@ impl Machine for GroupMachine {
 
     fn handle(&mut self, cx: &Cx<'_>, event: Event) {
         if let Event::Ask(ask, Request::TakeCensus(_)) = event {
-            self.recount(Some(cx.wall));
+            self.recount();
             let census = Response::TakeCensus(Ok(self.ranking.census()));
             return self.actions.push(Action::Answer(ask, census));
         }
@@ -139,7 +139,7 @@ impl Machine for GroupMachine {
             return self.actions.push(Action::Answer(ask, refused));
         }
         self.handle(cx, Event::Ask(ask, request));
-        self.recount(Some(cx.wall));
+        self.recount();
         self.accounts.claim(&id, caller);
     }
 
@@ -150,7 +150,7 @@ impl Machine for GroupMachine {
     fn flush(&mut self, cx: &Cx<'_>) -> Result<Vec<Output<Self>>, UnwritableError> {
         self.shard.flush(&mut self.actions);
         log_expiries(self.shard.take_expiries(false));
-        self.recount(Some(cx.wall));
+        self.recount();
         let (mut outputs, mut crowd) = (Vec::new(), Vec::new());
         for action in self.actions.drain(..) {
             match action {

@@ -16,7 +16,7 @@ use super::names::GroupId;
 enum Class {
     WithMembers,
     Empty,
-    /// A share group's progress has no time, so after a load it cannot be compared with a commit.
+    /// Each of these takes a call of its own to measure.
     EmptyShare,
 }
 
@@ -37,7 +37,6 @@ impl Class {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Candidate {
     class: Class,
-    /// When it last committed, or lost its last member.
     active_at: Reverse<Option<WallMillis>>,
     pub group: GroupId,
     pub offset_count: usize,
@@ -99,19 +98,10 @@ pub(crate) struct Ranking {
 }
 
 impl Ranking {
-    /// Ranks a group as it is now. `footprint` is `None` if the group is gone, and `now` is `None` while the log is being read.
-    pub(crate) fn update(
-        &mut self,
-        id: &GroupId,
-        footprint: Option<&Footprint>,
-        now: Option<WallMillis>,
-    ) {
-        let old = self.by_id.get(id);
-        let new = footprint.map(|footprint| {
-            let earlier = old.map(|(candidate, _)| candidate);
-            (candidate(id, footprint, earlier, now), footprint.state)
-        });
-        if old == new.as_ref() {
+    /// Ranks a group as it is now. `footprint` is `None` if the group is gone.
+    pub(crate) fn update(&mut self, id: &GroupId, footprint: Option<&Footprint>) {
+        let new = footprint.map(|footprint| (candidate(id, footprint), footprint.state));
+        if self.by_id.get(id) == new.as_ref() {
             return;
         }
         if let Some((candidate, state)) = self.by_id.remove(id) {
@@ -135,12 +125,7 @@ impl Ranking {
     }
 }
 
-fn candidate(
-    id: &GroupId,
-    footprint: &Footprint,
-    earlier: Option<&Candidate>,
-    now: Option<WallMillis>,
-) -> Candidate {
+fn candidate(id: &GroupId, footprint: &Footprint) -> Candidate {
     let class = if footprint.member_count > 0 {
         Class::WithMembers
     } else if footprint.is_share {
@@ -148,12 +133,9 @@ fn candidate(
     } else {
         Class::Empty
     };
-    let was_left = class != Class::WithMembers && earlier.is_some_and(Candidate::has_members);
-    let left_at = now.filter(|_| was_left);
-    let known = earlier.and_then(|it| it.active_at.0);
     Candidate {
         class,
-        active_at: Reverse(footprint.last_commit.max(left_at).max(known)),
+        active_at: Reverse(footprint.active_at),
         group: id.clone(),
         offset_count: footprint.offset_count,
     }
@@ -163,21 +145,20 @@ fn candidate(
 mod tests {
     use super::*;
 
-    fn group(member_count: usize, offset_count: usize, last_commit: i64) -> Footprint {
+    fn group(member_count: usize, offset_count: usize, active_at: i64) -> Footprint {
         Footprint {
             bytes: 0,
             member_count,
             member_bytes: 0,
             offset_count,
-            last_commit: Some(WallMillis::from_millis(last_commit)),
+            active_at: Some(WallMillis::from_millis(active_at)),
             state: if member_count > 0 { "Stable" } else { "Empty" },
             is_share: false,
         }
     }
 
     fn rank(ranking: &mut Ranking, id: &str, footprint: &Footprint) {
-        let now = WallMillis::from_millis(1_000_000);
-        ranking.update(&id.into(), Some(footprint), Some(now));
+        ranking.update(&id.into(), Some(footprint));
     }
 
     fn names(candidates: &[Candidate]) -> Vec<&str> {
@@ -189,7 +170,7 @@ mod tests {
         let mut ranking = Ranking::default();
         let queue = Footprint {
             is_share: true,
-            last_commit: None,
+            active_at: None,
             ..group(0, 1, 0)
         };
         rank(&mut ranking, "a-queue", &queue);
@@ -197,10 +178,9 @@ mod tests {
         rank(&mut ranking, "commits-alone", &group(0, 1, 5));
         rank(&mut ranking, "commits-alone", &group(0, 1, 20));
         rank(&mut ranking, "deleted", &group(0, 1, 30));
-        ranking.update(&"deleted".into(), None, None);
+        ranking.update(&"deleted".into(), None);
         rank(&mut ranking, "just-died", &group(1, 1, 2));
-        rank(&mut ranking, "just-died", &group(0, 1, 2));
-        rank(&mut ranking, "just-died", &group(0, 1, 2));
+        rank(&mut ranking, "just-died", &group(0, 1, 40));
         rank(&mut ranking, "quiet", &group(1, 1, 1));
         let census = ranking.census();
         assert_eq!(

@@ -19,7 +19,8 @@ pub(crate) struct Footprint {
     pub(crate) member_bytes: usize,
     /// Committed offsets, or the partitions in which a share group has progress.
     pub(crate) offset_count: usize,
-    pub(crate) last_commit: Option<WallMillis>,
+    /// When it last committed, or its members last changed.
+    pub(crate) active_at: Option<WallMillis>,
     pub(crate) state: &'static str,
     pub(crate) is_share: bool,
 }
@@ -62,12 +63,14 @@ impl Groups {
         };
         let has_had_members = member_count > 0 || epoch > 0;
         let table_bytes = heap::MEMBER_TABLES * usize::from(has_had_members);
+        // For a group that never had members, that time is only the start of this coordinator.
+        let changed_at = group.members_changed_at.filter(|_| has_had_members);
         Some(Footprint {
             bytes: heap::GROUP + id.as_str().len() + table_bytes + offset_bytes,
             member_count,
             member_bytes,
             offset_count,
-            last_commit: group.offsets.last_commit(),
+            active_at: group.offsets.last_commit().max(changed_at),
             state: group.kind.listed().state,
             is_share: matches!(group.kind, Kind::Share(_)),
         })
