@@ -22,7 +22,7 @@ use super::classic::{ClassicGroup, Subscribed};
 use super::consumer::{self, ConsumerGroup, MayCommit};
 use super::effects::{Cx, Effects};
 use super::error::GroupError;
-use super::kept::{self, Homes};
+use super::kept::{self, Homes, Origin};
 use super::names::GroupId;
 use super::offsets::{Expiry, Offsets, Written};
 use super::record::{Fact, OffsetValue, Record};
@@ -576,7 +576,7 @@ impl Groups {
                 (&record.fact, self.all.get_mut(&record.group))
             {
                 let written = if is_in_transaction {
-                    Written::InTransaction(value.as_ref().and_then(|it| it.topic))
+                    Written::InTransaction(value.as_ref().map_or(Origin::Unknown, Origin::of))
                 } else {
                     Written::Plain(value.clone())
                 };
@@ -941,7 +941,7 @@ impl Groups {
     /// Deletes a part of the offsets of a group that has too many to delete in one step. `None` if [`Self::delete`] is to decide.
     pub(super) fn delete_part(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
         let group = self.all.get_mut(id)?;
-        if group.kind.has_members() || group.offsets.after(None).nth(DELETION_PART).is_none() {
+        if group.kind.has_members() || group.offsets.count() <= DELETION_PART {
             return None;
         }
         let mut fx = Effects::default();

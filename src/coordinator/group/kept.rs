@@ -1,13 +1,16 @@
 //! Where the offsets of a deleted topic are stored while the topic is kept (decision 0032).
 //!
 //! The key of an offset holds the topic's name, which a new topic may take. The offsets of a kept topic therefore move to a name
-//! that no topic can have, and they move back when it is restored. Where an offset belongs follows from its topic id and the
+//! that no topic can have, and they move back when it is restored. Where an offset belongs follows from its record and the
 //! image alone, so no answer depends on whether it has moved yet.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_metadata::{MetadataImage, TopicId};
+use ottla_storage::time::WallMillis;
+
+use super::record::OffsetValue;
 
 const PREFIX: char = '~';
 
@@ -35,6 +38,40 @@ pub(super) fn last_deleted(image: &MetadataImage, name: &Arc<str>) -> Option<Top
     deletions.max_by_key(|it| it.deleted_at).map(|it| it.id)
 }
 
+/// The deleted topic for which an offset that is stored under `name` was committed at this time, if there is one.
+fn deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Option<TopicId> {
+    let current = image.topics().by_name(name);
+    // A restored topic brings its offsets along, whichever topic had the name when they were committed.
+    let restored = current.and_then(|it| image.deletions().find(it.id()));
+    let restored = restored.filter(|it| it.deleted_at >= at);
+    let later = image
+        .deletions()
+        .named(name)
+        .filter(|it| it.deleted_at >= at);
+    let found = restored.or_else(|| later.min_by_key(|it| it.deleted_at));
+    found.map(|it| it.id)
+}
+
+/// What an offset's value says about its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Topic(TopicId),
+    /// It has no id. No such commit is accepted after a deletion, so it is older than any deletion of its topic's name.
+    Unknown,
+    /// The log stores no id for an offset that has its own retention time, so only the time of its commit is known.
+    CommittedAt(WallMillis),
+}
+
+impl Origin {
+    pub(super) const fn of(value: &OffsetValue) -> Self {
+        match (value.topic, value.expires_at) {
+            (Some(id), _) => Self::Topic(id),
+            (None, Some(_)) => Self::CommittedAt(value.committed_at),
+            (None, None) => Self::Unknown,
+        }
+    }
+}
+
 /// Says under which name each stored offset belongs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Homes<'a> {
@@ -44,16 +81,19 @@ pub(super) struct Homes<'a> {
 }
 
 impl Homes<'_> {
-    /// The topic of an offset that is stored under `name` with the id `stored`.
-    ///
-    /// No commit without an id is accepted after a deletion, so such an offset is older than the deletion.
-    pub(super) fn topic(self, name: &Arc<str>, stored: Option<TopicId>) -> Option<TopicId> {
-        stored.or_else(|| last_deleted(self.image, name))
+    /// The topic of an offset that is stored under `name`; `None` if nothing ties it to a particular topic of that name.
+    pub(super) fn topic(self, name: &Arc<str>, origin: Origin) -> Option<TopicId> {
+        match (origin, name.strip_prefix(PREFIX)) {
+            (Origin::Topic(id), _) => Some(id),
+            (_, Some(id)) => id.parse().ok(),
+            (Origin::Unknown, None) => last_deleted(self.image, name),
+            (Origin::CommittedAt(at), None) => deleted_after(self.image, name, at),
+        }
     }
 
     /// The name under which such an offset belongs; `None` if its topic is gone for good.
-    pub(super) fn of(self, name: &Arc<str>, stored: Option<TopicId>) -> Option<Arc<str>> {
-        match self.topic(name, stored) {
+    pub(super) fn of(self, name: &Arc<str>, origin: Origin) -> Option<Arc<str>> {
+        match self.topic(name, origin) {
             Some(id) => home(self.image, id),
             None => (!self.dropped.contains(name)).then(|| name.clone()),
         }

@@ -3,18 +3,16 @@
 //! - Only what is committed is told (C2): a value is taken over when its record is.
 //! - C3: an offset of a transaction is pending until the marker is committed. Of two that count, the later one in the log wins,
 //!   as it does in compaction.
-//! - An offset goes when its group, its topic or an admin lets it go, or when it has not been renewed for
-//!   `offsets.retention.minutes` while nobody could (KIP-211).
+//! - An offset is removed with its group or its topic, by an admin, or when it expires (KIP-211).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ottla_metadata::TopicId;
 use ottla_storage::ProducerId;
 use ottla_storage::time::WallMillis;
 
-use super::kept::Homes;
+use super::kept::{Homes, Origin};
 use super::record::{Fact, OffsetValue};
 use super::request::{CommittedOffset, FetchedOffset, TopicPartition};
 use super::{heap, kept};
@@ -26,7 +24,7 @@ pub enum Expiry {
     Never,
     /// Since it was committed.
     SinceCommit,
-    /// Since the group has no members, and if that is not known since it was committed.
+    /// Since the group has had no members. `None` if only the timestamp of the group's last record tells when that began.
     SinceEmpty(Option<WallMillis>),
 }
 
@@ -34,8 +32,7 @@ pub enum Expiry {
 #[derive(Clone, Debug)]
 pub(super) enum Written {
     Plain(Option<OffsetValue>),
-    /// With the topic id in its value.
-    InTransaction(Option<TopicId>),
+    InTransaction(Origin),
 }
 
 /// A committed offset with its key.
@@ -54,9 +51,13 @@ impl Entry<'_> {
         }
     }
 
+    pub(super) const fn origin(&self) -> Origin {
+        Origin::of(self.value)
+    }
+
     /// Whether both certainly belong under the same name.
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        Arc::ptr_eq(self.topic, other.topic) && self.value.topic == other.value.topic
+        Arc::ptr_eq(self.topic, other.topic) && self.origin() == other.origin()
     }
 }
 
@@ -79,11 +80,16 @@ impl Offsets {
         self.committed.is_empty() && self.undecided().next().is_none()
     }
 
-    /// The number of committed offsets, and the memory of those and of the pending ones.
-    pub(super) fn count_and_heap_bytes(&self) -> (usize, usize) {
+    /// The number of committed offsets.
+    pub(super) const fn count(&self) -> usize {
+        self.count
+    }
+
+    /// The memory of the committed and the pending offsets.
+    pub(super) fn heap_bytes(&self) -> usize {
         let topics = heap::TOPIC * self.committed.len();
         let pending = heap::OFFSET * self.pending.len();
-        (self.count, self.heap_bytes + topics + pending)
+        self.heap_bytes + topics + pending
     }
 
     /// When the newest offset was committed.
@@ -127,18 +133,18 @@ impl Offsets {
         self.on_the_way.contains_key(of) || self.pending.contains_key(of)
     }
 
-    /// The topic ids in the values that open transactions have there, and that may still count.
-    fn in_transactions(&self, of: &TopicPartition) -> Vec<Option<TopicId>> {
+    /// The origins of the values that open transactions have there, and that may still count.
+    fn in_transactions(&self, of: &TopicPartition) -> Vec<Origin> {
         let pending = self.pending.get(of).into_iter().flatten();
         let pending = pending.filter_map(|(_, value)| value.as_ref());
-        let mut topics: Vec<_> = pending.map(|value| value.topic).collect();
+        let mut origins: Vec<_> = pending.map(Origin::of).collect();
         for written in self.on_the_way.get(of).into_iter().flatten() {
             match written {
-                Written::InTransaction(topic) => topics.push(*topic),
-                Written::Plain(_) => topics.clear(),
+                Written::InTransaction(origin) => origins.push(*origin),
+                Written::Plain(_) => origins.clear(),
             }
         }
-        topics
+        origins
     }
 
     /// The value once everything that is on its way has arrived, transactions aside.
@@ -161,7 +167,7 @@ impl Offsets {
         let Some(value) = self.latest(of) else {
             return removal.filter(|_| !open.is_empty()).into_iter().collect();
         };
-        let Some(topic) = homes.of(&of.topic, value.topic) else {
+        let Some(topic) = homes.of(&of.topic, Origin::of(value)) else {
             return removal.into_iter().collect();
         };
         if topic == of.topic {
@@ -176,9 +182,8 @@ impl Offsets {
     /// Whether the end of a transaction will leave something to move or remove there.
     pub(super) fn awaits_transaction(&self, homes: Homes<'_>, of: &TopicPartition) -> bool {
         let open = self.in_transactions(of);
-        let stored = self.latest(of).map(|value| value.topic);
-        let is_misplaced =
-            |id: &Option<TopicId>| homes.of(&of.topic, *id).as_ref() != Some(&of.topic);
+        let stored = self.latest(of).map(Origin::of);
+        let is_misplaced = |it: &Origin| homes.of(&of.topic, *it).as_ref() != Some(&of.topic);
         !open.is_empty() && open.iter().chain(&stored).any(is_misplaced)
     }
 
@@ -186,12 +191,12 @@ impl Offsets {
     fn copy(&self, homes: Homes<'_>, from: &TopicPartition, to: &TopicPartition) -> Option<Fact> {
         let found = self.latest(from)?;
         let value = OffsetValue {
-            topic: homes.topic(&from.topic, found.topic),
+            topic: homes.topic(&from.topic, Origin::of(found)),
             ..found.clone()
         };
-        let home = homes.of(&from.topic, found.topic)?;
+        let home = homes.of(&from.topic, Origin::of(found))?;
         let is_superseded = self.latest(to).is_some_and(|there| {
-            let is_of_same_topic = homes.of(&to.topic, there.topic).as_ref() == Some(&home);
+            let is_of_same_topic = homes.of(&to.topic, Origin::of(there)).as_ref() == Some(&home);
             let wins = precedence(&to.topic, &home, there) > precedence(&from.topic, &home, found);
             *there == value || (is_of_same_topic && wins)
         });
@@ -201,7 +206,7 @@ impl Offsets {
     /// The fact that saves another topic's offset before its key is overwritten. It goes under that topic's id, because two
     /// restored topics may have swapped their names.
     fn rescue(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
-        let id = homes.topic(&of.topic, self.latest(of)?.topic)?;
+        let id = homes.topic(&of.topic, Origin::of(self.latest(of)?))?;
         if kept::home(homes.image, id)? == of.topic {
             return None;
         }
@@ -308,7 +313,7 @@ impl Offsets {
         let former_names = homes.former_names(&of.topic);
         let found = former_names.iter().chain([&of.topic]).filter_map(|name| {
             let value = self.committed.get(name)?.get(&of.partition)?;
-            let belongs = homes.of(name, value.topic)? == of.topic;
+            let belongs = homes.of(name, Origin::of(value))? == of.topic;
             belongs.then(|| (precedence(name, &of.topic, value), value))
         });
         found.max_by_key(|it| it.0).map(|it| it.1)
@@ -322,9 +327,7 @@ impl Offsets {
         let stored: Vec<_> = self.after(None).collect();
         let mut all = Vec::with_capacity(stored.len());
         for run in stored.chunk_by(Entry::is_like) {
-            let home = run
-                .first()
-                .and_then(|it| homes.of(it.topic, it.value.topic));
+            let home = run.first().and_then(|it| homes.of(it.topic, it.origin()));
             let Some(home) = home.filter(|it| !kept::is_name(it)) else {
                 continue;
             };
@@ -396,7 +399,7 @@ impl Offsets {
 
     /// Whether there are at most this many, and nothing is on its way or pending.
     pub(super) fn are_at_most(&self, count: usize) -> bool {
-        self.undecided().next().is_none() && self.after(None).nth(count).is_none()
+        self.undecided().next().is_none() && self.count <= count
     }
 }
 

@@ -59,7 +59,9 @@ impl Groups {
         };
         let (offset_count, offset_bytes) = match &group.kind {
             Kind::Share(it) => it.progress_count_and_heap_bytes(),
-            Kind::Classic(_) | Kind::Consumer(_) => group.offsets.count_and_heap_bytes(),
+            Kind::Classic(_) | Kind::Consumer(_) => {
+                (group.offsets.count(), group.offsets.heap_bytes())
+            }
         };
         let has_had_members = member_count > 0 || epoch > 0;
         let table_bytes = heap::MEMBER_TABLES * usize::from(has_had_members);

@@ -325,7 +325,7 @@ impl Slice<'_> {
     }
 
     fn is_home(&self, entry: &Entry<'_>) -> bool {
-        self.homes.of(entry.topic, entry.value.topic).as_ref() == Some(entry.topic)
+        self.homes.of(entry.topic, entry.origin()).as_ref() == Some(entry.topic)
     }
 
     /// Those of the offsets that expire now.
