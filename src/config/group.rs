@@ -40,8 +40,12 @@ pub struct GroupConfig {
 impl GroupConfig {
     /// Sets the limit of an event from the largest batch that the topic stores and its followers fetch. The margin is for records
     /// that take more than was estimated, and for the conversion of a group, which rewrites it in a larger form.
+    ///
+    /// Earlier releases took the limit from the node's setting alone. The margin shrinks so that their groups still fit.
     pub fn limit_events(&mut self, batch_bytes_max: u32) {
-        self.event_bytes_max = batch_bytes_max as usize / 4;
+        let batch_bytes = batch_bytes_max as usize;
+        let accepted_before = self.topic.event_bytes_max().min(batch_bytes);
+        self.event_bytes_max = accepted_before.max(batch_bytes / 4);
     }
 }
 
