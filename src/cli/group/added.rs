@@ -23,8 +23,8 @@ use crate::{coordinators, say};
 /// The coordinator's broker may hear of the new partitions a moment later than this command.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The names of groups, by topic.
-pub(crate) type Readers = BTreeMap<String, BTreeSet<String>>;
+/// The names of groups, by topic. Those with members come first, because their consumers are about to look for an offset.
+pub(crate) type Readers = BTreeMap<String, Vec<String>>;
 
 struct Found {
     group: String,
@@ -36,8 +36,11 @@ struct Found {
 /// The groups that have offsets in each of the topics, or members that subscribe to it. Warns of groups that it cannot check.
 pub(crate) async fn readers(client: &mut Client, topics: &[String]) -> Result<Readers> {
     let listing = coordinators::list(client, GROUP_TOPIC, of_broker).await?;
+    let mut groups = listing.entries;
+    groups.sort_by_cached_key(|it| (!it.may_have_members, it.group.clone()));
+    groups.dedup_by(|one, other| one.group == other.group);
     let mut readers = Readers::new();
-    for found in listing.entries {
+    for found in groups {
         let group = found.group.clone();
         match topics_of(client, found, topics).await {
             Ok(own) => {
@@ -45,7 +48,7 @@ pub(crate) async fn readers(client: &mut Client, topics: &[String]) -> Result<Re
                     readers
                         .entry(topic.clone())
                         .or_default()
-                        .insert(group.clone());
+                        .push(group.clone());
                 }
             }
             Err(error) => say(&format!(

@@ -117,7 +117,7 @@ fn a_group_that_starts_at_the_end_misses_nothing_from_then_on() {
 fn groups_read_added_partitions_from_their_start() {
     let lab = Lab::for_groups();
     lab.run("topic create growing other", "");
-    lab.run("consume growing --group stopped -e", "");
+    lab.run("consume growing --group idle -e", "");
     lab.run("consume other --group unrelated -e", "");
     let running = Consumer::start(&lab, "consume growing --group running");
     until_answer(|| readers(&lab, "running"), |found| *found == (1, 1));
@@ -129,7 +129,7 @@ fn groups_read_added_partitions_from_their_start() {
     assert_eq!(altered["topics"][0]["status"], "grown");
     assert_eq!(
         altered["topics"][0]["groups"],
-        serde_json::json!([started("running"), started("stopped")])
+        serde_json::json!([started("running"), started("idle")])
     );
     assert_eq!(
         partitions(&lab, "running").last().unwrap()["committed_offset"],
@@ -137,7 +137,7 @@ fn groups_read_added_partitions_from_their_start() {
     );
     lab.run("produce growing -p 1", &numbers(0..3));
     assert_eq!(
-        lab.run("consume growing --group stopped -e", ""),
+        lab.run("consume growing --group idle -e", ""),
         numbers(0..3)
     );
 }
