@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_coordinator::transaction::request::{ListFilter, Request};
+use ottla_coordinator::transaction::request::{Operation, Request};
 use ottla_coordinator::{Job, TransactionMachine};
 use ottla_metadata::TRANSACTION_TOPIC;
 use tokio::sync::{mpsc, oneshot};
@@ -54,19 +54,9 @@ pub(super) async fn serve(
         let (image, mut coordinators) = (broker.metadata.image(), Vec::new());
         // A coordinator that answers has loaded its log, and has given out the transactions that its predecessor left half marked.
         for index in broker.transactions.led(&image) {
-            let nothing = ListFilter {
-                states: Some(Vec::new()),
-                producer_ids: None,
-                older_than_ms: None,
-                pattern: None,
-            };
-            broker
-                .transactions
-                .submit(index, Request::ListPage(nothing, None))
-                .get()
-                .await
-                .ok()?
-                .ok()?;
+            // A listing would not do, because a coordinator answers that before it has started.
+            let probe = Request::Of("".into(), Operation::Describe);
+            let _unknown_id = broker.transactions.submit(index, probe).get().await.ok()?;
             coordinators.push((
                 index.get(),
                 image
