@@ -156,6 +156,10 @@ impl<M: Machine> Inbox<M> {
         self.put(|mail| mail.is_stopping = true);
     }
 
+    pub(super) fn has_mail(&self) -> bool {
+        !self.mail.lock().is_empty()
+    }
+
     /// Everything that came, as soon as something has or after `wait`. The thread still has `undecided` requests from before.
     pub(super) fn take(&self, wait: Duration, undecided: usize) -> Mail<M> {
         let mut mail = self.mail.lock();

@@ -21,7 +21,9 @@ use crate::core::{Cx, Unserved};
 /// Without a deadline the thread still looks up from time to time: that costs nothing.
 const NAP_MAX: Duration = Duration::from_mins(1);
 /// After this long, a part of a turn begins nothing new.
-const SHARE: Duration = Duration::from_millis(2);
+const SHARE: Duration = Duration::from_millis(1);
+/// How long the partitions' own work may wait while there is mail. A commit takes several turns, and each would add a share to it.
+const WORK_WAITS_MAX: Duration = Duration::from_millis(5);
 
 pub(super) struct Worker<M: Machine> {
     me: BrokerId,
@@ -34,6 +36,8 @@ pub(super) struct Worker<M: Machine> {
     asked: Turns<Asked<M>>,
     /// The partitions whose deadline has passed, in the order in which they get to work.
     due: VecDeque<PartitionIndex>,
+    /// When the partitions last had a share for their own work.
+    worked_at: Duration,
 }
 
 impl<M: Machine> Worker<M> {
@@ -53,6 +57,7 @@ impl<M: Machine> Worker<M> {
             deadlines: Deadlines::default(),
             asked: Turns::new(),
             due: VecDeque::new(),
+            worked_at: Duration::ZERO,
         }
     }
 
@@ -130,6 +135,10 @@ impl<M: Machine> Worker<M> {
                 self.due.push_back(index);
             }
         }
+        let is_needed = self.asked.count() > 0 || self.inbox.has_mail();
+        if is_needed && clock::uptime() < self.worked_at + WORK_WAITS_MAX {
+            return;
+        }
         for index in for_a_share(|| self.due.pop_front()) {
             if let Some(partition) = self.partitions.get_mut(&index) {
                 let cause = format_args!("the loading or the timers of {}-{index}", M::TOPIC);
@@ -137,6 +146,7 @@ impl<M: Machine> Worker<M> {
                 self.deadlines.put(index, next);
             }
         }
+        self.worked_at = clock::uptime();
     }
 
     /// Takes up the partitions that this broker leads now, and gives up the others.

@@ -25,9 +25,8 @@ use crate::wire::backlog::{Backlog, POSITIONS_MAX, Position, decode_answer, enco
 
 /// The time limit for all lookups: below the timeout of a scraper that comes every second.
 const WITHIN: Duration = Duration::from_millis(700);
-/// A round ends once it has this many groups and offsets together. Each round may be twice as large as the one before it.
-const FIRST_ROUND_SIZE: usize = 1_000;
-const ROUND_SIZE_MAX: usize = 8_000;
+/// A round ends once it has this many groups and offsets together. A request of a client may wait for a whole round.
+const ROUND_SIZE: usize = 2_000;
 
 /// A group, and what it has not read.
 #[derive(Debug)]
@@ -107,17 +106,15 @@ pub(super) async fn of_groups(
 
 fn rounds(mut rest: &[Candidate]) -> Vec<&[Candidate]> {
     let mut rounds = Vec::new();
-    let mut size_max = FIRST_ROUND_SIZE;
     while !rest.is_empty() {
         let mut size = 0;
         let last = rest.iter().position(|candidate| {
             size += 1 + candidate.offset_count;
-            size >= size_max
+            size >= ROUND_SIZE
         });
         let (round, later) = rest.split_at(last.map_or(rest.len(), |last| last + 1));
         rounds.push(round);
         rest = later;
-        size_max = ROUND_SIZE_MAX.min(2 * size_max);
     }
     rounds
 }
