@@ -290,7 +290,8 @@ impl Broker {
 
 /// Applies `client.state.max.bytes`.
 fn limit_client_state(replicas: &Replicas, live: &LiveConfig) {
-    let derived = || ottla_platform::memory::usable_bytes() / 2;
+    // A failover brings the state of other nodes, which is never refused.
+    let derived = || ottla_platform::memory::usable_bytes() / 4;
     let limit = live.client_state_bytes_max.unwrap_or_else(derived);
     replicas.counters().holdings.set_limit(Pool::Memory, limit);
 }

@@ -82,7 +82,8 @@ keys! {
               the in-sync replicas before its session times out.");
     pub(crate) CLIENT_STATE_MAX_BYTES = key("client.state.max.bytes", Kind::Long).valid(Valid::AtLeast(0)).dynamic()
         .doc("The memory for the groups, members, producer ids, transactional ids, sessions and metric series of all clients. Near \
-              this limit, the broker refuses new ones, first to the client that holds the most. The default is half of the node's memory.");
+              this limit, the broker refuses new ones, first to the client that holds the most. The default is a quarter of the node's \
+              memory.");
     pub(crate) COMPRESSION_GZIP_LEVEL = key("compression.gzip.level", Kind::Int)
         .default("-1").valid(Valid::BetweenOr(1, 9, -1)).dynamic()
         .doc("Default of the topic config of the same name.");

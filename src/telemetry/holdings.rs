@@ -33,6 +33,8 @@ const ACCOUNTS_MAX: usize = 10_000;
 pub struct Holdings {
     accounts: Mutex<BTreeMap<Client, Weak<Account>>>,
     total: Tally,
+    /// The part of the total that belongs to the unknown client.
+    loaded: Tally,
     refusals: [Counter; Kind::ALL.len()],
     limits: [AtomicU64; Pool::ALL.len()],
     full_caches: caches::FullCaches,
@@ -88,6 +90,7 @@ impl Default for Holdings {
         Self {
             accounts: Mutex::default(),
             total: Tally::default(),
+            loaded: Tally::default(),
             refusals: Default::default(),
             full_caches: caches::FullCaches::default(),
             limits: Pool::ALL.map(|_| AtomicU64::new(u64::MAX)),
@@ -189,6 +192,7 @@ impl Holder {
         rule::Facts {
             limit: account.ledger.limit(pool),
             used: account.ledger.used(pool),
+            loaded: account.ledger.loaded.in_pool(pool),
             held: account.held.in_pool(pool),
         }
     }
@@ -216,6 +220,9 @@ impl Hold {
         let account = &self.holder.0;
         account.held.replace(self.kind, self.size, size);
         account.ledger.total.replace(self.kind, self.size, size);
+        if self.is_unknown() {
+            account.ledger.loaded.replace(self.kind, self.size, size);
+        }
         self.size = size;
     }
 

@@ -2,6 +2,8 @@
 
 /// A client may hold this many times what is still free. One client alone therefore stops at 8/9 of a pool, and the next at 8/9 of the rest.
 const HELD_PER_FREE: u64 = 8;
+/// A failover can load more than a pool holds. This part of what the known clients leave always counts as free, so small clients go on.
+const ALWAYS_FREE_PART: u64 = 64;
 
 /// What a client can make a node keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,13 +122,18 @@ pub(super) struct Facts {
     pub(super) limit: u64,
     /// By all clients, including this one.
     pub(super) used: u64,
+    /// The part of `used` that belongs to the unknown client.
+    pub(super) loaded: u64,
     pub(super) held: u64,
 }
 
 impl Facts {
     /// The less is free, the smaller the clients that are refused. The largest holder is therefore always refused first.
     pub(super) fn admits(self, asked: u64) -> bool {
-        let Some(free) = self.limit.checked_sub(self.used.saturating_add(asked)) else {
+        let of_known_clients = self.used.saturating_sub(self.loaded);
+        let always_free = self.limit.saturating_sub(of_known_clients) / ALWAYS_FREE_PART;
+        let free_now = self.limit.saturating_sub(self.used).max(always_free);
+        let Some(free) = free_now.checked_sub(asked) else {
             return false;
         };
         self.held <= free.saturating_mul(HELD_PER_FREE)

@@ -28,11 +28,16 @@ fn a_client_may_hold_eight_times_what_is_free() {
         (100, 98, 9, 1, false),
         (100, 99, 0, 1, true),
         (100, 100, 0, 1, false),
-        // Loaded state can exceed the limit.
-        (100, 500, 0, 0, false),
+        // Existing state can grow beyond the limit.
+        (100, 500, 0, 1, false),
         (u64::MAX, 1 << 40, 1 << 40, 1 << 40, true),
     ] {
-        let facts = Facts { limit, used, held };
+        let facts = Facts {
+            limit,
+            used,
+            loaded: 0,
+            held,
+        };
         assert_eq!(facts.admits(asked), expected, "{facts:?} asks {asked}");
     }
 }
@@ -114,6 +119,18 @@ fn loaded_state_is_never_refused_and_moves_to_its_user() {
     drop(loaded);
     assert_eq!(ledger.total(Kind::Groups), Size::ZERO);
     assert!(ledger.accounts.lock().is_empty());
+}
+
+/// A failover brought a leaker's groups from another node. They filled the pool, and every client was refused.
+#[test]
+fn loaded_state_beyond_the_limit_locks_out_no_small_client() {
+    let ledger = Arc::<Holdings>::default();
+    ledger.set_limit(Pool::Memory, 9000 << 10);
+    let _loaded = ledger.unknown().hold(Kind::Groups, Size::one(20_000 << 10));
+    let (leaked, _) = fill(&ledger.holder(ANONYMOUS, "leak", HERE));
+    assert_eq!(leaked.len(), 993);
+    let other = ledger.holder(ANONYMOUS, "other", HERE);
+    assert_eq!(other.admit(Kind::Members, Size::one(8 << 10)), Ok(()));
 }
 
 #[test]
