@@ -61,7 +61,11 @@ impl Refused {
             message += "; ";
             message += &holder.described(self.kind);
         }
-        let problem = Problem::new(Code::ClientLimitNear, message).with_cure(cure(self.kind));
+        let cure = format!(
+            "{}; if this use is intended, raise that limit",
+            cure(self.kind)
+        );
+        let problem = Problem::new(Code::ClientLimitNear, message).with_cure(cure);
         problem.affecting("client", largest.iter().map(|it| &it.0.client))
     }
 }

@@ -8,6 +8,8 @@ use crate::problems::{Code, Problem};
 
 /// How many clients a problem names.
 const NAMED_MAX: usize = 3;
+/// A client with less than this part of what the largest one holds is not named.
+const BYSTANDER_PART: u64 = 20;
 
 /// Says why a client may not create more state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,7 +53,7 @@ pub(super) fn cure(kind: Kind) -> &'static str {
         Kind::Connections => "make the application close its connections, or restart it",
         Kind::ProducerIds => {
             "make the application reuse its producer; lowering producer.id.expiration.ms with `ottla broker config set` removes \
-             old ids sooner"
+             old ids at the next check, which is every producer.id.expiration.check.interval.ms (10 minutes)"
         }
         Kind::TransactionalIds => {
             "give the application a fixed transactional.id; unused ids expire after transactional.id.expiration.ms"
@@ -152,6 +154,8 @@ pub(super) fn largest<'a>(
     let measured = holders.iter().map(|it| (measure(it), it));
     let mut large: Vec<_> = measured.filter(|(held, _)| *held >= least).collect();
     large.sort_by_key(|(held, _)| Reverse(*held));
+    let most = large.first().map_or(0, |(held, _)| *held);
+    large.retain(|(held, _)| *held >= most / BYSTANDER_PART);
     let named = large.into_iter().take(NAMED_MAX);
     named.map(|(_, holder)| holder).collect()
 }

@@ -88,8 +88,7 @@ fn the_largest_holder_is_refused_and_named_while_others_go_on() {
     };
     assert_eq!(
         problem.message,
-        "clients use 801 KiB of 900 KiB (client.state.max.bytes); client \"leak\" at 10.0.0.7 holds 800 groups and gets no more; \
-         client \"leak\" at 127.0.0.1 holds 1 group members"
+        "clients use 801 KiB of 900 KiB (client.state.max.bytes); client \"leak\" at 10.0.0.7 holds 800 groups and gets no more"
     );
     assert_eq!(ledger.refusals(Kind::Groups), 1);
 

@@ -38,6 +38,20 @@ fn commit_as_tool(lab: &Lab, group: &str) {
     lab.run(&line, "");
 }
 
+fn abandon(lab: &Lab, count: usize) -> Vec<String> {
+    let groups: Vec<_> = (0..count).map(|it| format!("run-{it}")).collect();
+    let mut client = lab.connect(1);
+    for some in groups.chunks(100) {
+        for group in some {
+            client.send_request(8, &commit_request(group));
+        }
+        for _ in some {
+            client.receive().unwrap();
+        }
+    }
+    groups
+}
+
 fn delete(lab: &Lab, groups: &[String]) {
     let request = DeleteGroupsRequest {
         groups_names: groups.iter().map(Cow::from).collect(),
@@ -57,16 +71,7 @@ fn abandoned_groups_are_counted_and_do_not_hide_the_lag_of_an_active_one() {
     // The two groups are in different partitions, so both coordinators serve afterwards.
     commit_as_tool(&lab, "a");
     commit_as_tool(&lab, "b");
-    let abandoned: Vec<_> = (0..5_000).map(|it| format!("run-{it}")).collect();
-    let mut client = lab.connect(1);
-    for some in abandoned.chunks(100) {
-        for group in some {
-            client.send_request(8, &commit_request(group));
-        }
-        for _ in some {
-            client.receive().unwrap();
-        }
-    }
+    let abandoned = abandon(&lab, 5_000);
     commit_as_tool(&lab, "settlement");
     shows_metrics(
         &lab,
@@ -89,6 +94,20 @@ fn abandoned_groups_are_counted_and_do_not_hide_the_lag_of_an_active_one() {
         ],
     );
     lab.until_cured("group-lag-incomplete");
+}
+
+#[test]
+fn a_client_with_very_many_groups_is_named_long_before_it_is_refused() {
+    let lab = Lab::with(&FEW_PARTITIONS);
+    lab.run("produce t", "a\n");
+    commit_as_tool(&lab, "a");
+    commit_as_tool(&lab, "b");
+    let abandoned = abandon(&lab, 10_000);
+    let problem = lab.until_problem("client-state-large", "client:");
+    let message = problem["message"].as_str().unwrap();
+    assert!(message.ends_with("holds 10000 groups"), "{message}");
+    delete(&lab, &abandoned[..1]);
+    lab.until_cured("client-state-large");
 }
 
 /// The answer of a coordinator that has finished loading.
