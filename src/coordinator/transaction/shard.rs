@@ -90,8 +90,10 @@ pub struct Shard {
     all: BTreeMap<TransactionalId, Transaction>,
     /// When each open transaction times out, and each idle id expires.
     deadlines: Deadlines<TransactionalId>,
-    /// While loaded ids lack their deadline: when the last step was, and the last id that it has reached.
+    /// While ids wait for a new deadline: when the last step was, and the last id that it has reached.
     scheduling: Option<(MonoMillis, TransactionalId)>,
+    /// The expiration of idle ids that the deadlines follow.
+    expiration: Duration,
     /// Until the start: the ids whose markers are being written according to the log.
     prepared: BTreeSet<TransactionalId>,
     /// What the next batch holds.
@@ -138,12 +140,13 @@ impl Shard {
         self.schedule(cx, None);
     }
 
-    /// Gives the next loaded ids their deadlines. An id that a request has changed meanwhile may have one already.
+    /// Gives the next ids their deadlines, after a load or a change of the expiration. A timeout that is running stays as it is.
     fn schedule(&mut self, cx: &Cx<'_>, after: Option<&str>) {
+        self.expiration = cx.settings.id_expiration;
         let mut ids = ids_after(&self.all, after);
         let mut last = None;
         for (id, transaction) in ids.by_ref().take(SCHEDULE_COUNT_MAX) {
-            if self.deadlines.get(id).is_none() {
+            if transaction.state != State::Ongoing || self.deadlines.get(id).is_none() {
                 self.deadlines.put(id.clone(), deadline(cx, transaction));
             }
             last = Some(id);
@@ -161,6 +164,9 @@ impl Shard {
 
     /// Decides about one event. What it wants to append waits for [`Shard::flush`], for others to share the batch.
     pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
+        if self.expiration != cx.settings.id_expiration {
+            self.schedule(cx, None);
+        }
         match event {
             Event::Ask(ask, Request::Of(id, operation)) => {
                 self.ask(cx, ask, id, operation, actions);

@@ -491,6 +491,28 @@ fn loaded_ids_get_their_deadlines_in_several_steps() {
     assert_eq!(world.shard.id_count(), 0);
 }
 
+/// The setting that counts changes during a rolling restart. Ids that were loaded before its end kept their old deadlines.
+#[test]
+fn idle_ids_follow_a_changed_expiration() {
+    let day = Duration::from_hours(24);
+    for (expiration, passed, expected) in [(day, day, 0), (day * 30, day * 8, 2_000)] {
+        let mut world = with_idle_ids(2_000);
+        while is_due(&world) {
+            world.pass(0);
+        }
+        world.settings.id_expiration = expiration;
+        world.pass(0);
+        while is_due(&world) {
+            world.pass(0);
+        }
+        world.now += u64::try_from(passed.as_millis()).unwrap();
+        while is_due(&world) {
+            world.pass(0);
+        }
+        assert_eq!(world.shard.id_count(), expected, "{expiration:?}");
+    }
+}
+
 /// Expiries were decided faster than the log took them. They filled the queue, and every producer was then refused.
 #[test]
 fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
