@@ -19,8 +19,9 @@ const REMOVING_FILES: [&str; 4] = [
 ];
 
 /// Their public functions that remove nothing.
-const HARMLESS: [&str; 5] = [
+const HARMLESS: [&str; 6] = [
     "has_expired_below",
+    "idle_at",
     "look_up",
     "producer_expiry_due",
     "retention_due",

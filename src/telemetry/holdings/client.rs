@@ -1,7 +1,7 @@
 //! Decides which connections count as one client. Pure.
 
+use core::net::IpAddr;
 use std::fmt::{self, Display};
-use std::net::IpAddr;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
 const STEM_BYTES_MAX: usize = 100;

@@ -1,3 +1,5 @@
+//! The ledger's rule, its clients and its problems.
+
 use super::rule::Facts;
 use super::*;
 
