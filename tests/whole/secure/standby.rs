@@ -105,10 +105,11 @@ fn exported_users_follow_the_active_cluster_through_a_switch() {
 fn without_the_export_every_command_names_the_users_that_differ() {
     let east = source();
     let west = site();
-    follow(&west, &east);
+    // Creating a user takes two requests, and a mirror that looks between them sees a changed password.
     for user in ["mirror", "leaver", "forgetful"] {
         set_password(&west, "create", user, PASSWORD);
     }
+    follow(&west, &east);
     west.admin("mirror verify m");
     until_answer(|| status(&west), |it| it["healthy"] == true);
 
