@@ -34,7 +34,7 @@ pub(super) struct Facts<'a> {
     pub(super) backoff: Option<Duration>,
 }
 
-/// Why a clean-up has stopped. A node reports one problem for each cause.
+/// Why a clean-up has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Transaction,
