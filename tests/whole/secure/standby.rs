@@ -160,7 +160,7 @@ fn only_the_named_principal_gets_the_credentials_and_every_request_is_audited() 
     assert_eq!(over_tls(&lab, "admin"), REFUSED);
     lab.admin("cluster read-only");
     lab.admin("user deny-export");
-    lab.admin("cluster writable");
+    lab.admin("cluster writable --yes");
     assert_eq!(over_tls(&lab, "mirror"), REFUSED);
 
     let audit = std::fs::read_to_string(lab.path("audit")).unwrap();
