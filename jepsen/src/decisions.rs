@@ -40,7 +40,7 @@ pub(crate) fn check(
             let is_for_mirror =
                 new.leader_epoch > old.leader_epoch && changes_phase(before, &after, *topic);
             check_epochs(old, new, is_chosen || is_for_mirror)
-                .and_then(|()| check_damaged(new))
+                .and_then(|()| check_damaged(&after, new))
                 .and_then(|()| {
                     check_replicas(
                         old,
@@ -84,10 +84,11 @@ fn minimum(image: &MetadataImage, topic: TopicId) -> usize {
     set.unwrap_or(1)
 }
 
-/// While another replica leads, a damaged one is neither in the ISR nor in the ELR.
-fn check_damaged(new: &PartitionImage) -> Result<(), &'static str> {
+/// While another replica leads, a damaged one is neither in the ISR nor in the ELR. A leader that stops may have no other successor.
+fn check_damaged(image: &MetadataImage, new: &PartitionImage) -> Result<(), &'static str> {
+    let leader = new.leader.filter(|leader| is_active(image, *leader));
     let mut members = new.isr.iter().chain(&new.elr);
-    let is_led_by_another = |id: &BrokerId| new.leader.is_some_and(|leader| leader != *id);
+    let is_led_by_another = |id: &BrokerId| leader.is_some_and(|leader| leader != *id);
     if members.any(|id| new.is_damaged(*id) && is_led_by_another(id)) {
         return Err("a damaged replica stays eligible although another one leads");
     }
