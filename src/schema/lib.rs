@@ -7,6 +7,7 @@ mod comparison;
 mod document;
 mod error;
 pub mod id;
+pub mod identity;
 mod json;
 pub mod limits;
 mod message;

@@ -1,0 +1,26 @@
+//! When two texts are the same schema. This module is for ottla's own parts, and may change in any release.
+//!
+//! Confluent's Java client parses a schema and prints it again before it looks the schema up. Its printers drop and reorder parts of
+//! the text, so the canonical text cannot decide such a lookup. Keys are never stored.
+
+use crate::{Parsed, Schema};
+
+/// A text that is equal for a schema and for whatever Java prints for it, also by way of the serialized descriptor.
+///
+/// Two schemas that would read or write a payload differently have different keys. Their message indexes may differ: see
+/// [`has_same_indexes`].
+pub fn key(schema: &Schema) -> String {
+    match &schema.parsed {
+        Parsed::Avro(_) => schema.normalized(),
+        Parsed::Protobuf(_) => schema.normalized(),
+        Parsed::Json(_) => schema.normalized(),
+    }
+}
+
+/// Whether every message has the same message indexes in both schemas. Only Protobuf has indexes.
+pub fn has_same_indexes(a: &Schema, b: &Schema) -> bool {
+    match (&a.parsed, &b.parsed) {
+        (Parsed::Protobuf(_), Parsed::Protobuf(_)) => a.normalized() == b.normalized(),
+        _ => true,
+    }
+}
