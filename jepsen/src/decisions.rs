@@ -84,12 +84,18 @@ fn minimum(image: &MetadataImage, topic: TopicId) -> usize {
     set.unwrap_or(1)
 }
 
-/// While another replica leads, a damaged one is neither in the ISR nor in the ELR. A leader that stops may have no other successor.
+/// While another replica leads, a damaged one is neither in the ISR nor in the ELR. The exception is a leader that stops
+/// and has no intact successor.
 fn check_damaged(image: &MetadataImage, new: &PartitionImage) -> Result<(), &'static str> {
-    let leader = new.leader.filter(|leader| is_active(image, *leader));
-    let mut members = new.isr.iter().chain(&new.elr);
-    let is_led_by_another = |id: &BrokerId| leader.is_some_and(|leader| leader != *id);
-    if members.any(|id| new.is_damaged(*id) && is_led_by_another(id)) {
+    let Some(leader) = new.leader else {
+        return Ok(());
+    };
+    let members = || new.isr.iter().chain(&new.elr).copied();
+    let has_intact_successor = members().any(|id| is_active(image, id) && !new.is_damaged(id));
+    if !is_active(image, leader) && !has_intact_successor {
+        return Ok(());
+    }
+    if members().any(|id| new.is_damaged(id) && id != leader) {
         return Err("a damaged replica stays eligible although another one leads");
     }
     Ok(())
