@@ -62,7 +62,7 @@ impl Refused {
             message += &holder.described(self.kind);
         }
         let cure = format!(
-            "{}; if this use is intended, raise that limit",
+            "{}; if this use is intended and the limit has a setting, raise it",
             cure(self.kind)
         );
         let problem = Problem::new(Code::ClientLimitNear, message).with_cure(cure);
