@@ -203,6 +203,9 @@ keys! {
               read-only and serves only the node's own machine.");
     pub(crate) HTTP_LISTENER = key("http.listener", Kind::String).default(super::DEFAULT_HTTP)
         .doc("Where the console, metrics and health are served: HOST:PORT, or off.");
+    pub(crate) HTTP_PRODUCE = key("http.produce", Kind::String).default("auto").valid(Valid::OneOf(&["auto", "on", "off"])).dynamic()
+        .doc("Whether clients can produce records over HTTP. With `auto`, a cluster without logins serves only the node's own \
+              machine; with `on`, every machine. An upgrade of the cluster to feature level 22 sets this to off.");
     pub(crate) INTER_BROKER_LISTENER_NAME = key("inter.broker.listener.name", Kind::String)
         .doc("The listener over which brokers replicate from each other.");
     pub(crate) LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS = key("leader.imbalance.check.interval.seconds", Kind::Long)

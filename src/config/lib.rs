@@ -22,6 +22,7 @@ pub mod file;
 pub mod group;
 pub mod group_keys;
 mod http;
+pub mod http_produce;
 mod ineffective;
 pub mod jaas;
 pub mod key;

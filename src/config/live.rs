@@ -268,6 +268,8 @@ mod tests {
                 || key.name.starts_with("errors.deadletterqueue.")
                 // The broker reads it for each call of the registry.
                 || key.name == crate::registry::ENABLE
+                // The HTTP listener reads it for each request.
+                || key.name == crate::http_produce::KEY
                 // The controller looks at it with every decision.
                 || [ASSIGNMENTS, "balance.enable", crate::agreement::SIDELINE_ENABLE].contains(&key.name);
             assert!(

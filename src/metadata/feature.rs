@@ -106,6 +106,8 @@ features! {
     Standby: 20, "standbys", blocked by [Standby, Restores], loses [];
     /// A log appends to its file of checksums, and leaves out producer snapshots that are large beside its segments.
     CheapRolls: 21, "rolling segments at a constant cost", blocked by [], loses [];
+    /// Clients can produce over HTTP, and every node knows the setting for it.
+    HttpProduce: 22, "producing over HTTP", blocked by [], loses [HttpProduce];
 }
 
 /// A way in which a cluster depends on a feature. If several stand in the way of a downgrade, the first in this order is reported.
@@ -155,6 +157,8 @@ pub enum Usage {
     KeptTopics,
     /// Users, ACLs or quotas exist.
     SecurityRecords,
+    /// The cluster has the setting `http.produce`, which older releases do not know.
+    HttpProduce,
 }
 
 impl Feature {
@@ -262,7 +266,14 @@ mod tests {
         let (with_constants, later) = Feature::ALL.split_at(released.len());
         assert_eq!(with_constants, released.map(|(feature, ..)| feature));
         let later: Vec<_> = later.iter().map(|it| (*it, it.level())).collect();
-        assert_eq!(later, [(Feature::Standby, 20), (Feature::CheapRolls, 21)]);
+        assert_eq!(
+            later,
+            [
+                (Feature::Standby, 20),
+                (Feature::CheapRolls, 21),
+                (Feature::HttpProduce, 22)
+            ]
+        );
         for (feature, constant, level) in released {
             assert_eq!(feature.level(), level, "{feature:?}");
             assert_eq!(constant, level, "{feature:?}");

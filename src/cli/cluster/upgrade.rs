@@ -104,6 +104,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
             "note: this level has a schema registry, which stays off until you run `ottla schema enable`",
         );
     }
+    if !upgrade.dry_run && upgrade.adds(Feature::HttpProduce) {
+        say(
+            "note: this level can accept records over HTTP, which stays off until you set http.produce",
+        );
+    }
     Ok(())
 }
 

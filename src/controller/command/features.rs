@@ -219,4 +219,9 @@ pub enum FeatureErrorKind {
          `ottla backup status` no longer lists it, or delete the topic."
     )]
     Restoring,
+    /// An operator has turned producing over HTTP on, so clients may depend on it.
+    #[error(
+        "Clients could no longer produce over HTTP: set http.produce=off first, or ask for an unsafe downgrade."
+    )]
+    LosesHttpProduce,
 }

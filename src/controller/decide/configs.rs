@@ -13,7 +13,8 @@ use ottla_config::subscription::SubscriptionError;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
-    TopicConfigError, agreement, broker_keys, group_keys, registry, share, subscription, tls,
+    TopicConfigError, agreement, broker_keys, group_keys, http_produce, registry, share,
+    subscription, tls,
 };
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{
@@ -128,7 +129,12 @@ fn alter_one(
             check_repeated_keys(values.iter().map(|(key, _)| key))?;
             let mut new: Overrides = values.iter().map(replaced).collect::<Result<_, _>>()?;
             // Kafka's tools do not know these keys, and ottla has set them without being asked.
-            for key in [DELETED_TOPIC_RETENTION, registry::ENABLE, schemas::MANAGED] {
+            for key in [
+                DELETED_TOPIC_RETENTION,
+                registry::ENABLE,
+                http_produce::KEY,
+                schemas::MANAGED,
+            ] {
                 if let Some(value) = old.get(key) {
                     new.entry(key.to_owned()).or_insert_with(|| value.clone());
                 }
@@ -190,6 +196,9 @@ fn alter_one(
     let cordon = new.get(CORDONED_LOG_DIRS);
     if cordon.is_some_and(|it| !it.is_empty()) && cordon != old.get(CORDONED_LOG_DIRS) {
         require(image, Feature::DirectoryStates)?;
+    }
+    if resource == ConfigResource::Cluster && new.contains_key(http_produce::KEY) {
+        require(image, Feature::HttpProduce)?;
     }
     let facts = difference(&resource, &old, &new);
     if let ConfigResource::Topic(id) = resource
@@ -570,6 +579,7 @@ fn check_broker_values(
                 BALANCE,
                 DELETED_TOPIC_RETENTION,
                 registry::ENABLE,
+                http_produce::KEY,
             ]
             .contains(&name.as_str())
         {

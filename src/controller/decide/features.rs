@@ -8,7 +8,7 @@ mod downgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_config::{DELETED_TOPIC_RETENTION, registry};
+use ottla_config::{DELETED_TOPIC_RETENTION, http_produce, registry};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::FeatureRange;
 use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN, Record, Resource};
@@ -46,13 +46,15 @@ pub(super) fn turn_off_at_upgrade(
     for (feature, key, off) in [
         (Feature::KeptTopics, DELETED_TOPIC_RETENTION, "0"),
         (Feature::Schemas, registry::ENABLE, "false"),
+        (Feature::HttpProduce, http_produce::KEY, "off"),
     ] {
         let enables = |record: &Record| match record {
             Record::FeatureLevel { name, level } => name == FEATURE && feature.exists_at(*level),
             _ => false,
         };
-        // One node's `false` does not reach the other nodes.
-        let is_chosen = settings.fixed.text(key).is_some_and(|it| it != "false")
+        // One node's `false` or `off` does not reach the other nodes.
+        let is_on = |value: &str| !["false", "off"].contains(&value);
+        let is_chosen = settings.fixed.text(key).is_some_and(is_on)
             || image
                 .cluster_overrides()
                 .is_some_and(|values| values.contains_key(key));

@@ -23,6 +23,7 @@ mod elections;
 mod features;
 mod handover;
 mod heartbeat;
+mod http_produce;
 mod isr;
 mod kept;
 mod reassignments;

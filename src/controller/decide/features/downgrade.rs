@@ -2,7 +2,7 @@
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::registry::{self, is_topic_setting};
-use ottla_config::{agreement, share};
+use ottla_config::{agreement, http_produce, share};
 use ottla_metadata::feature::{Feature, Usage};
 use ottla_metadata::image::Assignments;
 use ottla_metadata::record::Record;
@@ -136,6 +136,7 @@ fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
         Usage::SecurityRecords => {
             Found::removable(image.security_records(false).collect(), E::LosesSecurity)
         }
+        Usage::HttpProduce => http_produce_setting(image),
     }
 }
 
@@ -227,6 +228,18 @@ fn registry_settings(image: &MetadataImage) -> Found {
         }
     }
     found
+}
+
+/// The `off` that an upgrade has set is no loss.
+fn http_produce_setting(image: &MetadataImage) -> Found {
+    let values = image.cluster_overrides();
+    let Some(value) = values.and_then(|it| it.get(http_produce::KEY)) else {
+        return Found::default();
+    };
+    Found {
+        refusal: (value != "off").then_some(FeatureErrorKind::LosesHttpProduce),
+        removals: vec![removal(&ConfigResource::Cluster, http_produce::KEY)],
+    }
 }
 
 /// Every deletion is forgotten, but only those with a topic or with unwritten markers are a loss.

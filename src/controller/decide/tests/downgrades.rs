@@ -64,6 +64,7 @@ fn cases() -> Vec<Case> {
         loss(Usage::RegistrySettings, 18, E::LosesRegistry),
         loss(Usage::KeptTopics, 8, E::LosesKeptTopics { count: 1 }),
         loss(Usage::SecurityRecords, 4, E::LosesSecurity),
+        loss(Usage::HttpProduce, 22, E::LosesHttpProduce),
     ]
 }
 
@@ -150,6 +151,7 @@ fn begin(world: &mut World, usage: Usage) {
             }]);
         }
         Usage::SecurityRecords => world.apply(security_records()),
+        Usage::HttpProduce => world.apply(vec![config(Resource::Cluster, "http.produce", "on")]),
     }
 }
 

@@ -1,0 +1,71 @@
+//! The setting `http.produce`: an upgrade opens no new way to write, and no older release finds the key.
+
+use ottla_config::http_produce::KEY;
+
+use super::*;
+
+fn value(world: &World) -> Option<&str> {
+    let values = world.image.cluster_overrides()?;
+    values.get(KEY).map(String::as_str)
+}
+
+fn change(world: &mut World, broker: &str, change: ConfigChange) -> Result<(), AlterConfigsError> {
+    let resource = NamedResource::Broker(broker.to_owned());
+    let command = AlterConfigs {
+        resources: vec![AlterResource { resource, change }],
+        validate_only: false,
+    };
+    match world.run(Command::AlterConfigs(command)) {
+        Outcome::AlterConfigs(mut outcomes) => outcomes.remove(0),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn turn_on() -> ConfigChange {
+    ConfigChange::Incremental(vec![(KEY.to_owned(), ConfigOp::Set(Some("on".to_owned())))])
+}
+
+fn move_to(world: &mut World, level: i16, change: FeatureChange) {
+    let command = UpdateFeatures {
+        updates: vec![FeatureUpdate {
+            feature: FEATURE.to_owned(),
+            level,
+            change,
+        }],
+        validate_only: false,
+    };
+    let outcome = world.run(Command::UpdateFeatures(command));
+    assert!(matches!(outcome, Outcome::UpdateFeatures(Ok(()))));
+}
+
+#[test]
+fn an_upgrade_turns_it_off_and_a_downgrade_removes_the_key() {
+    let mut world = World::with_brokers(settings(), 1);
+    assert_eq!(value(&world), None);
+    move_to(&mut world, 21, FeatureChange::SafeDowngrade);
+    move_to(&mut world, 22, FeatureChange::Upgrade);
+    assert_eq!(value(&world), Some("off"));
+    change(&mut world, "", ConfigChange::Replace(Vec::new())).unwrap();
+    assert_eq!(value(&world), Some("off"));
+    move_to(&mut world, 21, FeatureChange::SafeDowngrade);
+    assert_eq!(value(&world), None);
+}
+
+#[test]
+fn it_is_set_for_the_whole_cluster_and_needs_its_level() {
+    let mut world = World::with_brokers(settings(), 1);
+    let for_one = change(&mut world, "1", turn_on());
+    assert!(matches!(
+        for_one,
+        Err(AlterConfigsError::NotPerBroker { .. })
+    ));
+    move_to(&mut world, 21, FeatureChange::SafeDowngrade);
+    let too_early = change(&mut world, "", turn_on());
+    assert!(matches!(
+        too_early,
+        Err(AlterConfigsError::Level { needed: 22, .. })
+    ));
+    move_to(&mut world, 22, FeatureChange::Upgrade);
+    change(&mut world, "", turn_on()).unwrap();
+    assert_eq!(value(&world), Some("on"));
+}
