@@ -128,14 +128,7 @@ impl Issuer {
                     }
                 }
                 Err(error) => {
-                    let effect = match self.keys.borrow().len() {
-                        0 => {
-                            "no token is accepted until they are loaded; if the issuer uses a \
-                             private certificate authority, set ssl.truststore.location in the \
-                             JAAS line"
-                        }
-                        _ => "the previously loaded keys stay in use",
-                    };
+                    let effect = effect(&error, self.keys.borrow().len());
                     tracing::warn!(url, %error, "could not load the keys that sign tokens: {effect}");
                     let message = format!(
                         "the keys that sign tokens cannot be loaded from {url} ({error}): {effect}"
@@ -170,6 +163,20 @@ impl Issuer {
     }
 }
 
+/// Says what a failed fetch means for logins. Only a failure of TLS gets advice about certificates.
+fn effect(error: &FetchError, loaded_keys: usize) -> String {
+    let effect = match loaded_keys {
+        0 => "no token is accepted until they are loaded",
+        _ => "the previously loaded keys stay in use",
+    };
+    match error.downcast_ref() {
+        Some(http::HttpError::Tls(_)) => format!(
+            "{effect}; if the issuer uses a private certificate authority, set ssl.truststore.location in the JAAS line"
+        ),
+        _ => effect.to_owned(),
+    }
+}
+
 fn parse(bytes: &[u8]) -> Result<KeySet, FetchError> {
     let text = files::text(bytes).unwrap_or_default();
     KeySet::parse(&text).map_err(|error| format!("is not a JSON web key set: {error}").into())
@@ -186,5 +193,26 @@ fn redirect(attempt: Attempt<'_>) -> Action {
         ))
     } else {
         attempt.follow()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A firewall's status 403 was reported with advice about certificate authorities.
+    #[test]
+    fn only_a_failure_of_tls_gets_advice_about_certificates() {
+        let errors: [(FetchError, bool); 3] = [
+            (http::HttpError::Tls("unknown".to_owned()).into(), true),
+            (http::HttpError::Timeout.into(), false),
+            ("HTTP status 403".into(), false),
+        ];
+        for (error, is_advised) in errors {
+            for loaded_keys in [0, 1] {
+                let text = effect(&error, loaded_keys);
+                assert_eq!(text.contains("ssl.truststore"), is_advised, "{text}");
+            }
+        }
     }
 }
