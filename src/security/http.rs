@@ -1,15 +1,18 @@
-//! The HTTP client that fetches tokens, their issuer's keys and the pages of the debug bundle.
+//! Builds every HTTP client of ottla: for object stores, token issuers, outside registries and the pages of the debug bundle.
 
 use std::error::Error;
 use std::io;
 use std::time::Duration;
 
 use reqwest::redirect::Policy;
-use reqwest::{Client, Response};
+use reqwest::{Client, ClientBuilder, Response};
 use rustls::{ClientConfig, RootCertStore};
 
 use super::tls::{self, ClientTls};
 use super::trust;
+
+/// Web application firewalls refuse requests without a `User-Agent`.
+const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 
 /// Why a request failed. The text never contains the URL, which may hold a password.
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +69,16 @@ impl From<reqwest::Error> for HttpError {
     }
 }
 
+/// The settings that every client starts from. It names ottla as its `User-Agent`, ignores proxy variables and follows no redirects.
+pub fn builder(tls: ClientConfig) -> ClientBuilder {
+    Client::builder()
+        .tls_backend_preconfigured(tls)
+        .user_agent(USER_AGENT)
+        .no_proxy()
+        .referer(false)
+        .redirect(Policy::none())
+}
+
 /// A client that ignores proxy variables. Without `tls` it trusts no HTTPS server. Each request, with its redirects and its body,
 /// may take `within`.
 ///
@@ -84,13 +97,10 @@ pub fn client(
             .with_root_certificates(RootCertStore::empty())
             .with_no_client_auth(),
     };
-    let builder = Client::builder()
-        .tls_backend_preconfigured(config)
-        .no_proxy()
-        .referer(false)
+    Ok(builder(config)
         .redirect(redirects)
-        .timeout(within);
-    Ok(builder.build()?)
+        .timeout(within)
+        .build()?)
 }
 
 /// Reads the body of a response.

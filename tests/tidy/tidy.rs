@@ -11,6 +11,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+mod http;
 mod layout;
 mod platform;
 mod problems;

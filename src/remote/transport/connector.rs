@@ -8,8 +8,7 @@ use object_store::client::{HttpClient, HttpConnector};
 use object_store::{ClientConfigKey as Key, ClientOptions};
 use ottla_config::RemoteConfig;
 use ottla_config::tls::Store;
-use ottla_security::tls;
-use reqwest::redirect::Policy;
+use ottla_security::{http, tls};
 use reqwest::{NoProxy, Proxy};
 
 use super::Transport;
@@ -19,8 +18,6 @@ type Built<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Marks the errors of this module among those of `object_store`. They never quote a value.
 pub(crate) const OPTIONS: &str = "HTTP client";
-
-const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 
 /// The clouds' metadata services. A proxy would see their credentials, or fetch those of its own machine.
 const NEVER_PROXIED: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
@@ -98,15 +95,10 @@ impl Connector {
                 .map_err(|_| format!("the option {} needs a time such as 10s", key.as_ref()))
         };
         let silence = time(Key::ReadTimeout)?.unwrap_or(self.silence);
-        let mut builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(self.tls(options)?)
-            .no_proxy()
-            .redirect(Policy::none())
-            .user_agent(
-                given(options, Key::UserAgent)
-                    .as_deref()
-                    .unwrap_or(USER_AGENT),
-            );
+        let mut builder = http::builder(self.tls(options)?);
+        if let Some(name) = given(options, Key::UserAgent) {
+            builder = builder.user_agent(name);
+        }
         #[cfg(target_os = "linux")]
         {
             builder =
