@@ -8,6 +8,7 @@ mod document;
 mod error;
 pub mod id;
 pub mod identity;
+pub mod indexes;
 mod json;
 pub mod limits;
 mod message;

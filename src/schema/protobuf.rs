@@ -6,6 +6,7 @@ mod decode;
 mod encode;
 mod guard;
 mod load;
+mod numbering;
 mod options;
 mod print;
 mod raw;
@@ -73,29 +74,16 @@ impl Protobuf {
             .unwrap_or_else(|| self.file.clone())
     }
 
-    /// The Python client counts the implicit entry types of maps, and the JavaScript client does not.
-    fn by_indexes(&self, indexes: &[usize], count_entries: bool) -> Option<MessageDescriptor> {
-        let (first, rest) = indexes.split_first().unwrap_or((&0, &[]));
-        let outer = self.indexed_file().messages().nth(*first)?;
-        rest.iter()
-            .try_fold(outer, |outer, &index| {
-                outer
-                    .child_messages()
-                    .filter(|inner| count_entries || !inner.is_map_entry())
-                    .nth(index)
-            })
-            .filter(|message| !message.is_map_entry())
-    }
-
     fn select(&self, message: &Message) -> Result<MessageDescriptor, RecordError> {
         let file = self.indexed_file();
         match message {
-            Message::First => self
-                .by_indexes(&[], true)
+            Message::First => numbering::candidates(&file, &[])
+                .into_iter()
+                .next()
                 .ok_or_else(|| RecordError::new("the schema has no message")),
-            Message::Indexes(indexes) => self
-                .by_indexes(indexes, true)
-                .or_else(|| self.by_indexes(indexes, false))
+            Message::Indexes(indexes) => numbering::candidates(&file, indexes)
+                .into_iter()
+                .next()
                 .ok_or_else(|| {
                     RecordError::new(format!(
                         "the schema has no message with the indexes {indexes:?}"

@@ -2,13 +2,13 @@
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use ottla_schema::id::{KEY_HEADER, SchemaId, VALUE_HEADER};
-use ottla_schema::{Format, Message, Schema};
+use ottla_schema::{Format, Message, Schema, indexes};
 use serde_json::Value;
 
 use super::input::Parsing;
 use super::json::{Fields, Given};
-use crate::Connect;
 use crate::registry::{Location, Registry, UNEXPECTED, Version};
+use crate::{Connect, say};
 
 const HEADING: &str = "Encoding by schema";
 /// The tree of a JSON text takes many times its size.
@@ -118,10 +118,14 @@ impl Encoder {
             message.is_none() || schema.format() == Format::Protobuf,
             "only a Protobuf schema has messages to choose from"
         );
+        let message = message.map_or(Message::First, Message::Named);
+        if let Some(doubt) = indexes::doubt(&schema, &message) {
+            say(&format!("warning: {doubt}"));
+        }
         Ok(Some(Self {
             id: id.or(stored.id).context(UNEXPECTED)?,
             schema,
-            message: message.map_or(Message::First, Message::Named),
+            message,
         }))
     }
 

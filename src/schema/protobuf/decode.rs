@@ -4,6 +4,7 @@ use prost::encoding::WireType;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Value as Proto};
 use serde_json::{Map, Value};
 
+use super::numbering::candidates;
 use super::raw::{self, Field};
 use super::{DECIMAL, Protobuf, TIMESTAMP, WRAPPERS};
 use crate::limits::Budget;
@@ -12,19 +13,60 @@ use crate::{Message, RecordError, scalar};
 impl Protobuf {
     pub(crate) fn decode(&self, message: &Message, payload: &[u8]) -> Result<Value, RecordError> {
         let selected = self.select(message)?;
-        let mut record = read(&selected, payload);
-        let fits = |record: &DynamicMessage| record.unknown_fields().next().is_none();
-        if !record.as_ref().is_ok_and(fits)
-            && let Message::Indexes(indexes) = message
-            && let Some(other) = self
-                .by_indexes(indexes, false)
-                .filter(|other| *other != selected)
-            && let Some(better) = read(&other, payload).ok().filter(fits)
-        {
-            record = Ok(better);
-        }
-        show_message(&record?, 0, &mut Budget::default())
+        let messages = match message {
+            Message::Indexes(indexes) => candidates(&selected.parent_file(), indexes),
+            Message::First | Message::Named(_) => vec![selected],
+        };
+        show_without_guessing(&messages, payload)
     }
+}
+
+/// Shows a record that has one of these types. A type that knows all fields of the record is preferred to one that does not.
+fn show_without_guessing(
+    messages: &[MessageDescriptor],
+    payload: &[u8],
+) -> Result<Value, RecordError> {
+    let mut records = Vec::new();
+    let mut failure = None;
+    for message in messages {
+        match read(message, payload) {
+            Ok(record) => records.push(record),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    if records.len() > 1 && records.iter().any(knows_all_fields) {
+        records.retain(knows_all_fields);
+    }
+    let Some((record, others)) = records.split_first() else {
+        return Err(failure.unwrap_or_else(|| RecordError::new("the schema has no message")));
+    };
+    let shown = show_message(record, 0, &mut Budget::default())?;
+    for other in others {
+        let alternative = show_message(other, 0, &mut Budget::default())?;
+        if alternative != shown {
+            return Err(RecordError::new(format!(
+                "the record may be a {} or a {}, because clients disagree on the index of a message that is nested after a map or \
+                 a group; use top-level messages. It reads as {:.100} or as {:.100}",
+                record.descriptor().full_name(),
+                other.descriptor().full_name(),
+                shown.to_string(),
+                alternative.to_string()
+            )));
+        }
+    }
+    Ok(shown)
+}
+
+fn knows_all_fields(message: &DynamicMessage) -> bool {
+    fn is_known(value: &Proto) -> bool {
+        match value {
+            Proto::Message(inner) => knows_all_fields(inner),
+            Proto::List(items) => items.iter().all(is_known),
+            Proto::Map(entries) => entries.values().all(is_known),
+            _ => true,
+        }
+    }
+    message.unknown_fields().next().is_none() && message.fields().all(|(_, value)| is_known(value))
 }
 
 fn read(message: &MessageDescriptor, payload: &[u8]) -> Result<DynamicMessage, RecordError> {

@@ -6,6 +6,7 @@ use prost::Message as _;
 use prost_reflect::{Cardinality, DynamicMessage, Kind, MessageDescriptor, Value as Proto};
 use serde_json::{Value, json};
 
+use super::numbering::indexes_of;
 use super::print::type_name;
 use super::{DECIMAL, Protobuf, TIMESTAMP, WRAPPERS};
 use crate::limits::Budget;
@@ -19,16 +20,8 @@ impl Protobuf {
         value: &Value,
     ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
         let descriptor = self.select(selected)?;
-        // The path alternates between the number of a list and a position in that list.
-        let indexes: Vec<_> = descriptor
-            .path()
-            .iter()
-            .skip(1)
-            .step_by(2)
-            .map(|index| index.unsigned_abs() as usize)
-            .collect();
         Ok((
-            write_indexes(&indexes),
+            write_indexes(&indexes_of(&descriptor)),
             message(&descriptor, value, &mut Budget::default())?.encode_to_vec(),
         ))
     }

@@ -214,6 +214,23 @@ fn references_are_followed_in_every_format() {
 }
 
 #[test]
+fn a_nested_message_with_a_disputed_index_gets_a_warning_in_both_directions() {
+    let lab = Lab::start();
+    lab.run(
+        "schema register t-value - --format protobuf",
+        r#"syntax = "proto3"; message Payment { map<string, string> tags = 1;
+        message Charge { int64 charged = 1; } message Refund { int64 refunded = 1; } }"#,
+    );
+    lab.try_run(
+        "produce t --value-schema t-value --value-message Payment.Charge",
+        r#"{"charged":70}"#,
+    )
+    .assert_said(0, &["warning", "read these records as Payment.Refund"]);
+    lab.try_run(&format!("consume t {ALL} --decode"), "")
+        .assert_said(0, &["warning", r#"{"charged":70} or as {"refunded":70}"#]);
+}
+
+#[test]
 fn an_outside_registry_gets_its_own_login_and_never_the_clusters() {
     let (lab, other) = (Lab::start(), secured(&[]));
     let url = format!("http://{}", http_address(other.node(1), "http"));

@@ -3,6 +3,7 @@
 
 mod compatibility;
 mod identity;
+mod indexes;
 mod limits;
 mod records;
 
