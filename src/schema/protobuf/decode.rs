@@ -111,8 +111,18 @@ fn measure(
                 })
         };
         budget.spend(work)?;
-        let Field::Sized(data) = content else {
-            continue;
+        let data = match content {
+            Field::Sized(data) => data,
+            Field::Group(data) if kind.as_message().is_some() => {
+                // Finding the end of a group reads all of it, and does so again at each level.
+                budget.spend(data.len())?;
+                data
+            }
+            Field::Group(data) => {
+                raw::message(data, depth + 1, budget)?;
+                continue;
+            }
+            Field::Varint(_) | Field::Fixed(_) => continue,
         };
         match (kind.as_message(), kind.wire_type()) {
             (Some(inner), _) => measure(inner, data, depth + 1, budget),

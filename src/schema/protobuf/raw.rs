@@ -11,12 +11,21 @@ pub(super) enum Field<'a> {
     Varint(u64),
     Fixed(&'a [u8]),
     Sized(&'a [u8]),
+    /// The fields between the start of a group and its end.
+    Group(&'a [u8]),
 }
 
 pub(super) fn next_field<'a>(bytes: &mut &'a [u8]) -> Result<(u32, Field<'a>), RecordError> {
-    let (number, wire_type) =
-        decode_key(bytes).map_err(|error| RecordError::new(error.to_string()))?;
-    let field = match wire_type {
+    let (number, wire_type) = next_key(bytes)?;
+    Ok((number, content(bytes, wire_type)?))
+}
+
+fn next_key(bytes: &mut &[u8]) -> Result<(u32, WireType), RecordError> {
+    decode_key(bytes).map_err(|error| RecordError::new(error.to_string()))
+}
+
+fn content<'a>(bytes: &mut &'a [u8], wire_type: WireType) -> Result<Field<'a>, RecordError> {
+    Ok(match wire_type {
         WireType::Varint => Field::Varint(read_unsigned(bytes)?),
         WireType::ThirtyTwoBit => Field::Fixed(take(bytes, 4)?),
         WireType::SixtyFourBit => Field::Fixed(take(bytes, 8)?),
@@ -24,13 +33,25 @@ pub(super) fn next_field<'a>(bytes: &mut &'a [u8]) -> Result<(u32, Field<'a>), R
             let length = usize::try_from(read_unsigned(bytes)?).unwrap_or(usize::MAX);
             Field::Sized(take(bytes, length)?)
         }
-        WireType::StartGroup | WireType::EndGroup => {
-            return Err(RecordError::new(format!(
-                "field {number} is a group, which is not supported"
-            )));
+        WireType::StartGroup => Field::Group(group(bytes)?),
+        WireType::EndGroup => return Err(RecordError::new("a group ends that has not started")),
+    })
+}
+
+/// Counts the inner groups instead of recursing into them, because a record can nest any number of them.
+fn group<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], RecordError> {
+    let start = *bytes;
+    let mut inner_groups = 0_usize;
+    while !bytes.is_empty() {
+        let length = start.len() - bytes.len();
+        match next_key(bytes)?.1 {
+            WireType::StartGroup => inner_groups += 1,
+            WireType::EndGroup if inner_groups == 0 => return Ok(&start[..length]),
+            WireType::EndGroup => inner_groups -= 1,
+            other => _ = content(bytes, other)?,
         }
-    };
-    Ok((number, field))
+    }
+    Err(RecordError::new("the record ends within a group"))
 }
 
 /// Shows fields by number. Bytes appear as text, as a message or in hexadecimal, whichever fits first.
@@ -54,6 +75,10 @@ pub(super) fn message(
         let value = match field {
             Field::Varint(number) => number.into(),
             Field::Fixed(data) => hex(data, budget)?,
+            Field::Group(data) => {
+                budget.spend(data.len())?;
+                Value::Object(message(data, depth + 2, budget)?)
+            }
             Field::Sized(data) => {
                 budget.spend(data.len() + Budget::VALUE_BYTES)?;
                 match str::from_utf8(data) {

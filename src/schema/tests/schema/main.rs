@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod compatibility;
+mod groups;
 mod identity;
 mod indexes;
 mod limits;
