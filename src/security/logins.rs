@@ -59,6 +59,12 @@ impl<'a> Logins<'a> {
             || asking.any(|policy| !policy.requires_login && policy.trusts(self.certificates))
     }
 
+    /// Whether the HTTP listener would accept the certificates in a handshake now. They may have expired since the client's
+    /// handshake, or the trust store may have been replaced.
+    pub fn is_certificate_trusted(self) -> bool {
+        self.security.http.trusts(self.certificates)
+    }
+
     /// # Errors
     /// No client listener accepts the password from this client.
     pub async fn check_password(self, user: &str, password: &str) -> Result<Identity, Refusal> {
