@@ -50,7 +50,7 @@ impl Connection {
             .map_err(ClientError::Credentials)?;
         let opened = Self::open_with(address, within, &current).await;
         if matches!(opened, Err(ClientError::Login { .. })) {
-            renewal.note_refusal().await;
+            renewal.note_refusal(&current).await;
         }
         opened
     }

@@ -28,9 +28,25 @@ const REFUSALS: [&str; 6] = [
 
 /// Returns a token and its lifetime, which is zero if the endpoint names none.
 ///
+/// A failure is also logged, because a caller that still has a valid token goes on without reporting it.
+///
 /// # Errors
 /// The endpoint cannot be reached, or gives no token.
 pub async fn fetch(
+    client: &ClientCredentials,
+) -> Result<(Secret, Duration), Box<dyn Error + Send + Sync>> {
+    let fetched = ask(client).await;
+    if let Err(error) = &fetched {
+        tracing::warn!(
+            client_id = client.id.as_str(),
+            %error,
+            "could not fetch a token: check the token endpoint; new connections fail once the previous token has expired"
+        );
+    }
+    fetched
+}
+
+async fn ask(
     client: &ClientCredentials,
 ) -> Result<(Secret, Duration), Box<dyn Error + Send + Sync>> {
     let form = form_urlencoded::Serializer::new(String::new())
