@@ -5,6 +5,7 @@ mod audit;
 mod certificates;
 mod console;
 mod http;
+mod issuers;
 mod logins;
 mod mirrors;
 mod quotas;
