@@ -30,8 +30,9 @@ const BODIES_MAX: usize = 32;
 const HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
-         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+        "default-src 'none'; script-src 'self' 'sha256-Y0XQXim+tYaQcAlmS1dYZNrXaA35dbh2JJjuetb29NM='; style-src 'self'; \
+         img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+         require-trusted-types-for 'script'; trusted-types 'none'",
     ),
     ("cross-origin-resource-policy", "same-origin"),
     ("x-frame-options", "DENY"),
@@ -214,4 +215,26 @@ fn may_change(guard: &Guard, client: &Client) -> Result<bool, Refusal> {
 
 fn json_response(status: StatusCode, value: &Value) -> Response {
     response(status, JSON, value.to_string().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use aws_lc_rs::digest::{SHA256, digest};
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD as BASE64;
+
+    use super::*;
+
+    #[test]
+    fn the_content_policy_allows_the_script_in_the_page() {
+        let (_, page) = files::find("index.html").unwrap();
+        let (_, rest) = str::from_utf8(page)
+            .unwrap()
+            .split_once("<script>")
+            .unwrap();
+        let (script, _) = rest.split_once("</script>").unwrap();
+        let hash = BASE64.encode(digest(&SHA256, script.as_bytes()));
+        let (_, policy) = HEADERS[0];
+        assert!(policy.contains(&format!("'sha256-{hash}'")), "{hash}");
+    }
 }

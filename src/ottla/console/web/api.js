@@ -2,7 +2,13 @@
 
 /** @import { Report } from "./reports" */
 
-const SESSION = "ottla-session";
+/**
+ * The name of an item in the browser's storage. Behind a proxy, the consoles of several clusters can share an origin.
+ * @param {string} name
+ */
+export const storedAs = (name) => (location.pathname === "/" ? name : `${location.pathname} ${name}`);
+
+const SESSION = storedAs("ottla-session");
 
 /** Who is signed in, and whether this console changes things. */
 export const user = { principal: "", may_change: false, version: "" };

@@ -1,12 +1,13 @@
 // Schemas for messages that no registry explains. They are kept in this browser, and each search sends them to the node.
 
-import { run } from "./api.js";
+import { run, storedAs } from "./api.js";
 import { h } from "./dom.js";
 import { choice, dialog, field, valuesOf } from "./form.js";
 
 const NAMES = /** @type {const} */ (["text", "message", "id"]);
 
-const storageKey = (/** @type {string} */ topic, /** @type {string} */ side) => `${side === "key" ? "key schema" : "schema"} ${topic}`;
+const storageKey = (/** @type {string} */ topic, /** @type {string} */ side) =>
+  storedAs(`${side === "key" ? "key schema" : "schema"} ${topic}`);
 
 /** @type {(topic: string, side: string) => { text: string, message: string, id?: string } | null} */
 const schemaOf = (topic, side) => JSON.parse(localStorage.getItem(storageKey(topic, side)) ?? "null");
