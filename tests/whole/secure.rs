@@ -8,6 +8,7 @@ mod http;
 mod issuers;
 mod logins;
 mod mirrors;
+mod proxies;
 mod quotas;
 mod sasl;
 mod standby;

@@ -1,11 +1,22 @@
 //! Keeps web pages away from the listener. A page of another site sends its `Origin`; one whose name was pointed at this machine
 //! (DNS rebinding) sends that name as `Host`.
+//!
+//! A proxy may change `Host`, so that it differs from the `Origin` of the listener's own pages. Two other headers then show that a
+//! request stays within its origin. A rebound page can send both, so they count only if the origin has an allowed name.
+//!
+//! - `Sec-Fetch-Site`, which no script can set. Browsers send it only to HTTPS and loopback addresses.
+//! - [`OWN_ORIGIN`], which the console sends. A browser sends it to another origin only if that approves a preflight request, and
+//!   the listener approves none.
 
 use std::net::IpAddr;
 
 use hyper::HeaderMap;
 use hyper::header::{HOST, ORIGIN};
 use hyper::http::uri::Authority;
+
+const FETCH_SITE: &str = "sec-fetch-site";
+/// The origin of the console's page, from `web/api.js`.
+const OWN_ORIGIN: &str = "x-ottla-origin";
 
 /// The names under which the listener answers, in lower case.
 #[derive(Debug)]
@@ -19,42 +30,76 @@ impl Hosts {
 
     /// The reason if the request is refused.
     pub(super) fn check(&self, headers: &HeaderMap) -> Result<(), String> {
-        let text = |name| {
-            headers
-                .get(name)
-                .map(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase())
-        };
         // Every browser sends a host; the health checks of some load balancers don't.
-        let host = text(HOST);
+        let host = text(headers, HOST.as_str());
         if let Some(host) = host.as_ref().filter(|host| !self.allows(host)) {
             return Err(format!(
                 "{host:?} is not a name of this node: use its IP address, or add the name to http.allowed.hosts"
             ));
         }
-        let is_same = |origin: &str| {
-            origin
-                .split_once("://")
-                .is_some_and(|(_, site)| Some(site) == host.as_deref())
+        let Some(origin) = text(headers, ORIGIN.as_str()) else {
+            return Ok(());
         };
-        match text(ORIGIN) {
-            Some(origin) if !is_same(&origin) => {
-                Err(format!("requests from pages of {origin:?} are refused"))
-            }
-            _ => Ok(()),
+        self.check_origin(&origin, &host.unwrap_or_default(), headers)
+            .map_err(|why| format!("requests from pages of {origin:?} are refused: {why}"))
+    }
+
+    fn check_origin(&self, origin: &str, host: &str, headers: &HeaderMap) -> Result<(), String> {
+        let fetch_site = text(headers, FETCH_SITE).unwrap_or_default();
+        // This comes first, because a `Host` that has lost its port equals the origin of a page on the default port.
+        let is_foreign = matches!(fetch_site.as_str(), "same-site" | "cross-site");
+        let site = origin.split_once("://").map(|(_, site)| site);
+        let Some(site) = site.filter(|site| !is_foreign && !site.is_empty()) else {
+            return Err("only the node's own pages may call it".to_owned());
+        };
+        if site == host {
+            return Ok(());
         }
+        let is_known = if fetch_site == "same-origin" {
+            self.allows(site)
+        } else if text(headers, OWN_ORIGIN).as_deref() == Some(origin) {
+            // A proxy could approve the preflight request, so an arbitrary IP address is not enough here.
+            name_of(site).is_some_and(|name| self.lists(&name) || Some(name) == name_of(host))
+        } else {
+            return Err(format!(
+                "the Host header is {host:?}; if a proxy has changed it, make the proxy forward it with its port"
+            ));
+        };
+        if !is_known {
+            return Err(
+                "if this is a proxy in front of the node, add its name to http.allowed.hosts"
+                    .to_owned(),
+            );
+        }
+        Ok(())
     }
 
     fn allows(&self, host: &str) -> bool {
-        let Ok(authority) = host.parse::<Authority>() else {
-            return false;
-        };
-        let name = normal(authority.host());
-        let matches = |allowed: &String| match allowed.strip_prefix('*') {
-            Some(domain) if domain.is_empty() || domain.starts_with('.') => name.ends_with(domain),
-            _ => *allowed == name,
-        };
-        name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() || self.0.iter().any(matches)
+        let is_address = |name: &str| name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        name_of(host).is_some_and(|name| is_address(&name) || self.lists(&name))
     }
+
+    fn lists(&self, name: &str) -> bool {
+        self.0
+            .iter()
+            .any(|allowed| match allowed.strip_prefix('*') {
+                Some(domain) if domain.is_empty() || domain.starts_with('.') => {
+                    name.ends_with(domain)
+                }
+                _ => allowed == name,
+            })
+    }
+}
+
+/// The value of a header, in lower case.
+fn text(headers: &HeaderMap, name: &str) -> Option<String> {
+    let value = headers.get(name)?;
+    Some(String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase())
+}
+
+/// The name in `NAME` or `NAME:PORT`.
+fn name_of(host: &str) -> Option<String> {
+    Some(normal(host.parse::<Authority>().ok()?.host()))
 }
 
 fn normal(name: &str) -> String {
@@ -91,6 +136,67 @@ mod tests {
                 .filter_map(|(name, value)| Some((name, value?.parse().unwrap())))
                 .collect();
             assert_eq!(hosts.check(&headers).is_ok(), passes, "{host:?} {origin:?}");
+        }
+    }
+
+    /// `sign` is the value of `Sec-Fetch-Site`, or `console` for the console's own header, or both.
+    fn behind_proxy(host: &str, origin: &str, sign: &str) -> Result<(), String> {
+        let mut headers = HeaderMap::new();
+        headers.insert(HOST, host.parse().unwrap());
+        headers.insert(ORIGIN, origin.parse().unwrap());
+        for word in sign.split_whitespace() {
+            match word {
+                "console" => headers.insert(OWN_ORIGIN, origin.parse().unwrap()),
+                site => headers.insert(FETCH_SITE, site.parse().unwrap()),
+            };
+        }
+        Hosts::new(vec!["ui.test".to_owned()]).check(&headers)
+    }
+
+    /// The console's calls were refused if a proxy dropped the port from `Host`, or replaced it.
+    #[test]
+    fn the_console_passes_a_proxy_that_changes_the_host() {
+        for (host, origin, sign) in [
+            ("ui.test", "https://ui.test:8443", "same-origin"),
+            ("ui.test:443", "https://ui.test", "same-origin"),
+            ("127.0.0.1:9644", "https://ui.test", "same-origin"),
+            ("127.0.0.1:9644", "https://[2001:db8::1]", "same-origin"),
+            ("ui.test", "https://ui.test", ""),
+            ("ui.test", "http://ui.test:8080", "console"),
+            ("127.0.0.1:9644", "http://ui.test", "console"),
+            ("192.0.2.1", "http://192.0.2.1:8080", "console"),
+            ("ui.test", "http://ui.test:8080", "console unknown"),
+        ] {
+            let checked = behind_proxy(host, origin, sign);
+            assert_eq!(checked, Ok(()), "{host} {origin} {sign}");
+        }
+    }
+
+    #[test]
+    fn other_origins_and_rebound_names_pass_no_proxy() {
+        const OWN: &str = "own pages";
+        const PORT: &str = "with its port";
+        const LIST: &str = "http.allowed.hosts";
+        for (host, origin, sign, advice) in [
+            ("ui.test", "https://ui.test:3000", "same-site", OWN),
+            ("ui.test", "https://ui.test", "same-site", OWN),
+            ("ui.test", "http://ui.test", "cross-site", OWN),
+            ("ui.test", "https://ui.test:3000", "console same-site", OWN),
+            ("ui.test", "null", "console same-origin", OWN),
+            ("ui.test", "http://ui.test:3000", "", PORT),
+            ("ui.test", "http://ui.test:3000", "none", PORT),
+            ("127.0.0.1:9644", "http://ui.test", "", PORT),
+            ("127.0.0.1:9644", "http://192.0.2.1", "console", LIST),
+            ("bad.test", "https://bad.test", "same-origin", LIST),
+            ("bad.test", "http://bad.test:8080", "console", LIST),
+            ("127.0.0.1:9644", "https://bad.test", "same-origin", LIST),
+            ("127.0.0.1:9644", "http://bad.test", "console", LIST),
+        ] {
+            let checked = behind_proxy(host, origin, sign);
+            assert!(
+                checked.as_ref().is_err_and(|why| why.contains(advice)),
+                "{host} {origin} {sign}: {checked:?}"
+            );
         }
     }
 }

@@ -22,13 +22,17 @@ export class SignedOut extends Error {}
  * @param {Record<string, string>} [headers]
  */
 async function call(name, body, headers = {}) {
-  const session = { "x-ottla-session": sessionStorage.getItem(SESSION) ?? "" };
-  const request = { method: "POST", body: JSON.stringify(body), headers: { "content-type": "application/json", ...session, ...headers } };
+  // The origin shows the node that this is its own page, even if a proxy changes the Host header.
+  const own = { "x-ottla-session": sessionStorage.getItem(SESSION) ?? "", "x-ottla-origin": location.origin };
+  const request = { method: "POST", body: JSON.stringify(body), headers: { "content-type": "application/json", ...own, ...headers } };
   const response = await fetch(`console/api/${name}`, request).catch(() => {
     throw new Error("This node does not answer. What is shown may be out of date; every other node has a console too.");
   });
-  const isJson = response.headers.get("content-type") === "application/json";
-  const answer = isJson ? await response.json() : { error: await response.text() };
+  const type = response.headers.get("content-type") ?? "";
+  if (type.startsWith("text/html")) {
+    throw new Error(`A proxy answered in place of the node, with status ${response.status}. Reload the page, or check the proxy.`);
+  }
+  const answer = type.startsWith("application/json") ? await response.json() : { error: await response.text() };
   if (response.status === 401 && name === "run") dispatchEvent(new Event("signed-out"));
   if (!response.ok) throw response.status === 401 ? new SignedOut(answer.error) : new Error(answer.error);
   return answer;
