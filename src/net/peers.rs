@@ -1,4 +1,6 @@
 //! The connections over which this broker asks others: one for each address and API, opened when it is needed.
+//!
+//! A connection's answers come in order. A request that may take long therefore uses a connection that nothing else uses meanwhile.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,6 +14,8 @@ use ottla_security::ClientSecurity;
 use ottla_wire::api::ApiKey;
 use ottla_wire::writer::{EncodeError, Segments};
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 
 use super::peer::{PeerConnection, PeerError, PeerLimits};
 
@@ -22,6 +26,10 @@ pub const FOLLOWER_CLIENT_ID: &str = "ottla-follower";
 
 /// Longer than a broker waits for a record or a marker to be committed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
+/// The timeout of [`Peers::call_alone`].
+pub const SLOW_ANSWER_WITHIN: Duration = Duration::from_mins(1);
+/// The calls of [`Peers::call_alone`] that one other broker has at a time.
+pub const ALONE_MAX: usize = 16;
 const LIMITS: PeerLimits = PeerLimits {
     // Fewer than a broker works on at once for one connection.
     in_flight_count: 64,
@@ -39,10 +47,31 @@ pub type Called = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
 pub trait Peers: fmt::Debug + Send + Sync {
     /// Sends a request. Each API has a connection of its own, so that answers to one never wait behind those to another.
     fn call(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called;
+
+    /// Sends a request whose answer may take long, so that it delays no other.
+    fn call_alone(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called {
+        self.call(address, api, encode)
+    }
 }
 
 type Address = (String, u16);
 type Slot = tokio::sync::Mutex<Option<Arc<PeerConnection>>>;
+
+/// The connections to one broker that carry one request at a time.
+#[derive(Debug)]
+struct Exclusive {
+    places: Arc<Semaphore>,
+    idle: Mutex<Vec<Arc<Slot>>>,
+}
+
+impl Default for Exclusive {
+    fn default() -> Self {
+        Self {
+            places: Arc::new(Semaphore::new(ALONE_MAX)),
+            idle: Mutex::default(),
+        }
+    }
+}
 
 /// All of them live on one runtime, whichever thread asks.
 #[derive(Debug)]
@@ -50,6 +79,7 @@ pub struct PeerPool {
     runtime: Handle,
     security: Arc<ClientSecurity>,
     slots: Mutex<BTreeMap<(Address, ApiKey), Arc<Slot>>>,
+    exclusive: Mutex<BTreeMap<(Address, ApiKey), Arc<Exclusive>>>,
 }
 
 impl PeerPool {
@@ -59,6 +89,7 @@ impl PeerPool {
             runtime,
             security: Arc::new(security),
             slots: Mutex::default(),
+            exclusive: Mutex::default(),
         }
     }
 }
@@ -69,14 +100,44 @@ impl Peers for PeerPool {
         let slot = slots.entry((address.clone(), api)).or_default().clone();
         let security = self.security.clone();
         // A task of its own: a caller that gives up must not leave half a frame on a connection that others share.
-        let task = self
-            .runtime
-            .spawn(call(slot, address, limits(api), security, encode));
-        Box::pin(async {
-            let answer = task.await.map_err(|_| "this node is stopping".to_owned())?;
-            answer.map_err(|error| error.to_string())
+        let calling = call(slot, address, api, security, encode, ANSWER_WITHIN);
+        Box::pin(answer_of(self.runtime.spawn(calling)))
+    }
+
+    fn call_alone(&self, address: Address, api: ApiKey, encode: Encode) -> Called {
+        let mut all = self.exclusive.lock();
+        let exclusive = all.entry((address.clone(), api)).or_default().clone();
+        let security = self.security.clone();
+        let runtime = self.runtime.clone();
+        Box::pin(async move {
+            let waiting = exclusive.places.clone().acquire_owned();
+            let Ok(place) = tokio::time::timeout(ANSWER_WITHIN, waiting).await else {
+                return Err(format!("it has not answered {ALONE_MAX} earlier calls yet"));
+            };
+            let slot = exclusive.idle.lock().pop().unwrap_or_default();
+            let calling = call(
+                slot.clone(),
+                address,
+                api,
+                security,
+                encode,
+                SLOW_ANSWER_WITHIN,
+            );
+            // The connection stays in use until its answer arrives, even if the caller gives up.
+            let task = runtime.spawn(async move {
+                let answer = calling.await;
+                exclusive.idle.lock().push(slot);
+                drop(place);
+                answer
+            });
+            answer_of(task).await
         })
     }
+}
+
+async fn answer_of(task: JoinHandle<Result<Bytes, PeerError>>) -> Result<Bytes, String> {
+    let answer = task.await.map_err(|_| "this node is stopping".to_owned())?;
+    answer.map_err(|error| error.to_string())
 }
 
 fn limits(api: ApiKey) -> PeerLimits {
@@ -93,10 +154,12 @@ fn limits(api: ApiKey) -> PeerLimits {
 async fn call(
     slot: Arc<Slot>,
     (host, port): Address,
-    limits: PeerLimits,
+    api: ApiKey,
     security: Arc<ClientSecurity>,
     encode: Encode,
+    within: Duration,
 ) -> Result<Bytes, PeerError> {
+    let limits = limits(api);
     // Those behind an attempt that takes long give up with it, and do not each make one of their own.
     let after = limits.connect;
     let locked = tokio::time::timeout(after, slot.lock()).await;
@@ -107,5 +170,68 @@ async fn call(
     };
     *slot = Some(connection.clone());
     drop(slot);
-    connection.call(encode, ANSWER_WITHIN).await
+    connection.call(encode, within).await
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_wire::frame::encode_request;
+    use ottla_wire::header::RequestHeader;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    /// Reads a request, and returns its correlation id.
+    async fn read_request(stream: &mut TcpStream) -> [u8; 4] {
+        let mut frame = vec![0; stream.read_u32().await.unwrap() as usize];
+        stream.read_exact(&mut frame).await.unwrap();
+        frame[4..8].try_into().unwrap()
+    }
+
+    async fn answer(stream: &mut TcpStream, correlation_id: [u8; 4]) {
+        let frame = [[0, 0, 0, 4], correlation_id].concat();
+        stream.write_all(&frame).await.unwrap();
+    }
+
+    /// A broker passed all calls of the schema registry on over one connection, where one slow check delayed them.
+    #[tokio::test]
+    async fn a_call_alone_waits_for_no_other_and_its_connection_is_used_again() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let pool = PeerPool::new(Handle::current(), ClientSecurity::default());
+        let call = || {
+            let api = ApiKey::CallRegistry;
+            let encode = move |correlation_id| {
+                let header = RequestHeader {
+                    api,
+                    version: 0,
+                    correlation_id,
+                    client_id: None,
+                };
+                encode_request(&header, |_| {})
+            };
+            tokio::spawn(pool.call_alone(("127.0.0.1".to_owned(), port), api, Box::new(encode)))
+        };
+        let slow = call();
+        let (mut first, _) = listener.accept().await.unwrap();
+        let slow_id = read_request(&mut first).await;
+
+        let quick = call();
+        let (mut second, _) = tokio::select! {
+            accepted = listener.accept() => accepted.unwrap(),
+            _ = read_request(&mut first) => panic!("the call was sent behind the slow one"),
+        };
+        let id = read_request(&mut second).await;
+        answer(&mut second, id).await;
+        quick.await.unwrap().unwrap();
+
+        let _next = call();
+        tokio::select! {
+            _ = listener.accept() => panic!("an idle connection was not used again"),
+            _ = read_request(&mut second) => {}
+        }
+        answer(&mut first, slow_id).await;
+        slow.await.unwrap().unwrap();
+    }
 }
