@@ -293,8 +293,10 @@ fn which(text: &str) -> Result<Which> {
     match text.parse() {
         Ok(number @ 1..) => Ok(Which::Number(number)),
         _ if text == "-1" || text.eq_ignore_ascii_case("latest") => Ok(Which::Latest),
+        // Clients match Confluent's wording.
         _ => Err(Code::InvalidVersion.because(format!(
-            "'{text}' is not a valid version: use a number from 1 to 2147483647, or 'latest'."
+            "The specified version '{text}' is not a valid version id. Allowed values are between \
+             [1, 2^31-1] and the string \"latest\""
         ))),
     }
 }

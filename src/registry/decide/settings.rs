@@ -29,25 +29,27 @@ const UNSUPPORTED: [&str; 6] = [
     "overrideRuleSet",
 ];
 const REGISTRY_BYTES_MAX: usize = 1 << 30;
+/// Clients match Confluent's wording.
+const INVALID_LEVEL: &str = "Invalid compatibility level. Valid values are none, backward, forward, full, \
+    backward_transitive, forward_transitive, and full_transitive";
+
+fn one_of(value: &Value, words: &[&str]) -> Option<Value> {
+    let text = value.as_str()?;
+    let word = words.iter().find(|word| text.eq_ignore_ascii_case(word))?;
+    Some(json!(word))
+}
 
 /// Checks the body of a PUT, and returns its fields as they are stored.
 pub(crate) fn checked(kind: Setting, body: &Value) -> Result<Value> {
-    let one_of = |value: &Value, words: &[&str], code: Code, what: &str| {
-        let word = words.iter().find(|word| {
-            value
-                .as_str()
-                .is_some_and(|it| it.eq_ignore_ascii_case(word))
-        });
-        word.map(|it| json!(it)).ok_or_else(|| {
-            code.because(format!(
-                "The {what} {:.50} is not supported: use one of {}.",
-                value.to_string(),
-                words.join(", ")
-            ))
-        })
-    };
     if kind == Setting::Mode {
-        return Ok(json!({ "mode": one_of(&body["mode"], MODES, Code::InvalidMode, "mode")? }));
+        let mode = one_of(&body["mode"], MODES).ok_or_else(|| {
+            Code::InvalidMode.because(format!(
+                "The mode {:.50} is not supported: use one of {}.",
+                body["mode"].to_string(),
+                MODES.join(", ")
+            ))
+        })?;
+        return Ok(json!({ "mode": mode }));
     }
     let mut fields = json!({});
     for (name, value) in body
@@ -58,7 +60,8 @@ pub(crate) fn checked(kind: Setting, body: &Value) -> Result<Value> {
     {
         match name.as_str() {
             "compatibility" | LEVEL => {
-                fields[LEVEL] = one_of(value, LEVELS, Code::InvalidLevel, "compatibility level")?;
+                let level = one_of(value, LEVELS);
+                fields[LEVEL] = level.ok_or_else(|| Code::InvalidLevel.because(INVALID_LEVEL))?;
             }
             "normalize" if value.is_boolean() => fields[name] = value.clone(),
             "compatibilityPolicy" if value == "STRICT" => {}

@@ -72,7 +72,12 @@ fn refusals_have_confluents_codes_name_the_cause_and_write_nothing() {
         ("GET /schemas/ids/9", json!({}), 40403, "9"),
         ("GET /config/a", json!({}), 40408, "'a'"),
         ("GET /mode/a", json!({}), 40409, "'a'"),
-        ("GET /subjects/a/versions/0", json!({}), 42202, "latest"),
+        (
+            "GET /subjects/a/versions/0",
+            json!({}),
+            42202,
+            "The specified version '0' is not a valid version id. Allowed values are between [1, 2^31-1] and",
+        ),
         (
             "GET /subjects/:.other:a/versions",
             json!({}),
@@ -135,7 +140,7 @@ fn refusals_have_confluents_codes_name_the_cause_and_write_nothing() {
             "PUT /config",
             json!({ "compatibility": "SIDEWAYS" }),
             42203,
-            "FULL_TRANSITIVE",
+            "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive,",
         ),
         ("PUT /config/a", json!({ "alias": "b" }), 422, "alias"),
         ("PUT /mode", json!({ "mode": "FORWARD" }), 42204, "FORWARD"),
