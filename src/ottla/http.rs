@@ -1,17 +1,22 @@
 //! The HTTP listener: the console, the schema registry, metrics, health and dumps, on a thread of its own.
 //!
-//! - A connection carries one request and has a time limit; their number is bounded.
-//! - At that bound a new connection displaces the oldest one of the address that has the most, so slow clients hold up no probe.
+//! - Connections are kept alive. Their number is bounded, and so are the requests in progress and the bytes of their bodies. A request
+//!   beyond these bounds gets status 503. See [`admission`].
+//! - At the bound of connections, a new one displaces one without a request in progress, so slow clients hold up no probe.
 //! - Probes are answered on this thread. Pages are made on others, so a large page or a slow disk holds up no probe.
 
+mod admission;
+mod connection;
 mod console;
 mod guard;
 mod hosts;
+mod intake;
 mod registry;
+mod remembered;
 mod routes;
+mod seats;
 mod sessions;
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -19,32 +24,23 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::oneshot;
-use tokio::task::{JoinSet, LocalSet};
-use tokio_rustls::TlsAcceptor;
+use tokio::task::LocalSet;
 
 use crate::config::{ConsoleMode, HttpConfig};
 use crate::console::Console;
 use crate::monitor::Monitor;
-use crate::net::strangers::Strangers;
 use crate::net::{Descriptors, Listener};
-use crate::security::{Security, tls};
+use crate::security::Security;
 use crate::task;
-use guard::{Client, Guard};
+use guard::Guard;
 use hosts::Hosts;
 use routes::Routes;
+use seats::Seats;
 
 /// For a listener that is not part of a node, and so has no share of its descriptors.
 const CONNECTIONS_MAX: usize = 256;
-const HEAD_BYTES_MAX: usize = 32 << 10;
-const HEAD_WITHIN: Duration = Duration::from_secs(5);
-const CONNECTION_WITHIN: Duration = Duration::from_secs(30);
 /// After a failed accept: the process has no descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -88,6 +84,7 @@ impl HttpServer {
         if has_console {
             task::spawn_on(runtime.handle(), monitor.clone().record_lag());
         }
+        let counts = monitor.http_counts();
         let routes = Arc::new(Routes::new(
             Hosts::new(hosts),
             Guard { security, config },
@@ -98,7 +95,7 @@ impl HttpServer {
         let run = move || {
             LocalSet::new().block_on(&runtime, async {
                 tokio::select! {
-                    () = accept(socket, routes, connections_max) => {}
+                    () = accept(socket, routes, Seats::new(connections_max, counts)) => {}
                     _ = stopped => {}
                 }
             });
@@ -127,98 +124,19 @@ impl Drop for HttpServer {
     }
 }
 
-async fn accept(listener: TcpListener, routes: Arc<Routes>, connections_max: usize) {
-    let mut connections = JoinSet::new();
-    let open = Rc::new(Strangers::new(connections_max));
+async fn accept(listener: TcpListener, routes: Arc<Routes>, seats: Rc<Seats>) {
     loop {
-        tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((socket, peer)) => {
-                    connections.spawn_local(admit(socket, peer, routes.clone(), open.clone()));
-                    // A request that has arrived is read before later connections can displace its own.
-                    tokio::task::yield_now().await;
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "could not accept an HTTP connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            },
-            Some(_) = connections.join_next() => {}
-        }
-    }
-}
-
-async fn admit(socket: TcpStream, peer: SocketAddr, routes: Arc<Routes>, open: Rc<Strangers>) {
-    let (_place, displaced) = open.enter(peer.ip().to_canonical());
-    tokio::select! {
-        biased;
-        () = serve(socket, peer, &routes) => {}
-        _ = displaced => tracing::debug!(%peer, "closed an HTTP connection to make room"),
-    }
-}
-
-async fn serve(socket: TcpStream, peer: SocketAddr, routes: &Routes) {
-    let mut client = Client {
-        address: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
-        is_local: peer.ip().to_canonical().is_loopback()
-            || socket.local_addr().is_ok_and(|own| own.ip() == peer.ip()),
-        certified: None,
-        certificates: Vec::new(),
-    };
-    let policy = &routes.guard.security.http;
-    let Some(encryption) = &policy.encryption else {
-        return answer(socket, &client, routes).await;
-    };
-    let accepting = TlsAcceptor::from(encryption.config()).accept(socket);
-    let accepting = tls::naming_refused_certificate(accepting);
-    let accepted = tokio::time::timeout(HEAD_WITHIN, policy.aside(accepting)).await;
-    let reason = match accepted {
-        Ok(Some(Ok(stream))) => {
-            client.certificates = stream
-                .get_ref()
-                .1
-                .peer_certificates()
-                .unwrap_or_default()
-                .to_vec();
-            let logins = routes.guard.security.logins(&client.certificates);
-            match encryption.principal(
-                client
-                    .certificates
-                    .first()
-                    .filter(|_| logins.is_certificate_enough()),
-            ) {
-                Ok(certified) => {
-                    client.certified = certified;
-                    return answer(stream, &client, routes).await;
-                }
-                Err(refusal) => refusal.0,
+        match listener.accept().await {
+            Ok((socket, peer)) => {
+                let seat = seats.take(peer.ip().to_canonical()).await;
+                task::spawn_local(connection::serve(socket, peer, seat, routes.clone()));
+                // A request that has arrived is read before later connections can displace its own.
+                tokio::task::yield_now().await;
+            }
+            Err(error) => {
+                tracing::debug!(%error, "could not accept an HTTP connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
-        Ok(Some(Err(error))) if error.kind() == io::ErrorKind::InvalidData => {
-            format!("TLS: {}", tls::explain(&error))
-        }
-        // A check of the port, or a client that has left.
-        _ => return,
-    };
-    tracing::warn!(%peer, reason, "authentication failed over HTTP");
-}
-
-async fn answer(socket: impl AsyncRead + AsyncWrite + Unpin, client: &Client, routes: &Routes) {
-    let peer = client.address;
-    let service = service_fn(move |request: hyper::Request<_>| async move {
-        let (head, body) = request.into_parts();
-        Ok::<_, Infallible>(routes.answer(&head, body, client).await)
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_WITHIN)
-        .max_buf_size(HEAD_BYTES_MAX)
-        .keep_alive(false)
-        .half_close(true)
-        .serve_connection(TokioIo::new(socket), service);
-    match tokio::time::timeout(CONNECTION_WITHIN, connection).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%peer, %error, "an HTTP connection failed"),
-        Err(_) => tracing::debug!(%peer, "an HTTP connection timed out"),
     }
 }

@@ -42,7 +42,7 @@ use crate::mirror::Reports;
 use crate::net::ConnectionCounts;
 use crate::quorum::{Carriers, Roster};
 use crate::security::ClientSecurity;
-use crate::telemetry::counters::Counters;
+use crate::telemetry::counters::{Counter, Counters};
 use crate::telemetry::problems::{Code, Listing};
 use catalog::Metric;
 use page::Page;
@@ -58,6 +58,15 @@ pub enum Scope {
     Node,
     /// The series by topic and partition.
     Partitions,
+}
+
+/// What the node's HTTP listeners had no room for.
+#[derive(Debug, Default)]
+pub(crate) struct HttpCounts {
+    /// Requests that got no place in a queue.
+    pub(crate) refused: Counter,
+    /// Connections that were closed to make room for new ones.
+    pub(crate) displaced: Counter,
 }
 
 /// The view into one node. The node fills it in as it starts.
@@ -79,6 +88,7 @@ pub struct Monitor {
     latest_lag: Mutex<coverage::Latest>,
     mirror_reports: Arc<Reports>,
     remote_status: Arc<ArcSwapOption<RemoteStatus>>,
+    http_counts: Arc<HttpCounts>,
 }
 
 impl Monitor {
@@ -101,6 +111,7 @@ impl Monitor {
             latest_lag: Mutex::default(),
             mirror_reports: Arc::default(),
             remote_status: Arc::default(),
+            http_counts: Arc::default(),
         }
     }
 
@@ -116,6 +127,10 @@ impl Monitor {
     /// Where this broker publishes its own view of the object store, if it has one.
     pub(crate) fn remote_status(&self) -> Arc<ArcSwapOption<RemoteStatus>> {
         Arc::clone(&self.remote_status)
+    }
+
+    pub(crate) fn http_counts(&self) -> Arc<HttpCounts> {
+        Arc::clone(&self.http_counts)
     }
 
     /// The data directories are open; so many logs were not closed in order.
@@ -194,6 +209,8 @@ impl Monitor {
         }
         process::write(page, self.started);
         counters::of_node(page, &self.counters);
+        page.set(Metric::HttpRefused, self.http_counts.refused.get());
+        page.set(Metric::HttpDisplaced, self.http_counts.displaced.get());
         let Some(broker) = self.broker.get() else {
             return;
         };

@@ -6,15 +6,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
-use tokio::sync::Semaphore;
 
+use super::admission::Lane;
 use super::guard::{Client, Guard, TOO_EARLY};
+use super::intake::{Intake, Rejection};
 use super::routes::{Page, Response, header_contains, response};
 use super::sessions::Sessions;
 use crate::config::ConsoleMode;
@@ -25,8 +24,6 @@ const JSON: &str = "application/json";
 const SESSION: &str = "x-ottla-session";
 /// Room for a record of 1 MiB, in base64, in a JSON text.
 const BODY_BYTES_MAX: usize = 4 << 20;
-/// Bodies that are being read, or wait for their command to run.
-const BODIES_MAX: usize = 32;
 const HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
@@ -42,11 +39,16 @@ const HEADERS: [(&str, &str); 4] = [
 /// A status and what to tell the user.
 type Refusal = (StatusCode, String);
 
+impl From<Rejection> for Refusal {
+    fn from(rejection: Rejection) -> Self {
+        (rejection.status(), rejection.to_string())
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct ConsoleRoutes {
     console: Arc<Console>,
     sessions: Sessions,
-    bodies: Semaphore,
 }
 
 impl ConsoleRoutes {
@@ -54,7 +56,6 @@ impl ConsoleRoutes {
         Self {
             console,
             sessions: Sessions::default(),
-            bodies: Semaphore::new(BODIES_MAX),
         }
     }
 
@@ -63,7 +64,7 @@ impl ConsoleRoutes {
         &self,
         guard: &Guard,
         request: &Parts,
-        body: Incoming,
+        intake: &mut Intake<'_>,
         client: &Client,
     ) -> Option<Response> {
         let name = match request.uri.path() {
@@ -77,7 +78,7 @@ impl ConsoleRoutes {
                 .get(CONTENT_TYPE)
                 .is_some_and(|kind| kind.as_bytes().starts_with(JSON.as_bytes()));
             let answer = if request.method == Method::POST && is_json {
-                self.call(guard, call, request, body, client).await
+                self.call(guard, call, request, intake, client).await
             } else {
                 Err((StatusCode::BAD_REQUEST, format!("POST {JSON}")))
             };
@@ -101,11 +102,12 @@ impl ConsoleRoutes {
         guard: &Guard,
         call: &str,
         request: &Parts,
-        body: Incoming,
+        intake: &mut Intake<'_>,
         client: &Client,
     ) -> Result<Response, Refusal> {
         let client = &guard.for_data(client);
         let may_change = may_change(guard, client)?;
+        intake.enter(Lane::Console)?;
         let token = request
             .headers
             .get(SESSION)
@@ -144,24 +146,23 @@ impl ConsoleRoutes {
                     principal,
                     address: client.address,
                 };
-                return self.run(user, may_change, body).await;
+                return self.run(user, may_change, intake).await;
             }
             _ => return Err((StatusCode::NOT_FOUND, "no such call".to_owned())),
         };
         Ok(json_response(StatusCode::OK, &answer))
     }
 
-    async fn run(&self, user: User, may_change: bool, body: Incoming) -> Result<Response, Refusal> {
+    async fn run(
+        &self,
+        user: User,
+        may_change: bool,
+        intake: &mut Intake<'_>,
+    ) -> Result<Response, Refusal> {
         let bad = |why: String| (StatusCode::BAD_REQUEST, why);
-        let _room = self.bodies.acquire().await;
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| {
-            bad(format!(
-                "cannot read the request, which may have at most {BODY_BYTES_MAX} bytes: {error}"
-            ))
-        })?;
+        let body = intake.read_body(Lane::Console, BODY_BYTES_MAX).await?;
         let request: Request =
-            serde_json::from_slice(&body.to_bytes()).map_err(|error| bad(error.to_string()))?;
+            serde_json::from_slice(&body).map_err(|error| bad(error.to_string()))?;
         let line = request.command_line().map_err(bad)?;
         if line.is_change && !may_change {
             return Err((

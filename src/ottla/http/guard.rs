@@ -11,6 +11,7 @@ use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use rustls::pki_types::CertificateDer;
 
+use super::remembered::LastPassword;
 use crate::config::HttpConfig;
 use crate::metadata::acl::Operation;
 use crate::security::authorizer::{Caller, Resource};
@@ -31,6 +32,7 @@ pub(super) struct Client {
     pub(super) certified: Option<Arc<str>>,
     /// The certificates that it has shown, its own first.
     pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) password: Arc<LastPassword>,
 }
 
 /// What a path tells.
@@ -112,6 +114,19 @@ impl Guard {
         self.security.has_logins
     }
 
+    /// The principal of a client's certificates, if they are a login by themselves.
+    pub(super) fn certified(
+        &self,
+        certificates: &[CertificateDer<'_>],
+    ) -> Result<Option<Arc<str>>, Refusal> {
+        let Some(encryption) = &self.security.http.encryption else {
+            return Ok(None);
+        };
+        let logins = self.security.logins(certificates);
+        let own = certificates.first();
+        encryption.principal(own.filter(|_| logins.is_certificate_enough()))
+    }
+
     /// The client as the console and the registry see it. They take its certificate as a login only if the operator has chosen that.
     pub(super) fn for_data(&self, client: &Client) -> Client {
         Client {
@@ -154,6 +169,11 @@ impl Guard {
     }
 
     async fn log_in(&self, header: &HeaderValue, client: &Client) -> Result<Identity, Refusal> {
+        // From before the check, so that a password which is changed meanwhile is not remembered as right.
+        let passwords_of = self.security.http.users.passwords();
+        if let Some(identity) = client.password.recall(header, &passwords_of) {
+            return Ok(identity);
+        }
         let logins = self.security.logins(&client.certificates);
         let malformed =
             || Refusal("the Authorization header is neither Basic nor Bearer".to_owned());
@@ -173,7 +193,13 @@ impl Guard {
                 .filter(|_| scheme.eq_ignore_ascii_case("basic"))
                 .ok_or_else(malformed)?;
             let (user, password) = text.split_once(':').ok_or_else(malformed)?;
-            logins.check_password(user, password).await
+            let identity = logins.check_password(user, password).await?;
+            // Otherwise the password may be right only for as long as a client listener trusts the certificate.
+            if client.certificates.is_empty() {
+                let passwords = passwords_of(&identity.principal);
+                client.password.note(header, identity.clone(), passwords);
+            }
+            Ok(identity)
         }
     }
 }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::body::Incoming;
 use hyper::header::{
-    ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE,
+    ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE,
     X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::http::request::Parts;
@@ -14,10 +13,12 @@ use hyper::{Method, StatusCode};
 use ottla_registry::Code;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::admission::Lane;
 use super::console::ConsoleRoutes;
 use super::guard::{CHALLENGE, Client, Guard, Kind, Verdict};
 use super::hosts::Hosts;
-use super::registry::{self, RegistryRoutes};
+use super::intake::Intake;
+use super::registry;
 use crate::console::Console;
 use crate::monitor::dump;
 use crate::monitor::{Health, Monitor, Names, Scope};
@@ -43,7 +44,6 @@ pub(super) struct Routes {
     pub(super) guard: Guard,
     monitor: Arc<Monitor>,
     console: ConsoleRoutes,
-    registry: RegistryRoutes,
     /// Each kind has its own permits: alerts and bundles do not wait for slow readers of large pages.
     node_pages: Arc<Semaphore>,
     partition_pages: Arc<Semaphore>,
@@ -74,7 +74,6 @@ impl Routes {
             guard,
             monitor,
             console: ConsoleRoutes::new(console),
-            registry: RegistryRoutes::new(),
             node_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             partition_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             dumps: Arc::new(Semaphore::new(PAGES_MAX)),
@@ -84,17 +83,15 @@ impl Routes {
     pub(super) async fn answer(
         &self,
         request: &Parts,
-        body: Incoming,
+        intake: &mut Intake<'_>,
         client: &Client,
     ) -> Response {
         let checked = self.hosts.check(&request.headers);
         if self.guard.config.serves_only_registry || registry::is_wanted(request) {
             let reply = match checked {
-                Ok(()) => {
-                    self.registry
-                        .call((&self.guard, &self.monitor), request, body, client)
-                        .await
-                }
+                Ok(()) => registry::call(&self.guard, &self.monitor, request, intake, client)
+                    .await
+                    .unwrap_or_else(Into::into),
                 Err(reason) => Code::Denied.because(reason).into(),
             };
             return registry::respond(request, reply);
@@ -104,7 +101,7 @@ impl Routes {
         }
         if let Some(answer) = self
             .console
-            .answer(&self.guard, request, body, client)
+            .answer(&self.guard, request, intake, client)
             .await
         {
             return answer;
@@ -123,7 +120,21 @@ impl Routes {
             "/metrics" | "/metrics/partitions" => Kind::Metrics,
             _ => Kind::Other,
         };
-        let has_reasons = match self.guard.judge(&request.headers, client, kind).await {
+        let entered = match kind {
+            Kind::Health if request.headers.contains_key(AUTHORIZATION) => {
+                intake.enter(Lane::Probes)
+            }
+            Kind::Health => Ok(()),
+            Kind::Metrics | Kind::Other => intake.enter(Lane::Monitoring),
+        };
+        let is_open_probe = kind == Kind::Health && self.guard.config.is_health_anonymous;
+        let verdict = match entered {
+            Ok(()) => self.guard.judge(&request.headers, client, kind).await,
+            // Its login would only have added the reasons.
+            Err(_) if is_open_probe => Verdict::StatusOnly,
+            Err(rejection) => return text(rejection.status(), &rejection.to_string()),
+        };
+        let has_reasons = match verdict {
             Verdict::Allowed => true,
             Verdict::StatusOnly => false,
             Verdict::Denied(reason) => return text(StatusCode::FORBIDDEN, &reason),

@@ -130,6 +130,10 @@ metrics! {
         Unauthenticated: counter [listener] ottla_authentications_failed_total
             kafka_server_socket_server_metrics_failed_authentication_total
             = "Connections closed because the TLS handshake or authentication failed or timed out.";
+        HttpRefused: counter [] ottla_http_requests_refused_total
+            = "HTTP requests that were refused because the listener's queue was full.";
+        HttpDisplaced: counter [] ottla_http_connections_displaced_total
+            = "Idle or silent HTTP connections that were closed to make room for new ones.";
         CertificateExpiry: gauge [listener] ottla_certificate_expiry_timestamp_seconds
             = "When the certificate of a TLS listener, or another one in its chain, expires (Unix time).";
         Throttled: counter [] ottla_quota_throttle_seconds_total

@@ -10,7 +10,8 @@ use crate::monitor::Monitor;
 use crate::net::{Descriptors, Listener, SocketOptions};
 use crate::security::Security;
 
-const BACKLOG: i32 = 128;
+/// A crowd waits here while the listener is full. The system may have a lower limit, and then further clients repeat their SYN.
+const BACKLOG: i32 = 4096;
 
 #[derive(Debug)]
 pub(super) enum Http {

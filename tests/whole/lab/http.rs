@@ -23,10 +23,10 @@ pub(crate) fn http_socket(node: &NodeProcess) -> TcpStream {
     TcpStream::connect(http_address(node, "http")).unwrap()
 }
 
-/// Sends the lines of `head`, an empty line and `body`, and returns the whole response.
+/// Sends the lines of `head`, an empty line and `body` as the connection's last request, and returns the whole response.
 pub(crate) fn exchange(mut stream: impl Transport, head: &str, body: &str) -> String {
     stream
-        .write_all(format!("{head}\r\n\r\n{body}").as_bytes())
+        .write_all(format!("{head}\r\nConnection: close\r\n\r\n{body}").as_bytes())
         .unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();

@@ -1,0 +1,184 @@
+//! The open connections of one listener. It tracks the stage of each, and carries out what [`admission`] decides.
+
+use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::admission::{self, Connection, Flood, Full, Place, Stage};
+use crate::clock;
+use crate::monitor::HttpCounts;
+
+/// How often a full listener checks whether a connection has been silent for long enough.
+const CHECK_EVERY: Duration = Duration::from_millis(20);
+
+#[derive(Debug)]
+pub(super) struct Seats {
+    count_max: usize,
+    /// In the order of their arrival.
+    open: RefCell<Vec<Rc<Entry>>>,
+    flood: Cell<Flood>,
+    /// A connection has ended, or has nothing left to do.
+    vacated: Notify,
+    counts: Arc<HttpCounts>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    connection: Cell<Connection>,
+    displaced: Notify,
+}
+
+/// Counts one connection until this is dropped.
+#[derive(Debug)]
+pub(super) struct Seat {
+    seats: Rc<Seats>,
+    entry: Rc<Entry>,
+    /// The stage that begins once the answer is written.
+    after_answer: Cell<Option<Stage>>,
+}
+
+impl Seats {
+    pub(super) fn new(count_max: usize, counts: Arc<HttpCounts>) -> Rc<Self> {
+        Rc::new(Self {
+            count_max,
+            open: RefCell::default(),
+            flood: Cell::default(),
+            vacated: Notify::new(),
+            counts,
+        })
+    }
+
+    /// Waits until there is room for a new connection. Later ones wait in the kernel's backlog, where they take no descriptor.
+    pub(super) async fn take(self: &Rc<Self>, address: IpAddr) -> Seat {
+        while self.open.borrow().len() >= self.count_max {
+            let now = clock::mono();
+            let is_flooded = self.flood.get().is_on(self.count_max, now);
+            if let Some(index) = admission::to_displace(&self.connections(None), is_flooded, now) {
+                self.open.borrow()[index].displaced.notify_one();
+            }
+            let _ = tokio::time::timeout(CHECK_EVERY, self.vacated.notified()).await;
+        }
+        let entry = Rc::new(Entry {
+            connection: Cell::new(Connection {
+                address,
+                stage: Stage::Arriving,
+                since: clock::mono(),
+            }),
+            displaced: Notify::new(),
+        });
+        self.open.borrow_mut().push(entry.clone());
+        Seat {
+            seats: self.clone(),
+            entry,
+            after_answer: Cell::new(None),
+        }
+    }
+
+    fn connections(&self, except: Option<&Rc<Entry>>) -> Vec<Connection> {
+        let open = self.open.borrow();
+        let wanted = open
+            .iter()
+            .filter(|entry| !except.is_some_and(|it| Rc::ptr_eq(it, entry)));
+        wanted.map(|entry| entry.connection.get()).collect()
+    }
+}
+
+impl Seat {
+    pub(super) fn stage(&self) -> Stage {
+        self.entry.connection.get().stage
+    }
+
+    /// Enters `stage`, whose time starts now.
+    pub(super) fn begin(&self, stage: Stage) {
+        self.after_answer.set(None);
+        self.entry.connection.set(Connection {
+            stage,
+            since: clock::mono(),
+            ..self.entry.connection.get()
+        });
+        if stage == Stage::Closing {
+            self.seats.vacated.notify_one();
+        }
+    }
+
+    /// Takes a place in the queue, or replaces the one that the request has.
+    pub(super) fn hold(&self, place: Place) -> Result<(), Full> {
+        let others = self.seats.connections(Some(&self.entry));
+        let address = self.entry.connection.get().address;
+        admission::admit(&others, self.seats.count_max, address, place)
+            .inspect_err(|_| self.seats.counts.refused.add(1))?;
+        self.begin(Stage::Working(place));
+        Ok(())
+    }
+
+    /// Whether the listener has room to keep this connection open after its answer.
+    pub(super) fn may_stay(&self) -> bool {
+        let all = self.seats.connections(None);
+        admission::keeps_alive(&all, self.seats.count_max, clock::mono())
+    }
+
+    /// An answer is ready. The connection enters the stage `next` when it is written.
+    pub(super) fn answer(&self, next: Stage) {
+        self.begin(self.stage().place().map_or(Stage::Lagging, Stage::Sending));
+        self.after_answer.set(Some(next));
+    }
+
+    /// The kernel has everything that was written to the connection.
+    pub(super) fn flushed(&self) {
+        if let Some(next) = self.after_answer.get() {
+            self.begin(next);
+        }
+    }
+
+    /// Returns the reason when the connection has to be closed.
+    pub(super) async fn lost(&self) -> &'static str {
+        loop {
+            let Connection { stage, since, .. } = self.entry.connection.get();
+            let left = stage.limit().saturating_sub(clock::mono().since(since));
+            if left.is_zero() {
+                return "it timed out";
+            }
+            // A stage that begins meanwhile lasts for at least this long.
+            let pause = left.min(Stage::LIMIT_MIN);
+            let displaced = tokio::time::timeout(pause, self.entry.displaced.notified()).await;
+            // A request may have arrived since the connection was chosen.
+            if displaced.is_ok() && self.stage().place().is_none() {
+                self.count_displacement();
+                return "a new connection needed its room";
+            }
+        }
+    }
+
+    fn count_displacement(&self) {
+        let Connection { address, stage, .. } = self.entry.connection.get();
+        if stage == Stage::Closing {
+            return;
+        }
+        let seats = &self.seats;
+        let flood = seats.flood.get().after_displacing(stage, clock::mono());
+        seats.flood.set(flood);
+        seats.counts.displaced.add(1);
+        if stage != Stage::Idle {
+            tracing::warn!(
+                peer = %address,
+                "closed an HTTP connection whose client was silent, because the listener has reached its limit of {} connections",
+                seats.count_max
+            );
+        }
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        let seats = &self.seats;
+        let mut open = seats.open.borrow_mut();
+        open.retain(|entry| !Rc::ptr_eq(entry, &self.entry));
+        let flood = seats.flood.get().after_closing(open.len(), seats.count_max);
+        seats.flood.set(flood);
+        seats.vacated.notify_one();
+    }
+}
