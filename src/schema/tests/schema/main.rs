@@ -5,7 +5,9 @@ mod compatibility;
 mod groups;
 mod identity;
 mod indexes;
+mod json_schemas;
 mod limits;
+mod numbers;
 mod records;
 
 use serde_json::{Value, json};
