@@ -1,6 +1,8 @@
 //! Tests through the public interface.
 #![cfg(test)]
 
+mod avro_forms;
+mod avro_key;
 mod compatibility;
 mod groups;
 mod identity;
