@@ -13,6 +13,14 @@ pub use ottla_net::peers::{Called, Encode, Peers};
 
 pub(crate) const CLIENT_ID: &str = ottla_net::peers::BROKER_CLIENT_ID;
 
+/// The connection that carries a request to another broker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Connection {
+    Shared,
+    /// For a request that may take long: see [`Peers::call_alone`].
+    Exclusive,
+}
+
 impl Broker {
     /// Whether another broker answers on the inter-broker listener.
     pub async fn reaches(&self, other: BrokerId) -> bool {
@@ -30,6 +38,19 @@ impl Broker {
     /// `is_right` says of the metadata that it is the wrong broker: one that hangs holds nothing up beyond its failover.
     pub(crate) async fn ask_peer<R: Request + Send + 'static, T>(
         &self,
+        to: BrokerId,
+        request: R,
+        is_right: impl Fn(&MetadataImage) -> bool,
+        read: impl FnOnce(R::Response<'_>) -> T,
+    ) -> Result<T, String> {
+        self.ask_peer_over(Connection::Shared, to, request, is_right, read)
+            .await
+    }
+
+    /// The same, with a choice of the connection.
+    pub(crate) async fn ask_peer_over<R: Request + Send + 'static, T>(
+        &self,
+        connection: Connection,
         to: BrokerId,
         request: R,
         is_right: impl Fn(&MetadataImage) -> bool,
@@ -60,8 +81,12 @@ impl Broker {
         let mut versions = self.metadata.versions();
         let moved =
             async { while is_right(&self.metadata.load()) && versions.changed().await.is_ok() {} };
+        let called = match connection {
+            Connection::Shared => peers.call(address, api, Box::new(encode)),
+            Connection::Exclusive => peers.call_alone(address, api, Box::new(encode)),
+        };
         let frame = tokio::select! {
-            frame = peers.call(address, api, Box::new(encode)) => frame?,
+            frame = called => frame?,
             () = moved => return Err("the leadership has moved to another broker".to_owned()),
         };
         let mut reader = Reader::new(&frame);

@@ -3,6 +3,7 @@
 //! Calls arrive over HTTP or in a `CallRegistry` request. The registry's thread starts only on a broker that needs it.
 
 pub(crate) mod admission;
+mod parsers;
 mod route;
 
 use std::net::{IpAddr, SocketAddr};
@@ -41,6 +42,13 @@ pub struct RestRequest {
     pub body: Bytes,
 }
 
+impl RestRequest {
+    fn parse(&self) -> Result<Arc<Call>, Refusal> {
+        let call = Call::parse(&self.method, &self.target, &self.body)?;
+        Ok(Arc::new(call.deferring_work()))
+    }
+}
+
 /// Who makes a call.
 #[derive(Clone, Debug)]
 pub struct Origin {
@@ -75,6 +83,7 @@ pub(crate) struct Schemas {
     summary: Mutex<Option<Job<RegistryMachine>>>,
     selects: OnceLock<Selects>,
     admitted: admission::Admitted,
+    parsers: parsers::Parsers,
 }
 
 impl Schemas {
@@ -85,6 +94,7 @@ impl Schemas {
             summary: Mutex::default(),
             selects: OnceLock::new(),
             admitted: admission::Admitted::default(),
+            parsers: parsers::Parsers::default(),
         }
     }
 
@@ -170,8 +180,8 @@ impl Broker {
 
 /// Answers a client's call. A change is carried through and recorded even if the client leaves.
 pub(crate) async fn answer(cx: Context, origin: Origin, request: RestRequest) -> Reply {
-    let call = match Call::parse(&request.method, &request.target, &request.body) {
-        Ok(call) => Arc::new(call),
+    let call = match request.parse() {
+        Ok(call) => call,
         Err(refusal) => return refusal.into(),
     };
     let answered = tokio::task::spawn_local(async move {
@@ -193,8 +203,8 @@ pub(crate) async fn answer_forwarded(
     origin: &Origin,
     request: &RestRequest,
 ) -> Reply {
-    match Call::parse(&request.method, &request.target, &request.body) {
-        Ok(call) => route::here(broker, origin, &Arc::new(call))
+    match request.parse() {
+        Ok(call) => route::here(broker, origin, &call)
             .await
             .unwrap_or_else(Reply::from),
         Err(refusal) => refusal.into(),

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::content::{Content, Document};
 use crate::decide::settings;
 use crate::entry::{Setting, in_default_context};
+use crate::parsing::{Notes, Work};
 use crate::reply::{Code, Refusal, Result, unsupported};
 pub(crate) use query::Query;
 
@@ -96,6 +97,8 @@ pub struct Call {
     pub(crate) action: Action,
     pub(crate) subject: Option<String>,
     pub(crate) query: Query,
+    pub(crate) notes: Notes,
+    pub(crate) defers_work: bool,
 }
 
 impl Call {
@@ -153,7 +156,30 @@ impl Call {
             action,
             subject,
             query: Query::parse(query)?,
+            notes: Notes::default(),
+            defers_work: false,
         })
+    }
+
+    /// Makes the registry leave all parsing and comparing to the caller, who must look at [`Self::take_work`] after each answer.
+    #[must_use]
+    pub fn deferring_work(mut self) -> Self {
+        self.defers_work = true;
+        self
+    }
+
+    /// If there is work, the last answer does not count: do the work, and make the call again.
+    pub fn take_work(&self) -> Option<Work> {
+        self.notes.take_work()
+    }
+
+    /// Whether the answer may have to wait for parsing or for a write.
+    pub fn may_take_long(&self) -> bool {
+        match self.action {
+            Action::LookUp(_) | Action::Check(..) => true,
+            Action::Validate(_) => self.query.text("subject").is_none(),
+            _ => self.change().is_some() || self.query.wants_serialized(),
+        }
     }
 
     /// The subject in the call's path.

@@ -1,5 +1,7 @@
 //! What an id stands for: a schema's text with its references, metadata and rules.
 
+use std::sync::Arc;
+
 use md5::{Digest as _, Md5};
 use ottla_schema::Format;
 use serde::Deserialize;
@@ -20,7 +22,7 @@ pub(crate) struct Reference {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Content {
     pub(crate) format: Format,
-    pub(crate) text: String,
+    pub(crate) text: Arc<str>,
     pub(crate) references: Vec<Reference>,
     pub(crate) annotations: Annotations,
 }
@@ -49,7 +51,7 @@ impl Document {
                 .schema_type
                 .filter(|it| !it.is_empty())
                 .map_or(Ok(Format::Avro), |it| it.parse())?,
-            text: self.schema.ok_or(
+            text: self.schema.map(Arc::<str>::from).ok_or(
                 "the field \"schema\" is missing: it must hold the schema's text as a JSON string",
             )?,
             references: self.references.unwrap_or_default(),
@@ -72,7 +74,7 @@ impl Content {
                 .collect();
         }
         self.annotations.write_into(object);
-        object["schema"] = self.text.as_str().into();
+        object["schema"] = Value::from(&*self.text);
     }
 
     /// Whether the two differ at most in their annotations.
@@ -84,7 +86,7 @@ impl Content {
 
     /// The MD5 sum that Confluent uses as a schema's GUID. Two contents can have the same sum, so it never decides their equality.
     pub(crate) fn digest(&self) -> Uuid {
-        let mut sum = Md5::new_with_prefix(&self.text);
+        let mut sum = Md5::new_with_prefix(self.text.as_bytes());
         for it in &self.references {
             sum.update(&it.name);
             sum.update(&it.subject);

@@ -42,6 +42,20 @@ pub(crate) struct Case<'a> {
 
 impl<'a> Case<'a> {
     pub(crate) fn decide(&self) -> Result<Decision> {
+        loop {
+            let decision = self.decide_from_notes();
+            if self.call.defers_work {
+                return self.call.notes.check_complete().and(decision);
+            }
+            match self.call.take_work() {
+                Some(work) => work.finish(),
+                None => return decision,
+            }
+        }
+    }
+
+    /// The result does not count if it leaves a question open.
+    fn decide_from_notes(&self) -> Result<Decision> {
         let reply = match &self.call.action {
             Action::Register(offer) => return self.register(offer),
             Action::DeleteSubject => return self.delete_subject(),

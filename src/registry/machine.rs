@@ -1,7 +1,7 @@
 //! The registry on the coordinators' runtime.
 //!
 //! The state follows the committed log (G1). Changes take turns: each one is decided once the one before it has come back from the log.
-//! Reads never wait for a change.
+//! Reads never wait for a change. A change that needs a schema parsed gives up its turn, and comes back afterwards.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -262,12 +262,14 @@ impl Machine for RegistryMachine {
     }
 
     fn list(&self, cx: &Cx<'_>, request: &Request) -> Option<Reply> {
-        let decision = request
-            .call
-            .is_timeless()
-            .then(|| self.decide(cx, request))?
-            .ok()?;
-        decision.entries.is_empty().then_some(decision.reply)
+        if !request.call.is_timeless() {
+            return None;
+        }
+        match self.decide(cx, request) {
+            Ok(decision) => decision.entries.is_empty().then_some(decision.reply),
+            // The caller comes back after the work, and the call may succeed then.
+            Err(_) => request.call.notes.check_complete().err().map(Reply::from),
+        }
     }
 
     fn start(&mut self, _: &Cx<'_>) -> usize {

@@ -61,6 +61,10 @@ pub(crate) fn unsupported(what: &str) -> Refusal {
     Code::Unsupported.because(format!("ottla's schema registry does not support {what}."))
 }
 
+pub(crate) fn invalid(reason: &dyn std::fmt::Display) -> Refusal {
+    Code::InvalidSchema.because(format!("Invalid schema: {reason}"))
+}
+
 /// An HTTP status and a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {

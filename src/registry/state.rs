@@ -14,6 +14,7 @@ use uuid::Uuid;
 use crate::content::Content;
 use crate::entry::{Entry, Registration, Setting, in_default_context};
 use crate::ids::Ids;
+use crate::parsing::{Cache, Checksums};
 
 /// Another registry may have compressed its batches.
 const BATCH_BYTES_MAX: usize = 64 << 20;
@@ -31,8 +32,17 @@ pub(crate) struct Stored {
     pub(crate) id: i32,
     pub(crate) guid: Uuid,
     pub(crate) content: Content,
-    /// The checksum that all spellings of the schema share, once a lookup has needed it.
-    pub(crate) checksum: OnceLock<u32>,
+    /// These are known once a call has needed the schema parsed.
+    pub(crate) checksums: OnceLock<Checksums>,
+}
+
+impl Stored {
+    /// Whether a schema with these checksums is known to be another one.
+    pub(crate) fn rules_out(&self, other: Checksums) -> bool {
+        self.checksums
+            .get()
+            .is_some_and(|own| !own.may_match(other))
+    }
 }
 
 /// One version of a subject.
@@ -101,6 +111,7 @@ pub struct Registry {
     /// ottla's spelling of a key, with another spelling under which the topic has a value.
     spellings: BTreeSet<(String, String)>,
     size: usize,
+    pub(crate) cache: Arc<Cache>,
 }
 
 fn first_place() -> Place {
@@ -235,7 +246,7 @@ impl Registry {
                     id,
                     guid,
                     content,
-                    checksum: OnceLock::new(),
+                    checksums: OnceLock::new(),
                 })
             }),
         };

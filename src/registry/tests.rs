@@ -3,7 +3,10 @@
 mod annotations;
 mod api;
 mod log;
+mod matching;
+mod parsing;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_coordinator::core::{AskId, Cx, Event};
@@ -16,7 +19,7 @@ use ottla_storage::batch::{BatchBuilder, BatchView, NewRecord};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use serde_json::{Value, json};
 
-use crate::{Call, RegistryMachine, Reply, Request, Settings, Summary};
+use crate::{Call, RegistryMachine, Reply, Request, Settings, Summary, Work};
 
 /// A leader epoch, a key and a value.
 type Written = (i32, String, Option<String>);
@@ -29,6 +32,11 @@ struct World {
     log: Vec<Written>,
     committed: usize,
     replies: Vec<Option<Reply>>,
+    calls: BTreeMap<usize, Arc<Call>>,
+    /// The calls that wait for their schemas to be parsed.
+    working: BTreeMap<usize, Work>,
+    /// Whether work waits until the test calls [`World::work`].
+    holds_work: bool,
     summary: Summary,
     /// The caller may describe every other subject.
     hidden: &'static str,
@@ -79,6 +87,9 @@ impl World {
             log,
             committed: 0,
             replies: Vec::new(),
+            calls: BTreeMap::new(),
+            working: BTreeMap::new(),
+            holds_work: false,
             summary: Summary::default(),
             hidden: "",
         };
@@ -113,10 +124,13 @@ impl World {
         self.machine.handle(&cx, event);
         for output in self.machine.flush(&cx).unwrap() {
             match output {
-                Output::Answer(AskId(ask), reply) => assert_eq!(
-                    self.replies[usize::try_from(ask).unwrap()].replace(reply),
-                    None
-                ),
+                Output::Answer(AskId(ask), reply) => {
+                    let ask = usize::try_from(ask).unwrap();
+                    match self.calls[&ask].take_work() {
+                        Some(work) => assert!(self.working.insert(ask, work).is_none()),
+                        None => assert_eq!(self.replies[ask].replace(reply), None),
+                    }
+                }
                 Output::Work(summary) => self.summary = summary,
                 Output::Append(batch) => {
                     let text = |it: &[u8]| String::from_utf8(it.to_vec()).unwrap();
@@ -137,6 +151,33 @@ impl World {
                 }
             }
         }
+        while !self.holds_work
+            && let Some(ask) = self.working.keys().next().copied()
+        {
+            self.work(ask);
+        }
+    }
+
+    /// Does a call's work as the broker would, and makes the call again. Returns the bytes that were parsed or compared.
+    fn work(&mut self, ask: usize) -> usize {
+        let mut work = self.working.remove(&ask).unwrap();
+        let mut total = 0;
+        while let Some(bytes) = work.next_bytes() {
+            total += bytes;
+            work.step();
+        }
+        self.submit(ask);
+        total
+    }
+
+    fn submit(&mut self, ask: usize) {
+        let hidden = self.hidden;
+        let request = Request {
+            call: self.calls[&ask].clone(),
+            sees: Box::new(move |it| it != hidden),
+        };
+        self.handle(Event::Ask(AskId(ask as u64), request));
+        self.handle(Event::Committed(offset(self.committed)));
     }
 
     fn commit(&mut self) {
@@ -163,23 +204,14 @@ impl World {
 
     /// Begins a call such as `GET /subjects`, and returns its number.
     fn begin(&mut self, line: &str, body: &Value) -> usize {
-        let ((method, target), ask, hidden) = (
-            line.split_once(' ').unwrap(),
-            self.replies.len(),
-            self.hidden,
-        );
+        let (method, target) = line.split_once(' ').unwrap();
+        let ask = self.replies.len();
         match Call::parse(method, target, body.to_string().as_bytes()) {
             Err(refusal) => self.replies.push(Some(refusal.into())),
             Ok(call) => {
                 self.replies.push(None);
-                self.handle(Event::Ask(
-                    AskId(ask as u64),
-                    Request {
-                        call: Arc::new(call),
-                        sees: Box::new(move |it| it != hidden),
-                    },
-                ));
-                self.handle(Event::Committed(offset(self.committed)));
+                self.calls.insert(ask, Arc::new(call.deferring_work()));
+                self.submit(ask);
             }
         }
         ask

@@ -1,13 +1,13 @@
 //! Asks the registry whether a record may carry a schema id, and remembers the ids that it has admitted.
 
 use std::collections::HashMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_config::registry::Strategy;
 use ottla_platform::sync::Mutex;
-use ottla_registry::{Call, Code, Reply};
+use ottla_registry::{Code, Reply};
 use ottla_schema::id::SchemaId;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
@@ -76,8 +76,8 @@ async fn ask(node: Context, target: String) -> Result<(), (ErrorCode, String)> {
         target,
         body: Bytes::new(),
     };
-    let reply = match Call::parse(&request.method, &request.target, &request.body) {
-        Ok(call) => route::to_leader(&node, &Origin::of(&node), &Arc::new(call), &request).await,
+    let reply = match request.parse() {
+        Ok(call) => route::to_leader(&node, &Origin::of(&node), &call, &request).await,
         Err(refusal) => Reply::from(refusal),
     };
     let mut admitted = admitted(&node);

@@ -7,9 +7,11 @@ use ottla_coordinator::core::Unserved;
 use ottla_metadata::mirror::MirrorState;
 use ottla_metadata::schemas::{TOPIC, TOPIC_SETTINGS, acl_name};
 use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_net::peers::SLOW_ANSWER_WITHIN;
 use ottla_registry::{Call, Code, Refusal, Reply, Request};
 use ottla_security::authorizer::Caller;
 use ottla_storage::pace::Backoff;
+use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::messages::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
@@ -19,10 +21,13 @@ use crate::Broker;
 use crate::authorize::{Operation, Resource};
 use crate::context::Context;
 use crate::handler::create_topics::{create_needed, with_defaults};
+use crate::peers::Connection;
 
 /// No further attempt begins after this time.
 const RETRY_FOR: Duration = Duration::from_secs(8);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
+/// No further parsing begins for a call after this time, so that a broker that has passed the call on still gets the answer.
+const PARSE_FOR: Duration = Duration::from_secs(SLOW_ANSWER_WITHIN.as_secs() / 2);
 /// Room for the largest schema with JSON's escapes.
 const BATCH_BYTES_MAX: &str = "8388608";
 const UNCONFIRMED: u16 = 500;
@@ -69,9 +74,7 @@ async fn attempt(
     check_enabled(broker, &image)?;
     let Some(topic) = image.topics().by_name(TOPIC) else {
         check_current(broker)?;
-        return match sighted(broker, origin, call)
-            .answer_without_topic(awaited_from_mirror(broker, &image))
-        {
+        return match without_topic(broker, &image, origin, call).await? {
             Some(reply) => Ok(reply),
             None => Err(match image.read_only() {
                 Some(reason) => Code::NotPermitted.because(reason.to_string()),
@@ -88,7 +91,7 @@ async fn attempt(
     match leader(broker, &image) {
         None => Err(unavailable("the topic _schemas has no leader")),
         Some(to) if to == broker.id => here(broker, origin, call).await,
-        Some(to) => forward(broker, to, origin, request)
+        Some(to) => forward(broker, to, origin, call, request)
             .await
             .map_err(|reason| {
                 let reason =
@@ -104,10 +107,42 @@ async fn attempt(
     }
 }
 
+/// Does the parsing that the last answer has asked for, and returns whether there was any. The call must then be decided again.
+async fn parse_for(broker: &Broker, call: &Call, began: MonoMillis) -> Result<bool, Refusal> {
+    let Some(work) = call.take_work() else {
+        return Ok(false);
+    };
+    if clock::mono().since(began) >= PARSE_FOR {
+        return Err(Code::Unavailable.because(format!(
+            "The registry has not finished parsing and comparing the schemas of this call within {} s: try again.",
+            PARSE_FOR.as_secs()
+        )));
+    }
+    broker.schemas.parsers.finish(work).await?;
+    Ok(true)
+}
+
+async fn without_topic(
+    broker: &Broker,
+    image: &MetadataImage,
+    origin: &Origin,
+    call: &Arc<Call>,
+) -> Result<Option<Reply>, Refusal> {
+    let began = clock::mono();
+    loop {
+        let read_only = awaited_from_mirror(broker, image);
+        let reply = sighted(broker, origin, call).answer_without_topic(read_only);
+        if !parse_for(broker, call, began).await? {
+            return Ok(reply);
+        }
+    }
+}
+
 async fn forward(
     broker: &Broker,
     to: BrokerId,
     origin: &Origin,
+    call: &Call,
     request: &RestRequest,
 ) -> Result<Reply, String> {
     let request = CallRegistryRequest {
@@ -121,8 +156,14 @@ async fn forward(
         status: response.status,
         body: String::from_utf8_lossy(&response.body).into_owned(),
     };
+    let connection = if call.may_take_long() {
+        Connection::Exclusive
+    } else {
+        Connection::Shared
+    };
+    let is_right = |image: &MetadataImage| leader(broker, image) == Some(to);
     broker
-        .ask_peer(to, request, |image| leader(broker, image) == Some(to), read)
+        .ask_peer_over(connection, to, request, is_right, read)
         .await
 }
 
@@ -132,6 +173,16 @@ pub(super) async fn here(
     origin: &Origin,
     call: &Arc<Call>,
 ) -> Result<Reply, Refusal> {
+    let began = clock::mono();
+    loop {
+        let answer = ask_machine(broker, origin, call).await;
+        if !parse_for(broker, call, began).await? {
+            return answer;
+        }
+    }
+}
+
+async fn ask_machine(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Result<Reply, Refusal> {
     const MOVED: &str = "the leadership of _schemas is moving";
     let schemas = &broker.schemas;
     check_enabled(broker, &broker.metadata.load())?;

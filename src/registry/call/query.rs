@@ -52,6 +52,11 @@ impl Query {
             .is_some_and(|it| it.eq_ignore_ascii_case("true"))
     }
 
+    /// Whether the caller wants a Protobuf schema as a descriptor.
+    pub(crate) fn wants_serialized(&self) -> bool {
+        self.text("format") == Some("serialized")
+    }
+
     /// Whether the caller wants to see something that is, or is not, softly deleted.
     pub(crate) fn shows(&self, is_deleted: bool) -> bool {
         if self.flag("deletedOnly") {

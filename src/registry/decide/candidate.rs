@@ -1,23 +1,104 @@
 //! Finds the version of a subject that has an offered schema, however the caller has spelled it.
+//!
+//! The exact text wins, then the canonical text, and then the key, which ignores all that Java's printers lose. So each of two versions
+//! with the same key is found by its own text.
 
 use std::cell::OnceCell;
+use std::sync::Arc;
 
-use ottla_schema::Schema;
+use ottla_schema::Format;
 
 use super::Case;
 use crate::annotations::Annotations;
 use crate::call::Offer;
-use crate::content::Content;
+use crate::content::{Content, Reference};
+use crate::parsing::{Checksums, Likeness, Pair, Source, Spelling};
 use crate::reply::{Refusal, Result};
 use crate::state::{Stored, Version};
 
-/// A parsed schema, and its content in the form in which equal schemas have equal texts.
-pub(super) struct Parsed {
+/// A valid offer.
+pub(super) struct Valid {
+    /// The form in which it would be stored.
     pub(super) content: Content,
-    pub(super) schema: Schema,
-    expanded: Option<String>,
-    /// All spellings of a schema have the same checksum.
-    checksum: u32,
+    source: Source,
+    checksums: Checksums,
+}
+
+impl Valid {
+    pub(super) fn paired_with(&self, case: &Case<'_>, stored: &Arc<Stored>) -> Result<Pair> {
+        Ok(Pair {
+            new: self.source.clone(),
+            old: case.stored_source(&stored.content)?,
+            stored: stored.clone(),
+        })
+    }
+}
+
+/// How closely a stored schema matches an offer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Match {
+    None,
+    /// The same key, but some message has other indexes. This is enough for a lookup. It is not enough for a registration, because the
+    /// producer goes on to write the indexes of its own schema.
+    Key,
+    KeyAndIndexes,
+    Text,
+}
+
+/// How the references of an offer relate to those of a stored schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum References {
+    Equal,
+    Reordered,
+    /// Java's Avro serializer sends the referenced types inline.
+    Inlined,
+}
+
+fn sorted(references: &[Reference]) -> Vec<Reference> {
+    let mut references = references.to_vec();
+    references.sort();
+    references.dedup();
+    references
+}
+
+impl References {
+    /// `None` if the two schemas cannot be equal, whatever their texts are.
+    fn between(new: &Content, old: &Content) -> Option<Self> {
+        if new.format != old.format {
+            return None;
+        }
+        if new.references == old.references {
+            return Some(Self::Equal);
+        }
+        if new.references.is_empty() {
+            return (new.format == Format::Avro).then_some(Self::Inlined);
+        }
+        (sorted(&new.references) == sorted(&old.references)).then_some(Self::Reordered)
+    }
+}
+
+fn judge(likeness: Likeness, references: References, normalizes: bool) -> Match {
+    let has_same_text = match references {
+        References::Inlined => likeness.spelling >= Spelling::Expanded,
+        _ if normalizes => likeness.spelling >= Spelling::Normalized,
+        References::Equal => likeness.spelling == Spelling::Canonical,
+        References::Reordered => false,
+    };
+    if has_same_text {
+        return Match::Text;
+    }
+    match (likeness.has_same_key, likeness.has_same_indexes) {
+        (true, true) => Match::KeyAndIndexes,
+        (true, false) => Match::Key,
+        (false, _) => Match::None,
+    }
+}
+
+/// What a version must have beside the offered schema.
+pub(super) struct Wanted<'a> {
+    pub(super) annotations: &'a Annotations,
+    /// The value of `confluent:version`.
+    pub(super) label: Option<&'a str>,
 }
 
 /// An offered schema, which is parsed only when that is necessary.
@@ -25,9 +106,9 @@ pub(super) struct Candidate<'a> {
     case: &'a Case<'a>,
     offer: &'a Offer,
     /// The offer's content, with numbers in the references to latest versions.
-    content: Content,
+    pub(super) content: Content,
     normalizes: bool,
-    parsed: OnceCell<Result<Parsed>>,
+    valid: OnceCell<Result<Valid>>,
 }
 
 impl<'a> Candidate<'a> {
@@ -46,86 +127,144 @@ impl<'a> Candidate<'a> {
             offer,
             content,
             normalizes: case.query().flag("normalize") || case.config("normalize") == true,
-            parsed: OnceCell::new(),
+            valid: OnceCell::new(),
         }
     }
 
-    fn reprint(&self, content: &Content, schema: Schema) -> Parsed {
-        let mut content = content.clone();
+    fn validate(&self) -> Result<Valid> {
+        let source = self.case.offered_source(&self.content)?;
+        let description = self.case.describe(source.clone())?;
+        let mut content = self.content.clone();
         if self.normalizes {
-            content.text = schema.normalized();
-            content.references.sort();
-            content.references.dedup();
+            content.text = description.normalized.clone();
+            content.references = sorted(&content.references);
         } else {
-            schema.canonical().clone_into(&mut content.text);
+            content.text = description.canonical.clone();
         }
-        let (expanded, sum) = (schema.expanded(), |text: &str| {
-            crc32fast::hash(text.as_bytes())
-        });
-        Parsed {
-            checksum: expanded
-                .as_deref()
-                .map_or_else(|| sum(&schema.normalized()), sum),
+        Ok(Valid {
             content,
-            schema,
-            expanded,
-        }
-    }
-
-    pub(super) fn parsed(&self) -> Result<&Parsed> {
-        let parse = || Ok(self.reprint(&self.content, self.case.parse_offered(&self.content)?));
-        self.parsed
-            .get_or_init(parse)
-            .as_ref()
-            .map_err(Refusal::clone)
-    }
-
-    /// Compares two schemas without their annotations. Another registry prints a schema differently, and Java's Avro serializer
-    /// sends the referenced types inline.
-    pub(super) fn is_spelling_of(&self, stored: &Stored) -> bool {
-        let Ok(new) = self.parsed() else { return false };
-        if stored.checksum.get().is_some_and(|it| *it != new.checksum) {
-            return false;
-        }
-        self.case.parse_stored(&stored.content).is_ok_and(|schema| {
-            let old = self.reprint(&stored.content, schema);
-            stored.checksum.get_or_init(|| old.checksum);
-            if new.content.references.is_empty() && !old.content.references.is_empty() {
-                new.expanded.is_some() && new.expanded == old.expanded
-            } else {
-                old.content.has_source_of(&new.content)
-            }
+            source,
+            checksums: description.checksums,
         })
     }
 
-    /// The newest version with this schema and these annotations, and with the offer's id and number if it names them.
-    /// `label` is the `confluent:version` that the version must have.
+    pub(super) fn valid(&self) -> Result<&Valid> {
+        let valid = self.valid.get_or_init(|| self.validate());
+        valid.as_ref().map_err(Refusal::clone)
+    }
+
+    /// Compares two schemas without their annotations. The stored text need not be canonical, because another registry may have
+    /// printed it.
+    pub(super) fn match_with(&self, stored: &Arc<Stored>) -> Match {
+        let judged = || {
+            let new = self.valid().ok()?;
+            if stored.rules_out(new.checksums) {
+                return None;
+            }
+            let references = References::between(&self.content, &stored.content)?;
+            let pair = new.paired_with(self.case, stored).ok()?;
+            let cache = &self.case.registry.cache;
+            let likeness = self.case.call.notes.likeness(cache, pair, new.checksums)?;
+            Some(judge(likeness, references, self.normalizes))
+        };
+        judged().unwrap_or(Match::None)
+    }
+
+    /// Whether a version has the wanted annotations, and the offer's id and number if it names them.
+    fn fits(&self, version: &Version, wanted: &Wanted<'_>) -> bool {
+        let own = &version.schema.content.annotations;
+        let has_label = |label: &str| match own.version() {
+            Some(own) => own == label,
+            None => label.parse() == Ok(version.number),
+        };
+        self.offer
+            .id
+            .is_none_or(|id| id == 0 || id == version.schema.id)
+            && self
+                .offer
+                .version
+                .is_none_or(|number| number == version.number)
+            && wanted.label.is_none_or(has_label)
+            && wanted.annotations.matches(own)
+    }
+
+    /// The closest match, if it reaches `least`. Of equally close ones, the earlier of `choices` wins, and then the newer version.
     pub(super) fn find(
         &self,
-        annotations: &Annotations,
-        label: Option<&str>,
+        choices: &[Wanted<'_>],
+        least: Match,
         with_deleted: bool,
-    ) -> Option<&'a Version> {
-        let fits = |it: &&Version| {
-            let own = &it.schema.content.annotations;
-            self.offer.id.is_none_or(|id| id == 0 || id == it.schema.id)
-                && self.offer.version.is_none_or(|number| number == it.number)
-                && label.is_none_or(|label| {
-                    own.version()
-                        .map_or_else(|| label.parse() == Ok(it.number), |own| own == label)
-                })
-                && annotations.matches(own)
-        };
-        let versions = || self.case.versions(with_deleted);
-        let with_source = |content: &Content| {
-            versions().rfind(|it| it.schema.content.has_source_of(content) && fits(it))
-        };
-        // This also finds a schema of another registry's that ottla cannot parse.
-        let identical = with_source(&self.content);
-        identical
-            .filter(|_| !self.normalizes)
-            .or_else(|| with_source(&self.parsed().ok()?.content))
-            .or(identical)
-            .or_else(|| versions().rfind(|it| fits(it) && self.is_spelling_of(&it.schema)))
+    ) -> Result<Option<&'a Version>> {
+        let mut closest = Match::None;
+        let mut found = None;
+        'search: for wanted in choices {
+            let versions = || self.case.versions(with_deleted).rev();
+            let with_source = |content: &Content| {
+                versions()
+                    .find(|it| it.schema.content.has_source_of(content) && self.fits(it, wanted))
+            };
+            // This also finds a schema of another registry's that ottla cannot parse.
+            let identical = with_source(&self.content);
+            let with_text = identical
+                .filter(|_| !self.normalizes)
+                .or_else(|| with_source(&self.valid().ok()?.content))
+                .or(identical);
+            if with_text.is_some() {
+                closest = Match::Text;
+                found = with_text;
+                break;
+            }
+            for version in versions().filter(|it| self.fits(it, wanted)) {
+                let closeness = self.match_with(&version.schema);
+                if closeness > closest {
+                    closest = closeness;
+                    found = Some(version);
+                }
+                if closest == Match::Text {
+                    break 'search;
+                }
+            }
+        }
+        self.case.call.notes.check_complete()?;
+        Ok(found.filter(|_| closest >= least))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::References::{Equal, Inlined, Reordered};
+    use super::Spelling::{Canonical, Different, Expanded, Normalized};
+    use super::*;
+
+    #[test]
+    fn a_text_matches_more_closely_than_a_key() {
+        // The spelling, the same key, the same indexes, the references, `normalize`, and the verdict.
+        for row in [
+            (Canonical, true, true, Equal, false, Match::Text),
+            (
+                Canonical,
+                true,
+                true,
+                Reordered,
+                false,
+                Match::KeyAndIndexes,
+            ),
+            (Canonical, true, true, Reordered, true, Match::Text),
+            (Normalized, false, false, Equal, false, Match::None),
+            (Normalized, false, false, Equal, true, Match::Text),
+            (Expanded, false, false, Equal, true, Match::None),
+            (Expanded, false, false, Inlined, false, Match::Text),
+            (Different, true, true, Inlined, false, Match::KeyAndIndexes),
+            (Different, true, false, Equal, true, Match::Key),
+            (Different, false, true, Equal, true, Match::None),
+        ] {
+            let (spelling, has_same_key, has_same_indexes, references, normalizes, verdict) = row;
+            let likeness = Likeness {
+                spelling,
+                has_same_key,
+                has_same_indexes,
+            };
+            assert_eq!(judge(likeness, references, normalizes), verdict, "{row:?}");
+        }
     }
 }

@@ -41,8 +41,10 @@ impl<'a> Case<'a> {
         shape: Shape,
     ) -> Result<Reply> {
         content.write_into(&mut object);
-        if content.format == Format::Protobuf && self.query().text("format") == Some("serialized") {
-            object["schema"] = self.parse_stored(content)?.serialized().into();
+        if content.format == Format::Protobuf && self.query().wants_serialized() {
+            let source = self.stored_source(content)?;
+            let serialized = self.call.notes.serialized(&self.registry.cache, source)?;
+            object["schema"] = serialized.as_deref().into();
         }
         Ok(match (shape, object["schema"].as_str()) {
             (Shape::Text, Some(text)) => Reply::text(text.to_owned()),
@@ -172,8 +174,8 @@ impl<'a> Case<'a> {
         let subjects = match (self.query().text("subject"), first) {
             (None, Some(it)) => {
                 let prefix = self.query().text("subjectPrefix").unwrap_or_default();
-                self.parse_stored(&it.schema.content)?
-                    .record_names()
+                self.describe(self.stored_source(&it.schema.content)?)?
+                    .record_names
                     .iter()
                     .map(|name| format!("{prefix}{name}"))
                     .collect()

@@ -1,22 +1,31 @@
 //! The calls that send a schema: to look it up, to check its compatibility, or to register it.
 
-use ottla_schema::Schema;
 use ottla_schema::id::SchemaId;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::candidate::{Candidate, Parsed};
-use super::resolve::invalid;
+use super::candidate::{Candidate, Match, Wanted};
 use super::{Case, Decision};
 use crate::annotations::Annotations;
 use crate::call::{Offer, Shape, Which};
 use crate::content::Content;
 use crate::entry::{Entry, Registration};
-use crate::reply::{Code, Refusal, Reply, Result};
+use crate::parsing::{Conflicts, Direction};
+use crate::reply::{Code, Refusal, Reply, Result, invalid};
 use crate::state::Version;
 
 fn not_permitted(message: String) -> Refusal {
     Code::NotPermitted.because(message)
+}
+
+fn reasons(conflicts: &Conflicts, number: i32) -> Vec<String> {
+    let backward = conflicts.backward.iter();
+    let backward =
+        backward.map(|it| format!("the new schema cannot read records of version {number}: {it}"));
+    let forward = conflicts.forward.iter();
+    let forward =
+        forward.map(|it| format!("version {number} cannot read records of the new schema: {it}"));
+    backward.chain(forward).collect()
 }
 
 impl Case<'_> {
@@ -32,12 +41,17 @@ impl Case<'_> {
     pub(super) fn look_up(&self, offer: &Offer) -> Result<Reply> {
         let with_deleted = self.query().flag("deleted");
         self.find(Which::Latest, with_deleted)?;
-        let (new, own) = (Candidate::new(self, offer), &offer.content.annotations);
-        let find = |annotations: &Annotations| new.find(annotations, own.version(), with_deleted);
-        if let Some(found) = find(own).or_else(|| find(&self.inherited(own))) {
+        let new = Candidate::new(self, offer);
+        let own = &offer.content.annotations;
+        let inherited = self.inherited(own);
+        let choices = [own, &inherited].map(|annotations| Wanted {
+            annotations,
+            label: own.version(),
+        });
+        if let Some(found) = new.find(&choices, Match::Key, with_deleted)? {
             return self.show(found, Shape::Object);
         }
-        new.parsed()?;
+        new.valid()?;
         Err(Code::UnknownSchema.because("Schema not found."))
     }
 
@@ -52,8 +66,9 @@ impl Case<'_> {
         };
         self.check_supported()?;
         let is_verbose = self.query().flag("verbose");
-        let reasons = match Candidate::new(self, offer).parsed() {
-            Ok(new) => self.incompatibilities(&new.schema, &earlier),
+        let new = Candidate::new(self, offer);
+        let reasons = match new.valid() {
+            Ok(_) => self.incompatibilities(&new, &earlier)?,
             Err(refusal) if is_verbose && refusal.code == Code::InvalidSchema => {
                 vec![refusal.message]
             }
@@ -67,59 +82,64 @@ impl Case<'_> {
     }
 
     /// The reasons for the newest of the `earlier` versions that conflicts with `new` at the subject's level.
-    fn incompatibilities(&self, new: &Schema, earlier: &[&Version]) -> Vec<String> {
+    fn incompatibilities(&self, new: &Candidate<'_>, earlier: &[&Version]) -> Result<Vec<String>> {
         let level = self.level();
         let count = match level {
             "NONE" => 0,
             _ if level.ends_with("_TRANSITIVE") => usize::MAX,
             _ => 1,
         };
+        let direction = match level {
+            _ if level.starts_with("BACKWARD") => Direction::Backward,
+            _ if level.starts_with("FORWARD") => Direction::Forward,
+            _ => Direction::Full,
+        };
+        let notes = &self.call.notes;
+        let mut found = Vec::new();
         for Version { number, schema, .. } in earlier.iter().rev().take(count) {
-            let old = match self.parse_stored(&schema.content) {
-                Ok(old) => old,
-                Err(refusal) => {
-                    return vec![format!(
-                        "version {number} cannot be compared, so only the level NONE admits a new version ({})",
-                        refusal.message
-                    )];
-                }
+            let pair = new.valid()?.paired_with(self, schema);
+            found = match pair.and_then(|it| notes.conflicts(&self.registry.cache, it, direction)) {
+                Ok(Some(conflicts)) => reasons(&conflicts, *number),
+                // The other versions are asked about in the same round.
+                Ok(None) => continue,
+                Err(refusal) => vec![format!(
+                    "version {number} cannot be compared, so only the level NONE admits a new version ({})",
+                    refusal.message
+                )],
             };
-            let mut reasons = Vec::new();
-            if !level.starts_with("FORWARD") {
-                reasons.extend(new.incompatibilities(&old).iter().map(|it| {
-                    format!("the new schema cannot read records of version {number}: {it}")
-                }));
-            }
-            if !level.starts_with("BACKWARD") {
-                reasons.extend(old.incompatibilities(new).iter().map(|it| {
-                    format!("version {number} cannot read records of the new schema: {it}")
-                }));
-            }
-            if !reasons.is_empty() {
-                return reasons;
+            if !found.is_empty() {
+                break;
             }
         }
-        Vec::new()
+        notes.check_complete()?;
+        Ok(found)
     }
 
     pub(super) fn register(&self, offer: &Offer) -> Result<Decision> {
-        let (new, own) = (Candidate::new(self, offer), &offer.content.annotations);
+        let new = Candidate::new(self, offer);
+        let own = &offer.content.annotations;
+        let inherited = self.inherited(own);
         let is_import = self.mode() == "IMPORT";
         let next = self
             .versions(true)
             .next_back()
             .map_or(Some(1), |it| it.number.checked_add(1));
-        // Every producer registers its schema when it starts, so this has to succeed in a read-only registry too.
-        let mut known = new.find(own, own.version(), false);
-        if known.is_none() && !is_import {
-            // The next number asks for a new version. Any other gets replaced, so a repeated call must match without it.
-            let label = own.version().filter(|it| it.parse().ok() == next);
-            known = new.find(&self.inherited(own), label, false);
+        let mut choices = vec![Wanted {
+            annotations: own,
+            label: own.version(),
+        }];
+        if !is_import {
+            choices.push(Wanted {
+                annotations: &inherited,
+                // The next number asks for a new version. Any other gets replaced, so a repeated call must match without it.
+                label: own.version().filter(|it| it.parse().ok() == next),
+            });
         }
-        if let Some(known) = known {
+        // Every producer registers its schema when it starts, so this has to succeed in a read-only registry too.
+        if let Some(known) = new.find(&choices, Match::KeyAndIndexes, false)? {
             return self.show(known, Shape::Object).map(Decision::from);
         }
-        let parsed = new.parsed()?;
+        let mut content = self.storable(&new)?;
         self.check_writable()?;
         self.check_room()?;
         let number = offer.version.or(next).ok_or_else(|| {
@@ -130,9 +150,8 @@ impl Case<'_> {
         let registration = if is_import {
             self.import(offer, &new, number)?
         } else {
-            self.check_successor(offer, parsed, next)?;
-            let mut content = parsed.content.clone();
-            content.annotations = self.inherited(own);
+            self.check_successor(offer, &new, next)?;
+            content.annotations = inherited;
             content.annotations.renumber(number);
             self.assign(content)?
         };
@@ -150,7 +169,19 @@ impl Case<'_> {
         })
     }
 
-    fn check_successor(&self, offer: &Offer, new: &Parsed, next: Option<i32>) -> Result<()> {
+    /// The offer in the form in which it is stored. A schema that another registry has accepted can go into further subjects, even if
+    /// ottla cannot parse it.
+    fn storable(&self, new: &Candidate<'_>) -> Result<Content> {
+        let refusal = match new.valid() {
+            Ok(valid) => return Ok(valid.content.clone()),
+            Err(refusal) => refusal,
+        };
+        self.offered_source(&new.content)?;
+        let (_, known) = self.identify(&new.content);
+        known.map(|_| new.content.clone()).ok_or(refusal)
+    }
+
+    fn check_successor(&self, offer: &Offer, new: &Candidate<'_>, next: Option<i32>) -> Result<()> {
         let subject = self.subject();
         if self.call.chooses_id() {
             return Err(not_permitted(format!(
@@ -174,8 +205,7 @@ impl Case<'_> {
             )));
         }
         self.check_supported()?;
-        let reasons =
-            self.incompatibilities(&new.schema, &self.versions(false).collect::<Vec<_>>());
+        let reasons = self.incompatibilities(new, &self.versions(false).collect::<Vec<_>>())?;
         if reasons.is_empty() {
             return Ok(());
         }
@@ -226,7 +256,8 @@ impl Case<'_> {
 
     /// Takes the caller's id and version without a check of compatibility, unless another schema has or had them (G2).
     fn import(&self, offer: &Offer, new: &Candidate<'_>, number: i32) -> Result<Registration> {
-        let (subject, content) = (self.subject(), &new.parsed()?.content);
+        let subject = self.subject();
+        let content = &new.valid()?.content;
         let id = offer.id.ok_or_else(|| {
             not_permitted(format!(
                 "Subject {subject} is in import mode: give the schema's id, or set the mode \
@@ -247,7 +278,7 @@ impl Case<'_> {
         let (guid, content) = match self.registry.with_number(id).next() {
             Some(it)
                 if it.schema.content.annotations == content.annotations
-                    && new.is_spelling_of(&it.schema) =>
+                    && new.match_with(&it.schema) >= Match::KeyAndIndexes =>
             {
                 (it.schema.guid, it.schema.content.clone())
             }

@@ -1,30 +1,32 @@
-//! Parses a schema together with the versions that it refers to. A reference is only ever looked up in the registry.
+//! Collects the texts of a schema and of the versions that it refers to. A reference is only ever looked up in the registry.
+
+use std::sync::Arc;
 
 use ottla_schema::limits::IMPORTS_MAX;
-use ottla_schema::{Import, Schema};
 
 use super::Case;
 use crate::content::{Content, Reference};
 use crate::entry::in_default_context;
-use crate::reply::{Code, Refusal, Result};
+use crate::parsing::{Description, Source};
+use crate::reply::{Code, Result, invalid};
 use crate::state::Registry;
 
-pub(super) fn invalid(reason: &dyn std::fmt::Display) -> Refusal {
-    Code::InvalidSchema.because(format!("Invalid schema: {reason}"))
-}
-
 impl Case<'_> {
-    /// Parses a schema of the caller's, who must be allowed to see everything that it refers to.
-    pub(super) fn parse_offered(&self, content: &Content) -> Result<Schema> {
-        parse(self.registry, self.sees, content)
+    /// The caller must be allowed to see everything that its schema refers to.
+    pub(super) fn offered_source(&self, content: &Content) -> Result<Source> {
+        source(self.registry, self.sees, content)
     }
 
-    pub(super) fn parse_stored(&self, content: &Content) -> Result<Schema> {
-        parse(self.registry, &|_| true, content)
+    pub(super) fn stored_source(&self, content: &Content) -> Result<Source> {
+        source(self.registry, &|_| true, content)
+    }
+
+    pub(super) fn describe(&self, source: Source) -> Result<Arc<Description>> {
+        self.call.notes.description(&self.registry.cache, source)
     }
 }
 
-fn parse(registry: &Registry, sees: &dyn Fn(&str) -> bool, content: &Content) -> Result<Schema> {
+fn source(registry: &Registry, sees: &dyn Fn(&str) -> bool, content: &Content) -> Result<Source> {
     let mut closure = Closure {
         registry,
         sees,
@@ -32,7 +34,11 @@ fn parse(registry: &Registry, sees: &dyn Fn(&str) -> bool, content: &Content) ->
         imports: Vec::new(),
     };
     closure.add(content)?;
-    Schema::parse(content.format, &content.text, &closure.imports).map_err(|error| invalid(&error))
+    Ok(Source {
+        format: content.format,
+        text: content.text.clone(),
+        imports: closure.imports,
+    })
 }
 
 struct Closure<'a> {
@@ -40,7 +46,7 @@ struct Closure<'a> {
     sees: &'a dyn Fn(&str) -> bool,
     /// The names that have been met. Their number bounds the recursion, even if another registry has stored a cycle.
     names: Vec<&'a str>,
-    imports: Vec<Import<'a>>,
+    imports: Vec<(String, Arc<str>)>,
 }
 
 impl<'a> Closure<'a> {
@@ -80,10 +86,7 @@ impl<'a> Closure<'a> {
             }
             self.names.push(name);
             self.add(found)?;
-            self.imports.push(Import {
-                name,
-                text: &found.text,
-            });
+            self.imports.push((name.clone(), found.text.clone()));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{World, Written, offset, primitive, with};
 
-fn foreign(subject: &str, version: i32, id: i32, schema: &str) -> Written {
+pub(super) fn foreign(subject: &str, version: i32, id: i32, schema: &str) -> Written {
     let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1 });
     let value = json!({ "subject": subject, "version": version, "id": id, "schema": schema, "deleted": false, "ts": 5 });
     (0, key.to_string(), Some(value.to_string()))
@@ -171,6 +171,15 @@ fn a_schema_that_ottla_cannot_parse_is_found_by_its_text() {
         assert_eq!(world.call(line, &primitive("odd"))["id"], 7);
         assert_eq!(world.call(line, &primitive("other"))["error_code"], 42201);
     }
+}
+
+#[test]
+fn a_schema_that_ottla_cannot_parse_goes_into_a_further_subject_unless_it_must_be_compared() {
+    let mut world = World::loading(vec![foreign("a", 1, 7, r#""odd""#)], 0);
+    assert_eq!(world.register("b", &primitive("odd")), 7);
+    assert_eq!(world.register("c", &primitive("other")), -42201);
+    assert_eq!(world.register("c", &primitive("int")), 8);
+    assert_eq!(world.register("c", &primitive("odd")), -42201);
 }
 
 #[test]

@@ -1,0 +1,175 @@
+//! The threads that parse and compare schemas, so that the registry's own thread never does.
+//!
+//! Small schemas have threads of their own, and the calls of each kind take turns. One slow check therefore delays no other call.
+
+use std::time::Duration;
+
+use ottla_net::peers::ALONE_MAX;
+use ottla_registry::{Code, Refusal, Work};
+use ottla_telemetry::clock;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+
+use crate::workers::Line;
+
+/// A step with at most this much text takes some tens of milliseconds.
+const SMALL_BYTES_MAX: usize = 32 << 10;
+const THREAD_COUNT: usize = 2;
+const LARGE_NICENESS: i32 = 5;
+const SMALL_CALLS_MAX: usize = 1024;
+/// Slow checks that another broker passes on must leave it some connections for its other calls.
+const LARGE_CALLS_MAX: usize = ALONE_MAX / 2;
+/// After this time, a call goes to the back of its queue.
+const TURN: Duration = Duration::from_millis(10);
+
+/// The threads start when there is work, and exit when there has been none for a while.
+#[derive(Debug)]
+pub(super) struct Parsers {
+    small: Queue,
+    large: Queue,
+}
+
+#[derive(Debug)]
+struct Queue {
+    line: Line,
+    places: Semaphore,
+    step_bytes_max: usize,
+}
+
+/// Why a turn has ended.
+enum Ended {
+    Done,
+    TimeUp(Work),
+    TooLarge(Work),
+}
+
+impl Default for Parsers {
+    fn default() -> Self {
+        Self {
+            small: Queue {
+                line: Line::new("small-schemas", THREAD_COUNT, 0),
+                places: Semaphore::new(SMALL_CALLS_MAX),
+                step_bytes_max: SMALL_BYTES_MAX,
+            },
+            large: Queue {
+                line: Line::new("large-schemas", THREAD_COUNT, LARGE_NICENESS),
+                places: Semaphore::new(LARGE_CALLS_MAX),
+                step_bytes_max: usize::MAX,
+            },
+        }
+    }
+}
+
+impl Parsers {
+    /// # Errors
+    /// Too many calls are waiting for the threads.
+    pub(super) async fn finish(&self, work: Work) -> Result<(), Refusal> {
+        if let Some(rest) = self.small.run(work).await? {
+            self.large.run(rest).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Queue {
+    /// Returns the rest of the work if its next step is too large for this queue.
+    async fn run(&self, mut work: Work) -> Result<Option<Work>, Refusal> {
+        let _place = self.enter()?;
+        loop {
+            match self.take_turn(work).await {
+                Ended::Done => return Ok(None),
+                Ended::TimeUp(rest) => work = rest,
+                Ended::TooLarge(rest) => return Ok(Some(rest)),
+            }
+        }
+    }
+
+    fn enter(&self) -> Result<SemaphorePermit<'_>, Refusal> {
+        self.places.try_acquire().map_err(|_| {
+            Code::Unavailable.because(
+                "Too many calls are waiting for the registry to parse or compare their schemas: try again.",
+            )
+        })
+    }
+
+    async fn take_turn(&self, work: Work) -> Ended {
+        let (answer, answered) = oneshot::channel();
+        let step_bytes_max = self.step_bytes_max;
+        self.line.push(Box::new(move || {
+            if !answer.is_closed() {
+                let _ = answer.send(turn(work, step_bytes_max));
+            }
+        }));
+        match answered.await {
+            Ok(ended) => ended,
+            Err(_) => unreachable!("a panic ends the process"),
+        }
+    }
+}
+
+fn turn(mut work: Work, step_bytes_max: usize) -> Ended {
+    let until = clock::uptime() + TURN;
+    while let Some(bytes) = work.next_bytes() {
+        if bytes > step_bytes_max {
+            return Ended::TooLarge(work);
+        }
+        work.step();
+        if clock::uptime() >= until {
+            return Ended::TimeUp(work);
+        }
+    }
+    Ended::Done
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::Arc;
+    use std::sync::mpsc::sync_channel;
+
+    use ottla_registry::{Call, Reply, Request};
+
+    use super::*;
+
+    /// The work of parsing a schema of a little more than this size.
+    fn work(bytes: usize) -> Work {
+        let body = format!(r#"{{"schema": "\"int\"{}"}}"#, " ".repeat(bytes));
+        let call = Call::parse("POST", "/subjects/s/versions", body.as_bytes()).unwrap();
+        let request = Request {
+            call: Arc::new(call.deferring_work()),
+            sees: Box::new(|_| true),
+        };
+        request.answer_without_topic(None);
+        request.call.take_work().unwrap()
+    }
+
+    #[tokio::test]
+    async fn large_schemas_wait_in_a_bounded_queue_and_delay_no_small_one() {
+        let parsers = Parsers::default();
+        let mut releases = Vec::new();
+        for _ in 0..THREAD_COUNT {
+            let (release, released) = sync_channel::<()>(0);
+            releases.push(release);
+            parsers.large.line.push(Box::new(move || {
+                let _ = released.recv();
+            }));
+        }
+        let _taken: Vec<_> = (1..LARGE_CALLS_MAX)
+            .map(|_| parsers.large.enter().unwrap())
+            .collect();
+        let mut last = pin!(parsers.finish(work(SMALL_BYTES_MAX)));
+        let is_full = async {
+            while parsers.large.places.available_permits() > 0 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::select! {
+            _ = &mut last => panic!("a large schema was parsed on a thread for small ones"),
+            () = is_full => {}
+        }
+        let refusal = parsers.finish(work(SMALL_BYTES_MAX)).await.unwrap_err();
+        assert_eq!(Reply::from(refusal).status, 503);
+        assert_eq!(parsers.finish(work(0)).await, Ok(()));
+        drop(releases);
+        assert_eq!(last.await, Ok(()));
+    }
+}

@@ -1,0 +1,96 @@
+//! Java prints a schema again before it looks it up. The canonical text used to decide, so many such lookups failed with 40403.
+
+use serde_json::{Value, json};
+
+use super::log::foreign;
+use super::{World, record, with};
+
+fn proto(body: &str) -> Value {
+    json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; message M {{ {body} }}") })
+}
+
+/// Java drops the `name` of an array.
+fn array(name: Option<&str>) -> Value {
+    let plain = json!({ "type": "array", "items": "int" });
+    match name {
+        Some(name) => with(plain, "name", name.into()),
+        None => plain,
+    }
+}
+
+fn avro(schema: &Value) -> Value {
+    json!({ "schema": schema.to_string() })
+}
+
+fn look_up(world: &mut World, body: &Value) -> Value {
+    world.call("POST /subjects/a", body)["id"].clone()
+}
+
+#[test]
+fn what_java_prints_finds_the_version_and_registers_no_other() {
+    for (stored, printed) in [
+        (avro(&array(Some("list"))), avro(&array(None))),
+        (
+            proto("oneof o { int32 a = 1; } int32 b = 2;"),
+            proto("int32 b = 2; oneof o { int32 a = 1; }"),
+        ),
+    ] {
+        let mut world = World::new();
+        world.register("a", &stored);
+        let text = world.get("/schemas/ids/1");
+        assert_eq!(look_up(&mut world, &printed), 1, "{printed}");
+        assert_eq!(world.register("a", &printed), 1, "{printed}");
+        assert_eq!(world.get("/schemas/ids/1"), text);
+    }
+}
+
+#[test]
+fn what_java_prints_with_inline_types_finds_the_version_with_references() {
+    let part = |name| json!({ "type": "record", "name": "Part", "fields": [{ "name": "n", "type": array(name) }] });
+    let user = |part: Value| record("User", &json!([{ "name": "part", "type": part }]));
+    let mut world = World::new();
+    world.register("part", &avro(&part(Some("list"))));
+    let references = json!([{ "name": "Part", "subject": "part", "version": 1 }]);
+    world.register("a", &with(user(json!("Part")), "references", references));
+    assert_eq!(look_up(&mut world, &user(part(None))), 2);
+}
+
+#[test]
+fn a_registration_never_merges_schemas_whose_message_indexes_differ() {
+    // The entry type of the map counts as a nested message.
+    let stored = proto("message N {} map<string, int32> m = 1;");
+    let printed = proto("map<string, int32> m = 1; message N {}");
+    let mut world = World::new();
+    world.register("a", &stored);
+    assert_eq!(look_up(&mut world, &printed), 1);
+    assert_eq!(world.register("a", &printed), 2);
+    assert_eq!(look_up(&mut world, &stored), 1);
+    assert_eq!(look_up(&mut world, &printed), 2);
+}
+
+#[test]
+fn each_of_two_versions_with_one_key_is_found_by_its_own_text() {
+    let log = vec![
+        foreign("a", 1, 7, &format!("{:#}", array(Some("first")))),
+        foreign("a", 2, 8, &array(Some("second")).to_string()),
+    ];
+    let mut world = World::loading(log, 0);
+    for (name, id) in [(Some("first"), 7), (Some("second"), 8), (None, 8)] {
+        assert_eq!(look_up(&mut world, &avro(&array(name))), id);
+        assert_eq!(world.register("a", &avro(&array(name))), id);
+    }
+}
+
+#[test]
+fn a_text_with_inherited_metadata_wins_over_a_key_without_any() {
+    let mut world = World::new();
+    world.register("a", &avro(&array(Some("first"))));
+    let second = avro(&array(Some("second")));
+    let metadata = json!({ "properties": { "owner": "shop" } });
+    assert_eq!(
+        world.register("a", &with(second.clone(), "metadata", metadata)),
+        2
+    );
+    assert_eq!(look_up(&mut world, &second), 2);
+    assert_eq!(world.register("a", &second), 2);
+}
