@@ -7,14 +7,14 @@ use ottla_schema::id::SchemaId;
 use ottla_schema::limits::IMPORTS_MAX;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::content::{Content, Document};
 use crate::decide::settings;
 use crate::entry::{Setting, in_default_context};
 use crate::parsing::{Notes, Work};
-use crate::reply::{Code, Refusal, Result, unsupported};
+use crate::reply::{Code, Refusal, Reply, Result, unsupported};
 pub(crate) use query::Query;
 
 /// The largest body of a request. JSON's escapes can double the size of a schema.
@@ -69,6 +69,9 @@ pub(crate) enum Shape {
 pub(crate) enum Action {
     /// The answer does not depend on the state.
     Constant(&'static str),
+    /// The broker that gets one of these two calls answers it itself.
+    ServerId,
+    ServerVersion,
     ListSubjects,
     ListSchemas,
     GetById(SchemaId, Shape),
@@ -182,6 +185,22 @@ impl Call {
         }
     }
 
+    /// The answer if the call is about the server, and not about its schemas.
+    pub fn answer_about_server(&self, cluster_id: &str) -> Option<Reply> {
+        let answer = match self.action {
+            Action::ServerId => {
+                // Confluent's registry gives the name of its group, and this is its default.
+                let clusters = json!({ "kafka-cluster": cluster_id, "schema-registry-cluster": "schema-registry" });
+                json!({ "scope": { "path": [], "clusters": clusters } })
+            }
+            Action::ServerVersion => {
+                json!({ "version": env!("CARGO_PKG_VERSION"), "commitId": "unknown" })
+            }
+            _ => return None,
+        };
+        Some(Reply::json(&answer))
+    }
+
     /// The subject in the call's path.
     pub fn subject(&self) -> Option<&str> {
         self.subject.as_deref()
@@ -246,6 +265,8 @@ fn route(method: &str, parts: &[&str], body: &[u8]) -> Result<Option<Action>> {
         ("GET", []) => Action::Constant("{}"),
         ("GET", ["contexts"]) => Action::Constant(r#"["."]"#),
         ("GET", ["schemas", "types"]) => Action::Constant(r#"["JSON","PROTOBUF","AVRO"]"#),
+        ("GET", ["v1", "metadata", "id"]) => Action::ServerId,
+        ("GET", ["v1", "metadata", "version"]) => Action::ServerVersion,
         ("GET", ["schemas"]) => Action::ListSchemas,
         ("GET", ["schemas", kind @ ("ids" | "guids"), id, rest @ ..]) => {
             let parsed = if *kind == "ids" {

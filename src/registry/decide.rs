@@ -9,7 +9,7 @@ pub(crate) mod settings;
 
 use crate::call::{Action, Call, Query, Which};
 use crate::entry::Entry;
-use crate::reply::{Code, Refusal, Reply, Result};
+use crate::reply::{Code, Refusal, Reply, Result, unsupported};
 use crate::state::{Registry, Version};
 
 /// The reply holds once the entries are committed.
@@ -64,6 +64,9 @@ impl<'a> Case<'a> {
             Action::DeleteSetting(kind) => return self.delete_setting(*kind),
             Action::GetSetting(kind) => self.get_setting(*kind),
             Action::Constant(body) => Ok(Reply::text((*body).to_owned())),
+            Action::ServerId | Action::ServerVersion => {
+                Err(unsupported("passing this call on to another broker"))
+            }
             Action::ListSubjects => self.list_subjects(),
             Action::ListSchemas => self.list_schemas(),
             Action::ListVersions => self.list_versions(),

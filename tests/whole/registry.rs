@@ -2,6 +2,7 @@
 
 mod access;
 mod life;
+mod serving;
 mod validation;
 
 use serde_json::{Value, json};

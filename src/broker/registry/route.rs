@@ -72,6 +72,9 @@ async fn attempt(
 ) -> Result<Reply, Refusal> {
     let (broker, image) = (&*cx.broker, cx.broker.metadata.image());
     check_enabled(broker, &image)?;
+    if let Some(reply) = call.answer_about_server(broker.cluster_id(&image)) {
+        return Ok(reply);
+    }
     let Some(topic) = image.topics().by_name(TOPIC) else {
         check_current(broker)?;
         return match without_topic(broker, &image, origin, call).await? {
