@@ -8,6 +8,7 @@ mod fail_stop;
 mod first_day;
 mod foreign_directories;
 mod host;
+mod http_listener;
 mod monitoring;
 mod names;
 mod refused_starts;

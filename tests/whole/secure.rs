@@ -5,6 +5,7 @@ mod audit;
 mod certificates;
 mod console;
 mod http;
+mod kept_alive;
 mod issuers;
 mod logins;
 mod mirrors;

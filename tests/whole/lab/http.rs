@@ -33,6 +33,28 @@ pub(crate) fn exchange(mut stream: impl Transport, head: &str, body: &str) -> St
     response
 }
 
+/// Sends `request` as it is, and reads one response without waiting for the connection's end. `None` if the node has closed it.
+pub(crate) fn round_trip(stream: &mut dyn Transport, request: &str) -> Option<String> {
+    stream.write_all(request.as_bytes()).ok()?;
+    next_response(stream)
+}
+
+/// `None` if the node has closed the connection.
+pub(crate) fn next_response(stream: &mut dyn Transport) -> Option<String> {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        let mut byte = [0];
+        stream.read_exact(&mut byte).ok()?;
+        head.push(byte[0].into());
+    }
+    let length = head
+        .lines()
+        .find_map(|line| line.strip_prefix("content-length: "));
+    let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
+    stream.read_exact(&mut body).ok()?;
+    Some(head + str::from_utf8(&body).unwrap())
+}
+
 pub(crate) fn status_and_body(response: &str) -> (u16, String) {
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     (
