@@ -13,6 +13,7 @@ mod json;
 pub mod limits;
 mod message;
 mod protobuf;
+pub mod rest;
 mod scalar;
 mod varint;
 

@@ -12,11 +12,21 @@ type Encoded = Result<(), RecordError>;
 
 impl Avro {
     pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
+        self.encode_as(value, false)
+    }
+
+    /// Encodes a value that is in the JSON encoding of Avro's specification.
+    pub(crate) fn encode_standard(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
+        self.encode_as(value, true)
+    }
+
+    fn encode_as(&self, value: &Value, is_standard: bool) -> Result<Vec<u8>, RecordError> {
         let mut encoder = Encoder {
             types: &self.types,
             out: Vec::new(),
             budget: Budget::default(),
             in_default: false,
+            is_standard,
         };
         let root = &self.types[self.root];
         // Confluent's serializers write a record of type `bytes` without its length.
@@ -34,6 +44,8 @@ struct Encoder<'a> {
     budget: Budget,
     /// A default has one character for each byte, and its unions are never tagged.
     in_default: bool,
+    /// The whole value has its bytes and floats in the form of a default.
+    is_standard: bool,
 }
 
 impl Encoder<'_> {
@@ -105,13 +117,15 @@ impl Encoder<'_> {
                 }
                 write_signed(number, &mut self.out);
             }
-            (Kind::Float, Value::Number(number)) if self.in_default => self.out.extend(
-                number
-                    .to_string()
-                    .parse::<f32>()
-                    .map_err(|_| mismatch())?
-                    .to_le_bytes(),
-            ),
+            (Kind::Float, Value::Number(number)) if self.in_default || self.is_standard => {
+                self.out.extend(
+                    number
+                        .to_string()
+                        .parse::<f32>()
+                        .map_err(|_| mismatch())?
+                        .to_le_bytes(),
+                );
+            }
             (Kind::Float, _) => self.out.extend(scalar::float(value)?.to_le_bytes()),
             (Kind::Double, _) => self.out.extend(scalar::double(value)?.to_le_bytes()),
             (Kind::String, Value::String(text)) => self.sized(text.as_bytes()),
@@ -139,7 +153,7 @@ impl Encoder<'_> {
 
     fn bytes(&mut self, item: &Type, value: &Value) -> Result<Vec<u8>, RecordError> {
         match item.logical {
-            _ if self.in_default => value
+            _ if self.in_default || self.is_standard => value
                 .as_str()
                 .and_then(|text| text.chars().map(|c| u8::try_from(c).ok()).collect())
                 .ok_or_else(|| RecordError::expected("bytes", value)),

@@ -1,0 +1,55 @@
+//! Records in the JSON form of Confluent's REST Proxy. This module exists for ottla's own parts.
+
+use serde_json::Value;
+
+use crate::{Message, Parsed, RecordError, Schema, limits};
+
+/// Like [`Schema::encode`], but an Avro value is in the JSON encoding of Avro's specification.
+///
+/// That encoding writes bytes as one character each, also those of a decimal. Many such strings are valid base64 as well, so the value
+/// alone cannot tell which form is meant.
+///
+/// # Errors
+/// The value does not match the schema, or exceeds one of the [`limits`].
+pub fn encode(
+    schema: &Schema,
+    message: &Message,
+    value: &Value,
+) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
+    let Parsed::Avro(avro) = &schema.parsed else {
+        return schema.encode(message, value);
+    };
+    limits::check_value(value, 0, &mut limits::Budget::default())?;
+    Ok((Vec::new(), avro.encode_standard(value)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Format;
+
+    #[test]
+    fn avro_values_are_read_as_the_specification_encodes_them() {
+        let decimal = r#"{"type":"fixed","name":"d","size":2,"logicalType":"decimal","precision":4,"scale":2}"#;
+        let cases: [(&str, &str, Option<&[u8]>); 7] = [
+            (r#""bytes""#, r#""abcd""#, Some(b"abcd")),
+            (r#""bytes""#, r#""\u00ff""#, Some(b"\xff")),
+            (r#""bytes""#, r#""\u0100""#, None),
+            (decimal, r#""12""#, Some(b"12")),
+            (
+                r#"["string","bytes"]"#,
+                r#"{"bytes":"abcd"}"#,
+                Some(b"\x02\x08abcd"),
+            ),
+            (r#"["null","int"]"#, r#"{"int":1}"#, Some(b"\x02\x02")),
+            (r#""float""#, "3.14159265358979", Some(b"\xdb\x0f\x49\x40")),
+        ];
+        for (text, json, expected) in cases {
+            let schema = Schema::parse(Format::Avro, text, &[]).unwrap();
+            let value = serde_json::from_str(json).unwrap();
+            let encoded = encode(&schema, &Message::First, &value).ok();
+            let payload = encoded.map(|(_, payload)| payload);
+            assert_eq!(payload.as_deref(), expected, "{text} {json}");
+        }
+    }
+}
