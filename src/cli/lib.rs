@@ -43,6 +43,7 @@ mod profile;
 mod quorum;
 mod quota;
 mod reassign;
+pub mod records;
 mod registry;
 mod remote;
 mod replica_logs;

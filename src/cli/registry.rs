@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::location::{Location, check_url};
 use self::outside::Outside;
-pub(crate) use self::stored::{Reference, Stored, Version};
+pub(crate) use self::stored::{Imports, Reference, Stored, Version};
 
 /// A read that fails sooner than this is repeated once, because it may have used a connection that was closed while it was idle.
 const RETRY_WITHIN: Duration = Duration::from_secs(1);

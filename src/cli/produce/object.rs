@@ -4,12 +4,19 @@
 
 use anyhow::{Result, anyhow, bail};
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
 /// The text of one valid JSON value.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Raw<'a>(&'a str);
+pub struct Raw<'a>(&'a str);
 
 impl<'a> Raw<'a> {
+    /// # Errors
+    /// `text` is not one JSON value.
+    pub fn checked(text: &'a str) -> serde_json::Result<Self> {
+        serde_json::from_str(text).map(|IgnoredAny| Self(text.trim_ascii()))
+    }
+
     /// Checks the syntax of `text`, which starts on line `line` of the input.
     pub(super) fn parse(text: &'a [u8], line: usize) -> Result<Self> {
         let Ok(text) = std::str::from_utf8(text) else {
@@ -19,8 +26,8 @@ impl<'a> Raw<'a> {
                  with `ottla consume --json` instead"
             );
         };
-        match serde_json::from_str::<IgnoredAny>(text) {
-            Ok(IgnoredAny) => Ok(Self(text.trim_ascii())),
+        match Self::checked(text) {
+            Ok(raw) => Ok(raw),
             Err(error) => {
                 let reason = error.to_string();
                 let reason = reason.split(" at line ").next().unwrap_or_default();
@@ -30,11 +37,11 @@ impl<'a> Raw<'a> {
         }
     }
 
-    pub(super) fn as_bytes(self) -> &'a [u8] {
+    pub fn as_bytes(self) -> &'a [u8] {
         self.0.as_bytes()
     }
 
-    pub(super) fn is_null(self) -> bool {
+    pub fn is_null(self) -> bool {
         self.0 == "null"
     }
 
@@ -43,7 +50,7 @@ impl<'a> Raw<'a> {
     }
 
     /// The names and values of an object in their order, or `None` for another kind of value.
-    pub(super) fn members(self) -> Option<Vec<(String, Self)>> {
+    pub fn members(self) -> Option<Vec<(String, Self)>> {
         let parts = split(self.0.strip_prefix('{')?);
         let (pairs, _) = parts.as_chunks::<2>();
         // A name that cannot be decoded is no name that we know, so its raw text will do.
@@ -52,7 +59,7 @@ impl<'a> Raw<'a> {
     }
 
     /// The elements of an array, or `None` for another kind of value.
-    pub(super) fn elements(self) -> Option<Vec<Self>> {
+    pub fn elements(self) -> Option<Vec<Self>> {
         self.0.strip_prefix('[').map(split)
     }
 
@@ -70,6 +77,25 @@ impl<'a> Raw<'a> {
         });
         Ok(kept.collect())
     }
+
+    /// The JSON text without white space, and without the escapes that its strings do not need. Numbers keep their digits.
+    pub fn compact(self) -> String {
+        let mut compact = String::with_capacity(self.0.len());
+        let mut rest = self.0;
+        loop {
+            let (outside, quoted) = rest.split_at(rest.find('"').unwrap_or(rest.len()));
+            compact.extend(outside.split_ascii_whitespace());
+            let Some((string, after)) = first_value(quoted) else {
+                return compact;
+            };
+            let unescaped = string.0.contains('\\').then(|| string.text());
+            match unescaped {
+                Some(Ok(text)) => compact.push_str(&Value::String(text).to_string()),
+                _ => compact.push_str(string.0),
+            }
+            rest = after;
+        }
+    }
 }
 
 /// The values that precede the closing bracket in valid JSON. The names of an object count as values.
@@ -80,14 +106,20 @@ fn split(mut rest: &str) -> Vec<Raw<'_>> {
         if rest.starts_with(['}', ']']) {
             return parts;
         }
-        let mut values = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
-        if !matches!(values.next(), Some(Ok(_))) {
+        let Some((part, after)) = first_value(rest) else {
             return parts;
-        }
-        let (part, after) = rest.split_at(values.byte_offset());
-        parts.push(Raw(part));
+        };
+        parts.push(part);
         rest = after;
     }
+}
+
+/// The value with which `text` starts, and what follows it.
+fn first_value(text: &str) -> Option<(Raw<'_>, &str)> {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    values.next()?.ok()?;
+    let (value, after) = text.split_at(values.byte_offset());
+    Some((Raw(value), after))
 }
 
 #[cfg(test)]
@@ -109,6 +141,18 @@ mod tests {
                 "c=\u{fc}"
             ]
         );
+    }
+
+    #[test]
+    fn compact_text_is_the_same_however_a_client_spaces_and_escapes_it() {
+        for (given, expected) in [
+            (r#"{ "a" : [1.10, "b c"] }"#, r#"{"a":[1.10,"b c"]}"#),
+            (r#""\u00fc\/\" \\""#, "\"\u{fc}/\\\" \\\\\""),
+            (r#"[ "\ud800" , 1e3 ]"#, r#"["\ud800",1e3]"#),
+            ("12345678901234567890123", "12345678901234567890123"),
+        ] {
+            assert_eq!(Raw::checked(given).unwrap().compact(), expected);
+        }
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl Chooser {
     /// The partition of the next record. `random` is drawn by the caller, so this stays a function.
     pub(crate) fn choose(&mut self, key: Option<&[u8]>, random: u32) -> u32 {
         match (self.partitioner, key) {
-            (Partitioner::Murmur2, Some(key)) => keyed(key, self.partition_count),
+            (Partitioner::Murmur2, Some(key)) => partition_of_key(key, self.partition_count),
             (Partitioner::Random, _) => random % self.partition_count,
             (Partitioner::Murmur2, None) | (Partitioner::Sticky, _) => {
                 *self.sticky.get_or_insert(random % self.partition_count)
@@ -63,7 +63,8 @@ impl Chooser {
     }
 }
 
-fn keyed(key: &[u8], partition_count: u32) -> u32 {
+/// The partition that the Java client chooses for a key. `partition_count` must not be zero.
+pub fn partition_of_key(key: &[u8], partition_count: u32) -> u32 {
     // The Java client clears the sign bit ("toPositive") instead of taking an absolute value.
     (murmur2(key) & 0x7fff_ffff) % partition_count
 }

@@ -79,13 +79,24 @@ impl Flags {
 }
 
 #[derive(Debug)]
-struct Encoder {
-    id: i32,
+pub(crate) struct Encoder {
+    pub(crate) id: i32,
     schema: Schema,
     message: Message,
+    /// Values come in the JSON form of Confluent's REST Proxy, and not in the form that `ottla consume` prints.
+    is_rest: bool,
 }
 
 impl Encoder {
+    pub(crate) fn for_rest(id: i32, schema: Schema) -> Self {
+        Self {
+            id,
+            schema,
+            message: Message::First,
+            is_rest: true,
+        }
+    }
+
     async fn load(
         registry: &mut Registry,
         subject: Option<&str>,
@@ -103,16 +114,7 @@ impl Encoder {
                 registry.by_version(subject, version).await?
             }
         };
-        let has_rules = |kind: &&str| {
-            stored
-                .rules
-                .as_ref()
-                .is_some_and(|rules| !rules[*kind][0].is_null())
-        };
-        ensure!(
-            !["domainRules", "encodingRules"].iter().any(has_rules),
-            "the schema has rules, which may encrypt fields and which ottla does not run; write with a serializer that runs them"
-        );
+        stored.check_has_no_rules()?;
         let schema = registry.imports(&stored).await?.parse(&stored)?;
         ensure!(
             message.is_none() || schema.format() == Format::Protobuf,
@@ -126,10 +128,11 @@ impl Encoder {
             id: id.or(stored.id).context(UNEXPECTED)?,
             schema,
             message,
+            is_rest: false,
         }))
     }
 
-    fn encode(&self, json: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn encode(&self, json: &[u8]) -> Result<Vec<u8>> {
         ensure!(
             json.len() <= JSON_BYTES_MAX,
             "it has more than {JSON_BYTES_MAX} bytes"
@@ -138,7 +141,11 @@ impl Encoder {
             let reason = error.to_string().replace(" at line 1 ", " at ");
             anyhow!("it is not JSON ({reason}); write each record on one line, and put a string in double quotes")
         })?;
-        let (indexes, payload) = self.schema.encode(&self.message, &value)?;
+        let (indexes, payload) = if self.is_rest {
+            ottla_schema::rest::encode(&self.schema, &self.message, &value)?
+        } else {
+            self.schema.encode(&self.message, &value)?
+        };
         // The given text keeps numbers that the parser has rounded.
         let payload = if self.schema.format() == Format::Json {
             json.trim_ascii()

@@ -100,6 +100,20 @@ impl Stored {
         self.references.as_deref().unwrap_or_default()
     }
 
+    /// Fails if records must not be written without running the schema's rules.
+    pub(crate) fn check_has_no_rules(&self) -> Result<()> {
+        let has_rules = |kind: &&str| {
+            self.rules
+                .as_ref()
+                .is_some_and(|rules| !rules[*kind][0].is_null())
+        };
+        ensure!(
+            !["domainRules", "encodingRules"].iter().any(has_rules),
+            "the schema has rules, which may encrypt fields and which ottla does not run; write with a serializer that runs them"
+        );
+        Ok(())
+    }
+
     /// The text for people. JSON is indented, unless parsing would change it, as it does with very long numbers.
     pub(crate) fn indented(&self) -> String {
         let json = serde_json::from_str::<Value>(&self.schema).ok();
@@ -198,6 +212,7 @@ impl Registry {
     }
 }
 
+#[derive(Debug)]
 pub(crate) struct Imports {
     texts: Vec<(String, String)>,
     is_complete: bool,
