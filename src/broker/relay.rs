@@ -1,4 +1,5 @@
-//! Answers a Kafka request of a user of the console, by the handlers and rules that hold for a connection of that user. No data core is involved.
+//! Answers a Kafka request of a user of the HTTP listener, by the handlers and rules that hold for a connection of that user. No data core
+//! is involved.
 
 use std::sync::Arc;
 
@@ -6,7 +7,10 @@ use bytes::Bytes;
 use ottla_metadata::quota::QuotaKey;
 use ottla_storage::fs::read_exact_at;
 use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::frame::encode_response;
 use ottla_wire::header::RequestHeader;
+use ottla_wire::messages::produce::{ProduceRequest, ProduceResponse};
 use ottla_wire::reader::Reader;
 use ottla_wire::relay::RelayCall;
 use ottla_wire::writer::Piece;
@@ -14,6 +18,7 @@ use ottla_wire::writer::Piece;
 use super::Broker;
 use super::context::ConnectionContext;
 use super::dispatch::{Dispatcher, SIZE_BYTES};
+use super::handler::produce;
 use super::quota::Meter;
 use super::reply::{Reply, Response, Service as _};
 
@@ -24,8 +29,8 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
         let call = RelayCall::decode(&body)?;
         let connection =
             ConnectionContext::new(call.listener.into(), call.client, call.principal.into());
-        if is_over_produce_quota(&own, &connection, call.frame) {
-            return None;
+        if let Some(refusal) = refusal_over_quota(&own, &connection, call.frame) {
+            return in_memory(&refusal);
         }
         let dispatcher = Dispatcher::new(own, core, connection);
         match dispatcher.start(call.frame.into()).settled().await {
@@ -39,16 +44,39 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
     broker.aside.run(work).await.flatten().unwrap_or_default()
 }
 
-/// There is no connection that could be made to wait, so a Produce is refused while its user is over quota.
-fn is_over_produce_quota(broker: &Broker, connection: &ConnectionContext, frame: &[u8]) -> bool {
-    RequestHeader::decode(&mut Reader::new(frame)).is_ok_and(|header| {
-        let meter = Meter {
-            broker,
-            connection,
-            client_id: header.client_id.as_deref(),
-        };
-        header.api == ApiKey::Produce && !meter.record(QuotaKey::ProducerByteRate, 0.0).is_zero()
-    })
+/// There is no connection that could be made to wait, so a Produce is refused while its user is over quota. The response tells the caller
+/// that nothing was written, and how long to wait.
+fn refusal_over_quota(
+    broker: &Broker,
+    connection: &ConnectionContext,
+    frame: &[u8],
+) -> Option<Response> {
+    let mut reader = Reader::new(frame);
+    let header = RequestHeader::decode(&mut reader).ok();
+    let header = header.filter(|it| it.api == ApiKey::Produce)?;
+    let meter = Meter {
+        broker,
+        connection,
+        client_id: header.client_id.as_deref(),
+    };
+    let wait = meter.record(QuotaKey::ProducerByteRate, 0.0);
+    if wait.is_zero() {
+        return None;
+    }
+    let request = ProduceRequest::decode(&mut reader, header.version).ok()?;
+    let response = ProduceResponse {
+        throttle_time_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
+        ..produce::refuse_all(&request, ErrorCode::ThrottlingQuotaExceeded)
+    };
+    let encoded = encode_response(
+        header.api,
+        header.version,
+        header.correlation_id,
+        |writer| {
+            response.encode(writer, header.version);
+        },
+    );
+    encoded.ok().map(Response::from)
 }
 
 /// Reads the ranges of files that a response names.

@@ -147,7 +147,16 @@ pub(crate) fn unsupported_version(cx: &Context, body: &Body) -> Reply {
     if request.acks == 0 {
         return Reply::Close(CloseReason::UnacknowledgedProduceFailed);
     }
-    let refused = |index| refused(index, ErrorCode::UnsupportedVersion);
+    let response = refuse_all(&request, ErrorCode::UnsupportedVersion);
+    cx.respond(|writer| response.encode(writer, cx.version))
+}
+
+/// The response that gives every partition of a request the same error.
+pub(crate) fn refuse_all<'r>(
+    request: &'r ProduceRequest<'_>,
+    code: ErrorCode,
+) -> ProduceResponse<'r> {
+    let refused = |index| refused(index, code);
     let topics = request.topic_data.iter().map(|topic| TopicProduceResponse {
         name: Cow::Borrowed(&topic.name),
         topic_id: topic.topic_id,
@@ -157,11 +166,10 @@ pub(crate) fn unsupported_version(cx: &Context, body: &Body) -> Reply {
             .map(|p| refused(p.index))
             .collect(),
     });
-    let response = ProduceResponse {
+    ProduceResponse {
         responses: topics.collect(),
         ..ProduceResponse::default()
-    };
-    cx.respond(|writer| response.encode(writer, cx.version))
+    }
 }
 
 fn refused(index: i32, error_code: ErrorCode) -> PartitionProduceResponse<'static> {
@@ -541,6 +549,8 @@ fn accepted(index: i32, done: &Done, log_start_offset: i64) -> PartitionProduceR
     }
 }
 
+/// The answer for a batch that was submitted to its replica. It always has a message: by that, the HTTP listener tells a
+/// `NOT_LEADER_OR_FOLLOWER` that may follow an append from one that cannot.
 fn failed(index: i32, error: &RequestError) -> PartitionProduceResponse<'static> {
     let record_errors = match error {
         RequestError::Prepare(PrepareError::Invalid(
