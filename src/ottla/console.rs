@@ -108,8 +108,7 @@ impl Console {
             .map_err(|_| stopping())?;
         let idle = || self.idle.lock();
         let carriers = idle().pop();
-        let carriers =
-            carriers.unwrap_or_else(|| Carriers::of_node(self.monitor.roster(), &self.to_quorum));
+        let carriers = carriers.unwrap_or_else(|| self.new_carriers());
         let invocation = Invocation {
             arguments,
             input,
@@ -134,6 +133,11 @@ impl Console {
                 RUN_WITHIN.as_secs()
             )),
         }
+    }
+
+    /// Connections to the other nodes that nobody else uses. Each opens with its first request.
+    pub(crate) fn new_carriers(&self) -> Carriers {
+        Carriers::of_node(self.monitor.roster(), &self.to_quorum)
     }
 
     fn thread(&self) -> std::io::Result<mpsc::Sender<Job>> {

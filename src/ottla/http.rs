@@ -1,4 +1,4 @@
-//! The HTTP listener: the console, the schema registry, metrics, health and dumps, on a thread of its own.
+//! The HTTP listener: the console, the schema registry, producing, metrics, health and dumps, on a thread of its own.
 //!
 //! - Connections are kept alive. Their number is bounded, and so are the requests in progress and the bytes of their bodies. A request
 //!   beyond these bounds gets status 503. See [`admission`].
@@ -11,6 +11,7 @@ mod console;
 mod guard;
 mod hosts;
 mod intake;
+mod produce;
 mod registry;
 mod remembered;
 mod routes;

@@ -83,12 +83,14 @@ impl Relay {
 
     /// Host and port of the node that the command runs in.
     pub fn own_address(&self) -> (String, u16) {
+        self.address_of(self.broker.id).unwrap_or_default()
+    }
+
+    /// The host and port under which this relay reaches a broker.
+    pub(crate) fn address_of(&self, id: BrokerId) -> Option<(String, u16)> {
         let image = self.broker.metadata.load();
-        let own = image.brokers().find(self.broker.id);
-        let endpoint = own.and_then(|own| own.endpoint(&self.listener));
-        endpoint
-            .map(|it| (it.host.clone(), it.port))
-            .unwrap_or_default()
+        let endpoint = image.brokers().find(id)?.endpoint(&self.listener)?;
+        Some((endpoint.host.clone(), endpoint.port))
     }
 
     /// The response of the broker at `address` to a request, both without their sizes.

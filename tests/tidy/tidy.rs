@@ -136,7 +136,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("monitor", "duty quorum mirror"),
     ("tiering", "task duty findings quorum relay monitor"),
     ("console", "task ottla_cli quorum relay monitor"),
-    ("http", "task monitor console"),
+    ("http", "task ottla_cli quorum relay monitor console"),
     (
         "node",
         "task jobs fetcher quorum checkup monitor mirror tiering console http",

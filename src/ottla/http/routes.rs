@@ -18,6 +18,7 @@ use super::console::ConsoleRoutes;
 use super::guard::{CHALLENGE, Client, Guard, Kind, Verdict};
 use super::hosts::Hosts;
 use super::intake::Intake;
+use super::produce::{self, ProduceRoutes};
 use super::registry;
 use crate::console::Console;
 use crate::monitor::dump;
@@ -32,6 +33,7 @@ const INDEX: &str = "\
 /metrics             metrics of this node, for Prometheus
 /metrics/partitions  those by topic and partition
 /subjects            the schema registry, with Confluent's REST API
+/topics/TOPIC        POST writes a record; also the produce calls of Confluent's REST Proxy
 /livez               the process answers
 /startupz            it has started and recovered its logs
 /readyz              it is in sync: the next node may be restarted";
@@ -44,6 +46,7 @@ pub(super) struct Routes {
     pub(super) guard: Guard,
     monitor: Arc<Monitor>,
     console: ConsoleRoutes,
+    produce: ProduceRoutes,
     /// Each kind has its own permits: alerts and bundles do not wait for slow readers of large pages.
     node_pages: Arc<Semaphore>,
     partition_pages: Arc<Semaphore>,
@@ -72,6 +75,7 @@ impl Routes {
         Self {
             hosts,
             guard,
+            produce: ProduceRoutes::new(monitor.clone(), console.clone()),
             monitor,
             console: ConsoleRoutes::new(console),
             node_pages: Arc::new(Semaphore::new(PAGES_MAX)),
@@ -95,6 +99,16 @@ impl Routes {
                 Err(reason) => Code::Denied.because(reason).into(),
             };
             return registry::respond(request, reply);
+        }
+        if produce::is_own_path(request.uri.path()) {
+            return match checked {
+                Ok(()) => {
+                    self.produce
+                        .answer(&self.guard, request, intake, client)
+                        .await
+                }
+                Err(reason) => produce::denied(request, reason),
+            };
         }
         if let Err(reason) = checked {
             return text(StatusCode::FORBIDDEN, &reason);

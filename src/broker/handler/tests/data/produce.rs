@@ -423,8 +423,10 @@ fn a_deadline_is_kept_while_a_disk_hangs() {
         ask.timeout_ms = 0;
         let bytes = client.call(&ask, 9).await;
         let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
-        let code = response.responses[0].partition_responses[0].error_code;
-        assert_eq!(code, ErrorCode::RequestTimedOut);
+        let part = &response.responses[0].partition_responses[0];
+        assert_eq!(part.error_code, ErrorCode::RequestTimedOut);
+        // The HTTP listener relies on this: a batch that has reached its replica fails with a message.
+        assert!(part.error_message.is_some());
     });
 }
 
@@ -474,6 +476,7 @@ fn after_a_pause_a_write_waits_for_the_news() {
             let response = decoded::<ProduceRequest<'_>>(&bytes, 9);
             let part = &response.responses[0].partition_responses[0];
             assert_eq!(part.error_code, expected);
+            assert_eq!(part.error_message, None);
         });
     }
 }

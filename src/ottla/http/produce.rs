@@ -1,0 +1,403 @@
+//! Produces records over HTTP: a plain body as one record, and the produce calls of Confluent's REST Proxy (decision 0054).
+//!
+//! - The records take the broker's Produce handler in their user's name, so the rules of the Kafka port apply to them (A1).
+//! - A record gets an offset only after `acks=all`, and "not written" is said only if that is certain. See [`verdict`].
+//! - Large bodies and all schemas are handled by [`workers`], so that they delay no probe.
+
+mod access;
+mod answer;
+mod batches;
+mod content;
+mod delivery;
+mod progress;
+mod refusal;
+mod schemas;
+mod target;
+mod verdict;
+mod workers;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use hyper::header::{
+    CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
+};
+use hyper::http::request::Parts;
+use ottla_cli::records::NamedSchema;
+use ottla_client::{ClientError, Said, Topics};
+use ottla_platform::sync::Mutex;
+
+use super::admission::Lane;
+use super::guard::{CHALLENGE, Client, Guard, TOO_EARLY};
+use super::intake::{Intake, Rejection};
+use super::routes::{Response, response};
+use crate::broker::Broker;
+use crate::broker::apply::topic_config;
+use crate::clock;
+use crate::config::http_produce::Mode;
+use crate::config::registry::AnonymousAccess;
+use crate::console::Console;
+use crate::metadata::TopicImage;
+use crate::metadata::acl::Operation;
+use crate::monitor::Monitor;
+use crate::quorum::Carriers;
+use crate::relay::{Relay, User};
+use crate::security::authorizer::{Caller, Resource};
+use crate::wire::error_code::ErrorCode;
+use answer::Answer;
+use batches::{Batch, Layout, keyless_partition};
+use content::Content;
+use delivery::Delivery;
+use refusal::{Code, Refusal};
+use schemas::{Question, Schemas};
+use target::{Body, Embedded, Head, Target};
+use verdict::PATIENCE;
+use workers::Workers;
+
+pub(super) use target::is_own_path;
+
+const BODY_BYTES_MAX: usize = 8 << 20;
+/// Parsing and packing a body of this size takes about as long as handing it to another thread.
+const QUICK_BYTES_MAX: usize = 16 << 10;
+/// The connections to each other node. Answers on one of them come in order, so a partition that waits delays the requests behind it.
+const CARRIERS_MAX: usize = 8;
+/// What a broker may take beyond the time that a request gives it.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const REST_TYPE: &str = "application/vnd.kafka.v2+json";
+
+#[derive(Debug)]
+pub(super) struct ProduceRoutes {
+    monitor: Arc<Monitor>,
+    console: Arc<Console>,
+    /// Each request in progress holds a reference to one of these.
+    carriers: Mutex<Vec<Arc<Carriers>>>,
+    schemas: Schemas,
+    workers: Workers,
+    /// Counts requests, which take turns at the partitions.
+    turn: AtomicUsize,
+}
+
+/// A request whose user may write its topic.
+struct Admitted<'a> {
+    broker: &'a Arc<Broker>,
+    user: User,
+    target: Target,
+    may_register: bool,
+}
+
+/// The records of a request, ready to be sent.
+struct Prepared {
+    topic: Arc<TopicImage>,
+    batches: Vec<Batch>,
+    key_schema: Option<i32>,
+    value_schema: Option<i32>,
+}
+
+impl ProduceRoutes {
+    pub(super) fn new(monitor: Arc<Monitor>, console: Arc<Console>) -> Self {
+        Self {
+            monitor,
+            console,
+            carriers: Mutex::default(),
+            schemas: Schemas::default(),
+            workers: Workers::new(),
+            turn: AtomicUsize::new(0),
+        }
+    }
+
+    pub(super) async fn answer(
+        &self,
+        guard: &Guard,
+        request: &Parts,
+        intake: &mut Intake<'_>,
+        client: &Client,
+    ) -> Response {
+        let answering = async {
+            let admitted = self.admit(guard, request, intake, client).await?;
+            let body = intake.read_body(Lane::Produce, BODY_BYTES_MAX).await?;
+            self.write(&admitted, body).await
+        };
+        // The future is large, and every connection would otherwise have room for it.
+        let answer = Box::pin(answering).await;
+        respond(request, answer.unwrap_or_else(Answer::from))
+    }
+
+    async fn admit(
+        &self,
+        guard: &Guard,
+        request: &Parts,
+        intake: &mut Intake<'_>,
+        client: &Client,
+    ) -> Result<Admitted<'_>, Refusal> {
+        let target = head(request).target()?;
+        let broker = self.monitor.serving_broker().ok_or_else(|| {
+            Code::Unavailable.because(
+                "This node is still starting; its log and /startupz show what it is waiting for.",
+            )
+        })?;
+        if !broker.config.roles.is_broker {
+            return Err(Code::Disabled
+                .because("This node is only a controller: send the records to a broker."));
+        }
+        check_is_open(broker, guard, client)?;
+        intake.enter(Lane::Produce)?;
+        let identity = guard
+            .identify(&request.headers, &guard.for_data(client))
+            .await;
+        let identity = identity.ok().flatten().ok_or_else(|| {
+            Code::Unauthenticated.because(
+                "Log in with the password, token or certificate of one of the cluster's users.",
+            )
+        })?;
+        let user = User {
+            principal: identity.principal,
+            address: client.address,
+        };
+        authorize(guard, &user, &target.topic)?;
+        let is_trusted = guard.has_logins() || client.is_local;
+        Ok(Admitted {
+            broker,
+            user,
+            target,
+            may_register: is_trusted || broker.config.registry.anonymous == AnonymousAccess::Write,
+        })
+    }
+
+    async fn write(&self, admitted: &Admitted<'_>, body: Bytes) -> Result<Answer, Refusal> {
+        let arrival = clock::mono();
+        let carriers = self.least_used_carriers();
+        let relay = Arc::new(Relay::new(
+            admitted.broker.clone(),
+            Carriers::clone(&carriers),
+            admitted.user.clone(),
+        ));
+        let client = ottla_client::Client::relayed(relay.clone(), ANSWER_WITHIN);
+        let prepared = tokio::time::timeout(PATIENCE, self.prepare(admitted, &client, body)).await;
+        let prepared = prepared.map_err(|_| {
+            Code::Unavailable.because(
+                "Nothing was written, because the topic or the schemas were not ready in time: see \
+                 `ottla cluster health`, and try again.",
+            )
+        })??;
+        let delivery = Delivery {
+            broker: admitted.broker,
+            relay: &relay,
+            client: &client,
+            topic: &prepared.topic,
+            arrival,
+        };
+        let outcomes = delivery.run(prepared.batches).await;
+        Ok(match (&admitted.target.body, outcomes.as_slice()) {
+            (Body::Plain { .. }, [outcome]) => Answer::plain(&admitted.target.topic, outcome),
+            _ => Answer::rest(&outcomes, prepared.key_schema, prepared.value_schema),
+        })
+    }
+
+    /// A malformed body creates no topic, and no schema is registered for a topic that does not exist.
+    async fn prepare(
+        &self,
+        admitted: &Admitted<'_>,
+        client: &ottla_client::Client,
+        body: Bytes,
+    ) -> Result<Prepared, Refusal> {
+        let body_size = body.len();
+        let is_small = body_size <= QUICK_BYTES_MAX;
+        let target = admitted.target.clone();
+        let parse = move || Content::parse(&target, &body);
+        let content = self.workers.run(is_small, parse).await?;
+        let topic = find_topic(admitted.broker, client, &admitted.target.topic).await?;
+        let mut encoders = [None, None];
+        let sides = [("key", content.key_schema), ("value", content.value_schema)];
+        for (encoder, (side, named)) in encoders.iter_mut().zip(sides) {
+            if let Some(question) = named.and_then(|named| admitted.question(side, named)) {
+                *encoder = Some(
+                    self.schemas
+                        .encoder(question, client, &self.workers)
+                        .await?,
+                );
+            }
+        }
+        let [of_keys, of_values] = encoders;
+        let key_schema = of_keys.as_ref().map(|it| it.id());
+        let value_schema = of_values.as_ref().map(|it| it.id());
+        let is_quick = is_small && key_schema.is_none() && value_schema.is_none();
+        let layout = self.layout(admitted.broker, &topic);
+        let mut records = content.records;
+        let pack = move || {
+            content::encode(
+                &mut records,
+                of_keys.as_deref(),
+                of_values.as_deref(),
+                body_size,
+            )?;
+            layout.pack(&records, clock::wall())
+        };
+        Ok(Prepared {
+            topic,
+            batches: self.workers.run(is_quick, pack).await?,
+            key_schema,
+            value_schema,
+        })
+    }
+
+    fn layout(&self, broker: &Broker, topic: &TopicImage) -> Layout {
+        let config = topic_config(broker.here(), &broker.metadata.load(), topic.id());
+        let led: Vec<_> = topic
+            .partitions()
+            .filter_map(|(index, partition)| partition.leader.map(|_| index))
+            .collect();
+        Layout {
+            partition_count: u32::try_from(topic.partition_count()).unwrap_or(u32::MAX),
+            keyless: keyless_partition(&led, self.turn.fetch_add(1, Ordering::Relaxed)),
+            batch_size_max: config.batch_size_max.min(config.segment_size) as usize,
+        }
+    }
+
+    fn least_used_carriers(&self) -> Arc<Carriers> {
+        let mut all = self.carriers.lock();
+        let least_used = all.iter().min_by_key(|it| Arc::strong_count(it));
+        let will_do = |it: &&Arc<Carriers>| Arc::strong_count(it) == 1 || all.len() == CARRIERS_MAX;
+        if let Some(carriers) = least_used.filter(will_do) {
+            return carriers.clone();
+        }
+        let carriers = Arc::new(self.console.new_carriers());
+        all.push(carriers.clone());
+        carriers
+    }
+}
+
+impl Admitted<'_> {
+    /// What to ask the registry for the `key` or the `value`. `None` if the format has no schemas.
+    fn question(&self, side: &str, named: NamedSchema) -> Option<Question> {
+        let Body::Rest(Embedded::Schema(format)) = self.target.body else {
+            return None;
+        };
+        Some(Question {
+            principal: self.user.principal.clone(),
+            address: self.user.address.ip(),
+            subject: format!("{}-{side}", self.target.topic),
+            format,
+            named,
+            may_register: self.may_register,
+        })
+    }
+}
+
+fn head(request: &Parts) -> Head<'_> {
+    // A header that is not text must not count as missing.
+    let header = |name: HeaderName| {
+        let value = request.headers.get(name);
+        value.map_or("", |it| it.to_str().unwrap_or("?"))
+    };
+    Head {
+        method: request.method.as_str(),
+        path: request.uri.path(),
+        query: request.uri.query().unwrap_or_default(),
+        content_type: header(CONTENT_TYPE),
+        content_encoding: header(CONTENT_ENCODING),
+    }
+}
+
+fn check_is_open(broker: &Broker, guard: &Guard, client: &Client) -> Result<(), Refusal> {
+    let image = broker.metadata.load();
+    let facts = access::Facts {
+        level: image.feature_level(),
+        mode: Mode::of(&broker.config_layers(&image, None)),
+        has_logins: guard.has_logins(),
+        is_local: client.is_local,
+    };
+    facts.judge()
+}
+
+/// The leader checks this again. Checking it here keeps others from having a body read, a topic created or a schema registered.
+fn authorize(guard: &Guard, user: &User, topic: &str) -> Result<(), Refusal> {
+    let access = &guard.security.access;
+    let principal = &*user.principal;
+    if access.is_too_early_for(principal) {
+        return Err(Code::Unavailable.because(TOO_EARLY));
+    }
+    let caller = Caller {
+        principal,
+        address: user.address.ip(),
+    };
+    if access.authorize(caller, Operation::Write, Resource::Topic(topic)) {
+        return Ok(());
+    }
+    Err(Code::Denied.because(format!(
+        "{principal} needs an ACL that allows {} on the topic {topic}, and none that denies it.",
+        Operation::Write
+    )))
+}
+
+/// A missing topic is created if a Kafka producer of this user would create it.
+async fn find_topic(
+    broker: &Broker,
+    client: &ottla_client::Client,
+    name: &String,
+) -> Result<Arc<TopicImage>, Refusal> {
+    let find = || {
+        let image = broker.metadata.load();
+        let topic = image.topics().by_name(name);
+        topic.filter(|it| it.partition_count() > 0).cloned()
+    };
+    if let Some(topic) = find() {
+        return Ok(topic);
+    }
+    let asked = Topics::Named {
+        names: std::slice::from_ref(name),
+        may_create: true,
+    };
+    let metadata = client.clone().metadata(asked).await;
+    if let Some(topic) = find() {
+        return Ok(topic);
+    }
+    Err(match metadata.and_then(|it| it.existing(name).map(drop)) {
+        Err(ClientError::Topic { code, .. }) if code == ErrorCode::UnknownTopicOrPartition || !code.is_retriable() => {
+            Code::UnknownTopic.because(format!(
+                "The topic {name} does not exist, and was not created: {}. Run `ottla topic create {name}`.",
+                Said(code)
+            ))
+        }
+        _ => Code::Unavailable.because(format!(
+            "Nothing was written, because the topic {name} has not been created yet: try again."
+        )),
+    })
+}
+
+impl From<Rejection> for Refusal {
+    fn from(rejection: Rejection) -> Self {
+        let code = match rejection {
+            Rejection::Busy(_) => Code::Unavailable,
+            Rejection::TooLarge(_) => Code::TooLarge,
+            Rejection::TooSlow | Rejection::Broken(_) => Code::BadRequest,
+        };
+        code.because(format!("Nothing was written: {rejection}."))
+    }
+}
+
+/// The answer to a request whose host or origin the listener does not accept.
+pub(super) fn denied(request: &Parts, reason: String) -> Response {
+    respond(request, Code::Denied.because(reason).into())
+}
+
+fn respond(request: &Parts, answer: Answer) -> Response {
+    let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let content_type = if head(request).is_rest() {
+        REST_TYPE
+    } else {
+        "application/json"
+    };
+    let mut response = response(status, content_type, answer.body.into());
+    let headers = response.headers_mut();
+    if status == StatusCode::UNAUTHORIZED {
+        headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
+    }
+    if let Some(wait) = answer.retry_after {
+        let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+        headers.insert(RETRY_AFTER, seconds.into());
+    }
+    response
+}

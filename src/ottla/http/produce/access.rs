@@ -1,0 +1,68 @@
+//! Whether a node accepts records from a client over HTTP, before logins and ACLs are looked at. Pure.
+
+use super::refusal::{Code, Refusal};
+use crate::config::http_produce::Mode;
+use crate::metadata::feature::Feature;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts {
+    /// The cluster's feature level.
+    pub(super) level: u16,
+    pub(super) mode: Mode,
+    pub(super) has_logins: bool,
+    /// The client is on the node's machine.
+    pub(super) is_local: bool,
+}
+
+impl Facts {
+    pub(super) fn judge(self) -> Result<(), Refusal> {
+        let feature = Feature::HttpProduce;
+        if feature.needs_upgrade_from(self.level) {
+            let too_low = feature.refusal().at(self.level);
+            return Err(Code::Disabled.because(format!("{too_low} and set http.produce")));
+        }
+        if !feature.exists_at(self.level) {
+            return Err(Code::Unavailable.because(
+                "Producing over HTTP starts once all of the cluster's first nodes have started.",
+            ));
+        }
+        let is_stranger = !self.has_logins && !self.is_local;
+        match self.mode {
+            Mode::Off => Err(Code::Disabled.because(
+                "Producing over HTTP is turned off: run `ottla broker config set http.produce=auto`.",
+            )),
+            Mode::Auto if is_stranger => Err(Code::Disabled.because(
+                "This cluster has no logins, so only the node's own machine may produce over HTTP: set \
+                 http.produce=on to open it to everyone who can reach it.",
+            )),
+            Mode::Auto | Mode::On => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_level_the_setting_and_the_client_decide() {
+        let disabled = Some(Code::Disabled);
+        for (level, mode, has_logins, is_local, expected) in [
+            (22, Mode::Auto, false, true, None),
+            (22, Mode::Auto, false, false, disabled),
+            (22, Mode::Auto, true, false, None),
+            (22, Mode::On, false, false, None),
+            (22, Mode::Off, true, true, disabled),
+            (21, Mode::On, true, true, disabled),
+            (0, Mode::On, true, true, Some(Code::Unavailable)),
+        ] {
+            let facts = Facts {
+                level,
+                mode,
+                has_logins,
+                is_local,
+            };
+            assert_eq!(facts.judge().err().map(|it| it.code), expected, "{facts:?}");
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Takes the batches of one request to the leaders of their partitions, as Produce requests of its user with `acks=all`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_client::{Client, ClientError, HostPort};
+use ottla_storage::Offset;
+use ottla_storage::time::MonoMillis;
+
+use super::batches::Batch;
+use super::progress::{Outcome, Progress};
+use super::verdict::{Attempt, PATIENCE, Verdict};
+use crate::broker::Broker;
+use crate::clock;
+use crate::metadata::{BrokerId, PartitionIndex, TopicImage};
+use crate::relay::Relay;
+use crate::wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use crate::wire::records::Records;
+
+/// How long a leader waits for its followers. It is longer than the controller takes to fence a silent one by default.
+const ACKS_WITHIN_MS: u16 = 15_000;
+const ACKS_ALL: i16 = -1;
+
+pub(super) struct Delivery<'a> {
+    pub(super) broker: &'a Broker,
+    pub(super) relay: &'a Relay,
+    /// Its requests take `relay`.
+    pub(super) client: &'a Client,
+    pub(super) topic: &'a TopicImage,
+    /// When the request arrived.
+    pub(super) arrival: MonoMillis,
+}
+
+impl Delivery<'_> {
+    /// Returns the outcome of each record, in the order of the request.
+    pub(super) async fn run(&self, batches: Vec<Batch>) -> Vec<Outcome> {
+        let mut progress = Progress::new(batches);
+        loop {
+            let attempts = self.send_due(&progress).await;
+            let elapsed = clock::mono().since(self.arrival);
+            let mut pause = Duration::ZERO;
+            for (partition, attempt) in attempts {
+                match attempt.judge(elapsed) {
+                    Verdict::Written(offset) => progress.settle(partition, Ok(offset)),
+                    Verdict::Failed(refusal) => progress.settle(partition, Err(refusal)),
+                    Verdict::Again(wait) => pause = pause.max(wait),
+                }
+            }
+            if progress.due().next().is_none() || elapsed >= PATIENCE {
+                return progress.finish();
+            }
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+        }
+    }
+
+    /// Sends one request to each leader, all at the same time.
+    async fn send_due(&self, progress: &Progress) -> Vec<(PartitionIndex, Attempt)> {
+        let image = self.broker.metadata.image();
+        let topic = image.topics().by_id(self.topic.id());
+        let mut by_leader: BTreeMap<Option<BrokerId>, Vec<&Batch>> = BTreeMap::new();
+        for batch in progress.due() {
+            let leader = topic.and_then(|it| it.partition(batch.partition)?.leader);
+            by_leader.entry(leader).or_default().push(batch);
+        }
+        let sends = by_leader
+            .iter()
+            .map(|(leader, batches)| self.send(*leader, batches));
+        join_all(sends).await.into_iter().flatten().collect()
+    }
+
+    async fn send(
+        &self,
+        leader: Option<BrokerId>,
+        batches: &[&Batch],
+    ) -> Vec<(PartitionIndex, Attempt)> {
+        let exchanged = self.exchange(leader, batches).await;
+        let attempt = |partition: PartitionIndex| match &exchanged {
+            Ok(answers) => answers.get(&partition.get()).cloned().unwrap_or_else(|| {
+                Attempt::Unanswered(
+                    "the partition is missing from the leader's response".to_owned(),
+                )
+            }),
+            Err(attempt) => attempt.clone(),
+        };
+        batches
+            .iter()
+            .map(|it| (it.partition, attempt(it.partition)))
+            .collect()
+    }
+
+    /// The leader's answer for each partition, or the attempt of all batches if there is no answer.
+    async fn exchange(
+        &self,
+        leader: Option<BrokerId>,
+        batches: &[&Batch],
+    ) -> Result<BTreeMap<i32, Attempt>, Attempt> {
+        let address = leader.and_then(|id| self.relay.address_of(id));
+        let (host, port) = address.ok_or_else(|| {
+            Attempt::NotSent("the partition has no leader; see `ottla cluster health`".to_owned())
+        })?;
+        let partition_data = batches.iter().map(|batch| PartitionProduceData {
+            index: batch.partition.get(),
+            records: Some(Records::Shared(batch.bytes.clone())),
+        });
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: ACKS_ALL,
+            timeout_ms: ACKS_WITHIN_MS.into(),
+            topic_data: vec![TopicProduceData {
+                name: (**self.topic.name()).into(),
+                topic_id: self.topic.id().uuid(),
+                partition_data: partition_data.collect(),
+            }],
+        };
+        let link = self.client.own_link(HostPort { host, port });
+        let held = Duration::from_millis(ACKS_WITHIN_MS.into());
+        let answer = link.call_waiting(&request, held).await?;
+        let response = answer.decode()?;
+        // A wait of less than a millisecond is reported as none.
+        let throttle =
+            Duration::from_millis(response.throttle_time_ms.max(1).unsigned_abs().into());
+        let mut answers = BTreeMap::new();
+        for partition in response
+            .responses
+            .iter()
+            .flat_map(|it| &it.partition_responses)
+        {
+            let of_record = partition.record_errors.first();
+            let of_record = of_record.and_then(|it| it.batch_index_error_message.as_deref());
+            let message = of_record.or(partition.error_message.as_deref());
+            let attempt = Attempt::Answered {
+                code: partition.error_code,
+                base_offset: Offset::from_wire(partition.base_offset),
+                message: message.map(str::to_owned),
+                throttle,
+            };
+            answers.insert(partition.index, attempt);
+        }
+        Ok(answers)
+    }
+}
+
+impl From<ClientError> for Attempt {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Connect { cause, .. } => {
+                Self::NotSent(format!("the leader cannot be reached ({cause})"))
+            }
+            ClientError::Closed { cause, .. } => {
+                Self::Unanswered(format!("the leader has not answered ({cause})"))
+            }
+            other => Self::Unanswered(other.to_string()),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Gets the schemas that requests name from the registry, in the name of their users, and remembers them for a while.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_cli::records::{FetchedSchema, Format, NamedSchema, RestEncoder, SchemaFailure};
+use ottla_client::Client;
+use ottla_platform::sync::Mutex;
+use ottla_storage::time::MonoMillis;
+
+use super::refusal::{Code, Refusal};
+use super::workers::Workers;
+use crate::clock;
+
+/// A deletion or a change of the subject's ACLs takes effect after this time.
+const FRESH_FOR: Duration = Duration::from_secs(30);
+/// The texts of the remembered schemas. A parsed schema takes a multiple of its text.
+const REMEMBERED_BYTES_MAX: usize = 4 << 20;
+/// What an entry counts beside its texts, so that the number of entries is bounded too.
+const ENTRY_BYTES: usize = 2 << 10;
+
+/// Everything on which the registry's answer depends, so that no user gets a schema by another one's permission.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Question {
+    pub(super) principal: Arc<str>,
+    pub(super) address: IpAddr,
+    pub(super) subject: String,
+    pub(super) format: Format,
+    pub(super) named: NamedSchema,
+    pub(super) may_register: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Schemas(Mutex<Remembered>);
+
+#[derive(Debug, Default)]
+struct Remembered {
+    encoders: HashMap<Question, (MonoMillis, Arc<RestEncoder>)>,
+    /// Of all entries since the last clearing, including those that were replaced.
+    bytes: usize,
+}
+
+impl Schemas {
+    pub(super) async fn encoder(
+        &self,
+        question: Question,
+        client: &Client,
+        workers: &Workers,
+    ) -> Result<Arc<RestEncoder>, Refusal> {
+        let now = clock::mono();
+        let known = self.0.lock().encoders.get(&question).cloned();
+        if let Some((_, encoder)) = known.filter(|(asked, _)| now.since(*asked) < FRESH_FOR) {
+            return Ok(encoder);
+        }
+        let subject = question.subject.clone();
+        let refusal = move |failure: SchemaFailure| refusal(&subject, failure);
+        let fetching = FetchedSchema::fetch(
+            client.clone(),
+            &question.subject,
+            question.format,
+            &question.named,
+            question.may_register,
+        );
+        let fetched = Box::pin(fetching).await.map_err(&refusal)?;
+        let given = match &question.named {
+            NamedSchema::Id(_) => 0,
+            NamedSchema::Text(text) => text.len(),
+        };
+        let bytes = ENTRY_BYTES + given + fetched.size();
+        let parse = move || fetched.parse().map(Arc::new).map_err(refusal);
+        let encoder = workers.run(false, parse).await?;
+        let mut remembered = self.0.lock();
+        if remembered.bytes + bytes > REMEMBERED_BYTES_MAX {
+            *remembered = Remembered::default();
+        }
+        remembered.bytes += bytes;
+        remembered.encoders.insert(question, (now, encoder.clone()));
+        Ok(encoder)
+    }
+}
+
+fn refusal(subject: &str, failure: SchemaFailure) -> Refusal {
+    let (code, reason) = match failure {
+        SchemaFailure::Denied(reason) => (Code::Denied, reason),
+        SchemaFailure::Unavailable(reason) => (Code::Unavailable, reason),
+        SchemaFailure::Unusable(reason) => (Code::InvalidSchema, reason),
+    };
+    code.because(format!("Cannot use the schema for {subject}: {reason}"))
+}

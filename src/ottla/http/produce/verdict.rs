@@ -1,0 +1,183 @@
+//! What one attempt to write a batch means. Pure.
+//!
+//! The batches carry no producer id, so a second attempt could write them twice. A batch is therefore sent again only if it is certain
+//! that no log has it. Every error that is not listed here leaves the outcome unknown.
+
+use std::time::Duration;
+
+use ottla_client::{RETRY_BACKOFF, Said};
+use ottla_storage::Offset;
+
+use super::refusal::{Code, Refusal};
+use crate::wire::error_code::ErrorCode;
+
+/// A request waits this long for a leader, for enough replicas or for the registry. No attempt starts later.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// A request waits only briefly for its quota, because it takes a place that other users need.
+const QUOTA_PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug)]
+pub(super) enum Attempt {
+    NotSent(String),
+    /// The request may have reached the leader.
+    Unanswered(String),
+    Answered {
+        code: ErrorCode,
+        base_offset: Option<Offset>,
+        /// A broker gives a message with every error of a batch that it has passed to the partition's replica.
+        message: Option<String>,
+        throttle: Duration,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Written(Offset),
+    /// Send the batch again after this time.
+    Again(Duration),
+    Failed(Refusal),
+}
+
+impl Attempt {
+    /// `elapsed` is the time since the request arrived.
+    pub(super) fn judge(self, elapsed: Duration) -> Verdict {
+        use ErrorCode as E;
+        let (code, message, throttle) = match self {
+            Self::NotSent(reason) => return not_written(&reason, elapsed),
+            Self::Unanswered(reason) => return unknown(&reason),
+            Self::Answered {
+                code: E::None,
+                base_offset: Some(offset),
+                ..
+            } => return Verdict::Written(offset),
+            Self::Answered {
+                code,
+                message,
+                throttle,
+                ..
+            } => (code, message, throttle),
+        };
+        // A leader that is replaced also answers NOT_LEADER_OR_FOLLOWER for the batches that it has appended.
+        let has_reached_replica = message.is_some();
+        let reason = match message {
+            Some(message) => format!("{message} ({})", code.name()),
+            None => Said(code).to_string(),
+        };
+        let refused = |code: Code| {
+            Verdict::Failed(code.because(format!("The broker rejected the write: {reason}")))
+        };
+        match code {
+            E::NotLeaderOrFollower | E::UnknownTopicOrPartition | E::UnknownTopicId
+                if !has_reached_replica =>
+            {
+                not_written(&reason, elapsed)
+            }
+            E::NotEnoughReplicas => not_written(&reason, elapsed),
+            E::ThrottlingQuotaExceeded => over_quota(throttle, elapsed),
+            E::TopicAuthorizationFailed | E::PolicyViolation => refused(Code::Denied),
+            E::InvalidTopicException => Verdict::Failed(
+                Code::Denied.because("This topic is internal, and only the brokers write to it."),
+            ),
+            E::MessageTooLarge | E::RecordListTooLarge => refused(Code::TooLarge),
+            E::InvalidRecord | E::InvalidTimestamp => refused(Code::Invalid),
+            _ => unknown(&reason),
+        }
+    }
+}
+
+fn not_written(reason: &str, elapsed: Duration) -> Verdict {
+    if elapsed + RETRY_BACKOFF < PATIENCE {
+        return Verdict::Again(RETRY_BACKOFF);
+    }
+    Verdict::Failed(Code::Unavailable.because(format!(
+        "The record was not written, and can be sent again: {reason}"
+    )))
+}
+
+fn unknown(reason: &str) -> Verdict {
+    Verdict::Failed(Code::Unknown.because(format!(
+        "The outcome is unknown. The record may have been written, so sending it again may write it twice: {reason}"
+    )))
+}
+
+fn over_quota(wait: Duration, elapsed: Duration) -> Verdict {
+    if elapsed + wait < QUOTA_PATIENCE {
+        return Verdict::Again(wait);
+    }
+    Verdict::Failed(Refusal {
+        retry_after: Some(wait),
+        ..Code::OverQuota.because(format!(
+            "The record was not written, because the quota producer_byte_rate is used up: send it again in {} ms.",
+            wait.as_millis()
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ErrorCode as E;
+
+    fn answered(code: ErrorCode, message: Option<&str>) -> Attempt {
+        Attempt::Answered {
+            code,
+            base_offset: None,
+            message: message.map(str::to_owned),
+            throttle: Duration::from_secs(1),
+        }
+    }
+
+    /// `None` stands for another attempt.
+    fn code_after(attempt: &Attempt, elapsed: Duration) -> Option<Code> {
+        match attempt.clone().judge(elapsed) {
+            Verdict::Failed(refusal) => Some(refusal.code),
+            Verdict::Again(_) => None,
+            Verdict::Written(offset) => panic!("{attempt:?} has the offset {offset}"),
+        }
+    }
+
+    #[test]
+    fn a_batch_that_no_log_has_is_sent_again_for_a_while() {
+        for (attempt, at_last) in [
+            (Attempt::NotSent(String::new()), Code::Unavailable),
+            (answered(E::NotLeaderOrFollower, None), Code::Unavailable),
+            (answered(E::UnknownTopicId, None), Code::Unavailable),
+            (answered(E::NotEnoughReplicas, Some("")), Code::Unavailable),
+            (answered(E::ThrottlingQuotaExceeded, None), Code::OverQuota),
+        ] {
+            assert_eq!(code_after(&attempt, Duration::ZERO), None, "{attempt:?}");
+            assert_eq!(code_after(&attempt, PATIENCE), Some(at_last), "{attempt:?}");
+        }
+    }
+
+    #[test]
+    fn a_batch_that_a_log_may_have_is_never_sent_again() {
+        for attempt in [
+            Attempt::Unanswered(String::new()),
+            answered(E::NotLeaderOrFollower, Some("")),
+            answered(E::UnknownTopicOrPartition, Some("")),
+            answered(E::RequestTimedOut, None),
+            answered(E::NotEnoughReplicasAfterAppend, None),
+            answered(E::KafkaStorageError, Some("")),
+            answered(E::UnknownServerError, None),
+            answered(E::None, None),
+        ] {
+            let code = code_after(&attempt, Duration::ZERO);
+            assert_eq!(code, Some(Code::Unknown), "{attempt:?}");
+        }
+    }
+
+    #[test]
+    fn a_rejection_is_final() {
+        for (error, expected) in [
+            (E::TopicAuthorizationFailed, Code::Denied),
+            (E::PolicyViolation, Code::Denied),
+            (E::InvalidTopicException, Code::Denied),
+            (E::MessageTooLarge, Code::TooLarge),
+            (E::InvalidRecord, Code::Invalid),
+        ] {
+            let code = code_after(&answered(error, None), Duration::ZERO);
+            assert_eq!(code, Some(expected), "{error:?}");
+        }
+    }
+}
