@@ -24,6 +24,7 @@ mod cli;
 mod cluster;
 mod combinations;
 mod faulty;
+mod http_produce;
 mod import;
 mod limits;
 mod mirror;

@@ -1,0 +1,275 @@
+//! Producing over HTTP on real nodes. The tables beside the code cover the formats and the verdicts.
+
+use std::net::TcpStream;
+
+use serde_json::{Value, json};
+
+use crate::lab::http::{basic, exchange, http_socket, status_and_body};
+use crate::lab::records::consume;
+use crate::lab::secured::{ADMINISTRATOR, AUTHORIZER, PASSWORD};
+use crate::lab::{IDS, Lab, free_address, until_answer};
+use crate::mirror::downgrade;
+
+/// The whole response. Each of the `headers` ends with a line break.
+fn send(socket: TcpStream, path: &str, headers: &str, body: &str) -> String {
+    let head = format!(
+        "POST {path} HTTP/1.1\r\n{headers}Content-Length: {}",
+        body.len()
+    );
+    exchange(socket, &head, body)
+}
+
+fn parsed(response: &str) -> (u16, Value) {
+    let (status, body) = status_and_body(response);
+    (status, serde_json::from_str(&body).unwrap())
+}
+
+fn post(lab: &Lab, path: &str, headers: &str, body: &str) -> (u16, Value) {
+    parsed(&send(http_socket(lab.node(1)), path, headers, body))
+}
+
+/// A call of Confluent's REST Proxy.
+fn rest(lab: &Lab, topic: &str, format: &str, body: &Value) -> (u16, Value) {
+    let header = format!("Content-Type: application/vnd.kafka.{format}.v2+json\r\n");
+    post(lab, &format!("/topics/{topic}"), &header, &body.to_string())
+}
+
+#[track_caller]
+fn assert_refused((status, answer): &(u16, Value), code: u16, advice: &str) {
+    let is_expected = answer["error_code"] == code
+        && code.to_string().starts_with(&status.to_string())
+        && answer["message"].as_str().unwrap().contains(advice);
+    assert!(is_expected, "{status} {answer}");
+}
+
+/// The records of a topic in the format of `ottla consume`, sorted.
+fn printed(lab: &Lab, topic: &str, format: &str) -> Vec<String> {
+    let line = format!("consume {topic} --from-beginning --exit -f {format}\\n");
+    let mut lines: Vec<_> = lab.run(&line, "").lines().map(str::to_owned).collect();
+    lines.sort();
+    lines
+}
+
+#[test]
+fn records_are_where_the_answer_says_and_keys_go_where_producers_send_them() {
+    let lab = Lab::start();
+    let created = post(&lab, "/topics/new", "", r#"{"records": [1]}"#);
+    assert_eq!(
+        created,
+        (200, json!({"topic": "new", "partition": 0, "offset": 0}))
+    );
+    assert_eq!(consume(&mut lab.connect(1), "new"), [r#"{"records": [1]}"#]);
+
+    lab.run("topic create t -p 7 -c max.message.bytes=200", "");
+    let (_, keyed) = post(&lab, "/topics/t?key=a%2Fb", "", "plain");
+    lab.run("produce t --key a/b", "kafka");
+    let partition = &keyed["partition"];
+    let mut expected = vec![
+        format!("{partition}:0:a/b:plain"),
+        format!("{partition}:1:a/b:kafka"),
+    ];
+
+    // They need several batches in each partition, and the last one fits into none.
+    let value = |number: usize| "v".repeat(if number == 40 { 300 } else { 50 });
+    let records: Vec<_> = (0..=40)
+        .map(|it| json!({"key": it, "value": value(it)}))
+        .collect();
+    let (status, answer) = rest(&lab, "t", "json", &json!({ "records": records }));
+    let offsets = answer["offsets"].as_array().unwrap();
+    assert_eq!((status, &offsets[40]["error_code"]), (200, &json!(50002)));
+    for (key, place) in offsets[..40].iter().enumerate() {
+        let value = value(key);
+        expected.push(format!(
+            "{}:{}:{key}:\"{value}\"",
+            place["partition"], place["offset"]
+        ));
+    }
+
+    let misplaced = json!({"records": [{"value": "YQ=="}, {"value": "YQ==", "partition": 7}]});
+    assert_refused(
+        &rest(&lab, "t", "binary", &misplaced),
+        40402,
+        "7 partitions",
+    );
+    assert_refused(
+        &post(&lab, "/topics/t", "", &value(40)),
+        413,
+        "MESSAGE_TOO_LARGE",
+    );
+    expected.sort();
+    assert_eq!(printed(&lab, "t", "%p:%o:%k:%v"), expected);
+}
+
+#[test]
+fn records_are_encoded_by_their_schemas_and_a_topic_can_require_them() {
+    let lab = Lab::start();
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"b","type":["null","bytes"]}]}"#;
+    let protobuf = r#"syntax = "proto3"; message R { string s = 1; }"#;
+    for (id, format, schema, value, payload) in [
+        (
+            1,
+            "avro",
+            avro,
+            json!({"b": {"bytes": "abcd"}}),
+            "\x02\x08abcd",
+        ),
+        (2, "protobuf", protobuf, json!({"s": "x"}), "\0\n\x01x"),
+        (
+            3,
+            "jsonschema",
+            r#"{"type":"object"}"#,
+            json!({"n": 1}),
+            r#"{"n":1}"#,
+        ),
+    ] {
+        let setting = "confluent.value.schema.validation=true";
+        lab.run(&format!("topic create {format} -p 1 -c {setting}"), "");
+        let records = json!([{ "value": value }]);
+        let by_text = json!({"value_schema": schema, "records": records});
+        assert_eq!(
+            rest(&lab, format, format, &by_text).1["value_schema_id"],
+            id
+        );
+        let by_id = json!({"value_schema_id": id, "records": records});
+        assert_eq!(
+            rest(&lab, format, format, &by_id).1["offsets"][0]["offset"],
+            1
+        );
+
+        let partly_wrong =
+            json!({"value_schema_id": id, "records": [{"value": value}, {"value": 1}]});
+        assert_refused(
+            &rest(&lab, format, format, &partly_wrong),
+            42203,
+            "records[1].value",
+        );
+        assert_refused(
+            &post(&lab, &format!("/topics/{format}"), "", "plain"),
+            422,
+            "no schema id",
+        );
+        let stored = format!("\0\0\0\0{}{payload}", char::from(id));
+        assert_eq!(
+            consume(&mut lab.connect(1), format),
+            [stored.clone(), stored]
+        );
+    }
+    let with = |name: &str, schema: Value| json!({name: schema, "records": [{"value": 1}]});
+    let wide = json!({"type": "record", "name": "W", "fields": [{"name": "s", "type": "string", "default": "x".repeat(100_000)}]});
+    let expanding =
+        json!({"value_schema": wide.to_string(), "records": vec![json!({"value": {}}); 100]});
+    for (topic, body, code, advice) in [
+        ("avro", with("value_schema_id", json!(99)), 42205, "99"),
+        ("avro", with("value_schema_id", json!(2)), 42205, "PROTOBUF"),
+        (
+            "avro",
+            with("value_schema", json!(r#""int""#)),
+            42205,
+            "incompatible",
+        ),
+        ("wide", expanding, 413, "send fewer"),
+    ] {
+        assert_refused(&rest(&lab, topic, "avro", &body), code, advice);
+    }
+}
+
+#[test]
+fn no_other_origin_and_no_other_port_can_write_and_an_upgrade_leaves_it_off() {
+    let of_registry = free_address();
+    let lab = Lab::with(&[
+        &format!("schema.registry.listener={of_registry}"),
+        "auto.create.topics.enable=false",
+    ]);
+    lab.run("topic create t -p 1", "");
+    for (path, headers, code, advice) in [
+        (
+            "/topics/t",
+            "Host: localhost\r\nOrigin: http://other.example\r\n",
+            40301,
+            "other.example",
+        ),
+        (
+            "/topics/t",
+            "Host: localhost\r\nOrigin: null\r\n",
+            40301,
+            "null",
+        ),
+        (
+            "/topics/t",
+            "Host: other.example\r\n",
+            40301,
+            "http.allowed.hosts",
+        ),
+        ("/topics/missing", "", 40401, "ottla topic create missing"),
+        ("/consumers/g", "", 501, "Consuming over HTTP"),
+    ] {
+        assert_refused(&post(&lab, path, headers, "refused"), code, advice);
+    }
+    let at_registry = send(
+        TcpStream::connect(of_registry).unwrap(),
+        "/topics/t",
+        "",
+        "refused",
+    );
+    assert_refused(&parsed(&at_registry), 404, "/topics/t");
+
+    assert!(downgrade(&lab));
+    assert_refused(
+        &post(&lab, "/topics/t", "", "refused"),
+        40303,
+        "ottla cluster upgrade",
+    );
+    lab.run("cluster upgrade", "");
+    assert_refused(&post(&lab, "/topics/t", "", "refused"), 40303, "turned off");
+    lab.run("broker config set http.produce=auto", "");
+    assert_eq!(post(&lab, "/topics/t", "", "written").0, 200);
+    assert_eq!(consume(&mut lab.connect(1), "t"), ["written"]);
+}
+
+/// Two of the nodes pass the records on, and must do so in the user's name.
+#[test]
+fn a1_logins_acls_and_quotas_apply_on_every_node() {
+    let mut lab = Lab::three().with_keys();
+    let secret = "cluster.secret.file={}/secret.txt";
+    lab.listen("SASL_PLAINTEXT", &[ADMINISTRATOR, AUTHORIZER, secret]);
+    for line in [
+        "topic create t -p 1 -r 1",
+        "user create app --new-password-file admin.txt",
+        "user create reader --new-password-file admin.txt",
+        "acl add --allow reader --operation read --topic t",
+        "quota set user:app --produce 1KB",
+        "acl add --allow app --operation write --topic t",
+    ] {
+        lab.run(
+            &format!("{line} --user admin --password-file admin.txt"),
+            "",
+        );
+    }
+    let ask = |node, user: &str, more_headers: &str, body: &str| {
+        let login = basic(&format!("{user}:{PASSWORD}"));
+        let headers = format!("{login}\r\n{more_headers}");
+        send(http_socket(lab.node(node)), "/topics/t", &headers, body)
+    };
+    let avro = "Content-Type: application/vnd.kafka.avro.v2+json\r\n";
+    let with_schema = json!({"value_schema": r#""int""#, "records": [{"value": 1}]}).to_string();
+    for node in IDS {
+        until_answer(
+            || parsed(&ask(node, "app", avro, &with_schema)),
+            |it| it.0 == 200,
+        );
+        assert_refused(
+            &parsed(&ask(node, "reader", "", "v")),
+            40301,
+            "Write on the topic t",
+        );
+        let anonymous = send(http_socket(lab.node(node)), "/topics/t", "", "v");
+        assert_refused(&parsed(&anonymous), 40101, "Log in");
+    }
+    let large = "x".repeat(900_000);
+    until_answer(|| parsed(&ask(1, "app", "", &large)), |it| it.0 == 200);
+    for node in IDS {
+        let refused = until_answer(|| ask(node, "app", "", "v"), |it| parsed(it).0 != 503);
+        assert_refused(&parsed(&refused), 429, "producer_byte_rate");
+        assert!(refused.contains("retry-after: "), "{refused}");
+    }
+}
