@@ -2,6 +2,7 @@
 //!
 //! Pure: this crate does no I/O. `docs/schema-compatibility.md` describes its behaviour.
 
+pub mod admission;
 mod avro;
 mod comparison;
 mod document;

@@ -1,6 +1,36 @@
 //! The files that clients import without registering them. `prost-reflect` has `google/protobuf`.
 
+use prost_reflect::DescriptorPool;
+
 pub(super) const META: &str = "confluent/meta.proto";
+/// Java does not have this file. It is here for the schemas that were stored without a reference to it.
+pub(super) const LOCALIZED_TEXT: &str = "google/type/localized_text.proto";
+
+/// The file that declares a type with this full name, if it is one of the usual ones.
+pub(super) fn file_of(type_name: &str) -> Option<String> {
+    let name = type_name.trim_start_matches('.');
+    if let Some(message) = DescriptorPool::global().get_message_by_name(name) {
+        return Some(message.parent_file().name().to_owned());
+    }
+    let (package, short) = name.rsplit_once('.')?;
+    let mut words = String::new();
+    for c in short.chars() {
+        if c.is_ascii_uppercase() && !words.is_empty() {
+            words.push('_');
+        }
+        words.push(c);
+    }
+    [short, &words]
+        .into_iter()
+        .map(|stem| {
+            format!(
+                "{}/{}.proto",
+                package.replace('.', "/"),
+                stem.to_ascii_lowercase()
+            )
+        })
+        .find(|path| source(path).is_some())
+}
 
 pub(super) fn source(path: &str) -> Option<String> {
     let (package, body) = match path.strip_suffix(".proto")?.rsplit_once('/')? {

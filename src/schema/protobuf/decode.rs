@@ -5,6 +5,7 @@ use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Val
 use serde_json::{Map, Value};
 
 use super::numbering::candidates;
+use super::pool::declared;
 use super::raw::{self, Field};
 use super::{DECIMAL, Protobuf, TIMESTAMP, WRAPPERS};
 use crate::limits::Budget;
@@ -90,25 +91,17 @@ fn measure(
     while !bytes.is_empty() {
         budget.value(depth + 1)?;
         let (number, content) = raw::next_field(&mut bytes)?;
-        // Setting a field copies its default and clears the other fields of its oneof.
+        // Setting a field clears the other fields of its oneof.
         let (kind, work) = if let Some(field) = message.get_field(number) {
             let others = field
                 .containing_oneof()
                 .map_or(0, |oneof| oneof.fields().len());
-            (
-                field.kind(),
-                others + field.field_descriptor_proto().default_value().len(),
-            )
+            (field.kind(), others)
         } else {
             budget.spend(message.extensions().len())?;
             message
                 .get_extension(number)
-                .map_or((Kind::Bytes, 0), |field| {
-                    (
-                        field.kind(),
-                        field.field_descriptor_proto().default_value().len(),
-                    )
-                })
+                .map_or((Kind::Bytes, 0), |field| (field.kind(), 0))
         };
         budget.spend(work)?;
         let data = match content {
@@ -159,7 +152,7 @@ fn show_message(
     {
         budget.spend(field.name().len())?;
         shown.insert(
-            field.name().to_owned(),
+            declared(field.name()).to_owned(),
             show(&message.get_field(&field), &field.kind(), depth + 1, budget)?,
         );
     }
@@ -217,7 +210,7 @@ fn show(
         Proto::EnumNumber(number) => kind
             .as_enum()
             .and_then(|item| item.get_value(*number))
-            .map_or_else(|| (*number).into(), |value| value.name().into()),
+            .map_or_else(|| (*number).into(), |value| declared(value.name()).into()),
         Proto::Message(message) => show_message(message, depth, budget)?,
         Proto::List(items) => items
             .iter()

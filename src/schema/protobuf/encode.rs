@@ -7,7 +7,7 @@ use prost_reflect::{Cardinality, DynamicMessage, Kind, MessageDescriptor, Value 
 use serde_json::{Value, json};
 
 use super::numbering::indexes_of;
-use super::print::type_name;
+use super::pool::{self, declared};
 use super::{DECIMAL, Protobuf, TIMESTAMP, WRAPPERS};
 use crate::limits::Budget;
 use crate::message::write_indexes;
@@ -80,10 +80,7 @@ fn message(
     let mut message = DynamicMessage::new(descriptor.clone());
     let mut given = HashSet::new();
     for (name, value) in members {
-        if let Some(field) = descriptor
-            .get_field_by_name(name)
-            .or_else(|| descriptor.get_field_by_json_name(name))
-        {
+        if let Some(field) = pool::field(descriptor, name) {
             if value.is_null() {
                 continue;
             }
@@ -92,9 +89,11 @@ fn message(
                 .as_ref()
                 .map_or_else(|| field.name(), |oneof| oneof.name());
             if !given.insert(slot.to_owned()) {
-                return Err(
-                    RecordError::new(format!("{slot} can have only one value")).within(name)
-                );
+                return Err(RecordError::new(format!(
+                    "{} can have only one value",
+                    declared(slot)
+                ))
+                .within(name));
             }
             message.set_field(
                 &field,
@@ -121,7 +120,7 @@ fn message(
     {
         Some(field) => Err(RecordError::new(format!(
             "the required field {} is missing",
-            field.name()
+            declared(field.name())
         ))),
         None => Ok(message),
     }
@@ -185,12 +184,20 @@ fn single(kind: &Kind, value: &Value, budget: &mut Budget) -> Result<Proto, Reco
         Kind::Bytes => Some(Proto::Bytes(scalar::bytes(value)?.into())),
         Kind::Message(descriptor) => Some(Proto::Message(message(descriptor, value, budget)?)),
         Kind::Enum(item) => match value {
-            Value::String(name) => item.get_value_by_name(name).map(|value| value.number()),
+            Value::String(name) => pool::constant(item, name).map(|value| value.number()),
             other => integer(other),
         }
         .map(Proto::EnumNumber),
     }
     .ok_or_else(|| RecordError::expected(&format!("a value of type {}", type_name(kind)), value))
+}
+
+fn type_name(kind: &Kind) -> String {
+    match kind {
+        Kind::Message(message) => format!(".{}", message.full_name()),
+        Kind::Enum(item) => format!(".{}", item.full_name()),
+        scalar => format!("{scalar:?}"),
+    }
 }
 
 /// Protobuf's own JSON format writes integers as numbers or as strings.

@@ -1,242 +1,133 @@
-//! Rejects descriptors that are unsupported, or on which `prost-reflect` would panic or take too long.
+//! Rejects syntax trees that are malformed or too large, before their names are resolved.
 
-use std::collections::HashSet;
-
-use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
-    UninterpretedOption,
-};
-
-use super::source::{NO_EDITIONS, NO_RANGE_OPTIONS, is_word};
+use super::literal::unescape;
+use super::source::{NO_EDITIONS, is_in_name};
+use super::tree::{Field, File, Label, Message, Type};
+use super::walk::{Fault, Node, Place, walk};
 use crate::limits::{Declarations, PROTOBUF_NESTING_MAX, check_name};
 
-/// The library compares each field with each range.
+/// Each field is compared with each range.
 const RANGES_MAX: usize = 1000;
 
 type Checked = Result<(), String>;
 
-/// What a schema and its imports have declared so far.
-#[derive(Default)]
-pub(super) struct Seen {
-    declarations: Declarations,
-    /// The short name of each extended message, and the number. Names are not resolved yet.
-    extensions: HashSet<(String, i32)>,
-}
-
-/// An error has the path of the declaration, as in `SourceCodeInfo`.
+/// `declarations` counts those of a schema and of its imports.
 pub(super) fn check(
-    file: &FileDescriptorProto,
-    seen: &mut Seen,
+    file: &mut File,
+    declarations: &mut Declarations,
     from_text: bool,
-) -> Result<(), (Vec<i32>, String)> {
-    let mut guard = Guard {
-        seen,
-        from_text,
-        path: Vec::new(),
-    };
-    guard.file(file).map_err(|reason| (guard.path, reason))
+) -> Result<(), Fault> {
+    walk(file, &mut |place, node| {
+        declaration(place, node, declarations, from_text).map_err(|reason| place.fault(&[], reason))
+    })
 }
 
-struct Guard<'a> {
-    seen: &'a mut Seen,
+fn declaration(
+    place: &Place,
+    mut node: Node<'_>,
+    declarations: &mut Declarations,
     from_text: bool,
-    path: Vec<i32>,
-}
-
-/// The options of each kind of declaration have a type of their own.
-macro_rules! raw_options {
-    ($declaration:expr) => {
-        $declaration
-            .options
-            .as_ref()
-            .map_or(&[][..], |all| &all.uninterpreted_option)
-    };
-}
-
-impl Guard<'_> {
-    /// `tag` is the number that `descriptor.proto` gives to the list.
-    fn each<T>(
-        &mut self,
-        tag: i32,
-        list: &[T],
-        check: &dyn Fn(&mut Self, &T) -> Checked,
-    ) -> Checked {
-        for (index, item) in (0..).zip(list) {
-            self.path.extend([tag, index]);
-            check(self, item)?;
-            self.path.truncate(self.path.len() - 2);
-        }
-        Ok(())
-    }
-
-    fn options(&self, options: &[UninterpretedOption]) -> Checked {
-        require(
-            self.from_text || options.is_empty(),
-            "descriptors with uninterpreted options are not supported",
-        )
-    }
-
-    /// Returns the full name.
-    fn declare(
-        &mut self,
-        scope: &str,
-        name: &str,
-        options: &[UninterpretedOption],
-    ) -> Result<String, String> {
-        if name.is_empty() || !name.chars().all(is_word) {
+) -> Checked {
+    if let Some(name) = node.name() {
+        if name.is_empty() || !name.chars().all(is_in_name) {
             return Err(format!("{name:?} is not a valid name"));
         }
-        self.options(options)?;
-        let full = format!("{scope}.{name}");
-        self.seen.declarations.add(&full)?;
-        Ok(full)
+        declarations.add(&place.full_name(name)[1..])?;
     }
-
-    fn file(&mut self, file: &FileDescriptorProto) -> Checked {
-        let scope = file.package();
-        check_name(scope.len())?;
-        require(
-            scope.split('.').count() <= PROTOBUF_NESTING_MAX,
-            "the package name has too many parts",
-        )?;
-        require(file.syntax() != "editions", NO_EDITIONS)?;
-        require(
-            matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")),
-            "the syntax must be proto2 or proto3",
-        )?;
-        require(
-            file.public_dependency.len() + file.weak_dependency.len() <= file.dependency.len(),
-            "the descriptor has invalid imports",
-        )?;
-        self.options(raw_options!(file))?;
-        self.each(4, &file.message_type, &|this, message| {
-            this.message(scope, message)
-        })?;
-        self.each(5, &file.enum_type, &|this, item| {
-            this.enumeration(scope, item)
-        })?;
-        self.each(6, &file.service, &|this, service| {
-            let scope = this.declare(scope, service.name(), raw_options!(service))?;
-            this.each(2, &service.method, &|this, method| {
-                this.declare(&scope, method.name(), raw_options!(method))
-                    .map(drop)
-            })
-        })?;
-        self.each(7, &file.extension, &|this, field| {
-            this.extension(scope, field)
-        })
-    }
-
-    fn message(&mut self, scope: &str, message: &DescriptorProto) -> Checked {
-        if self.path.len() / 2 > PROTOBUF_NESTING_MAX {
-            return Err(format!(
-                "the schema exceeds the limit of {PROTOBUF_NESTING_MAX} levels of nesting"
-            ));
+    let options = node.options().as_ref();
+    require(
+        from_text || options.is_none_or(|it| it.written.is_empty()),
+        "descriptors with uninterpreted options are not supported",
+    )?;
+    match node {
+        Node::File(it) => file(it),
+        Node::Message(it) => message(it, place.path.len() / 2),
+        Node::Field(it) => {
+            require(
+                it.extendee.is_none(),
+                "only an extension can extend a message",
+            )?;
+            field(it, from_text)
         }
-        require(
-            scope.trim_start_matches('.') != "google.protobuf"
-                || !message.name().ends_with("Options"),
-            "google/protobuf/descriptor.proto is built in and cannot be redefined",
-        )?;
-        let scope = &self.declare(scope, message.name(), raw_options!(message))?;
-        require(
-            !is_map_entry(message) || has_key_and_value(message),
-            "a map entry must have exactly the fields key = 1 and value = 2",
-        )?;
-        require(
-            message
-                .extension_range
-                .iter()
-                .all(|range| range.options.is_none()),
-            NO_RANGE_OPTIONS,
-        )?;
-        require(
-            message.field.iter().all(|field| field.extendee.is_none()),
-            "only an extension can extend a message",
-        )?;
-        let reserved = message
-            .reserved_range
-            .iter()
-            .map(|range| (range.start(), range.end()));
-        let extensions = message
-            .extension_range
-            .iter()
-            .map(|range| (range.start(), range.end()));
-        ranges(
-            reserved
-                .chain(extensions)
-                .map(|(start, end)| (start, end.max(0) - 1))
-                .collect(),
-        )?;
-        self.each(2, &message.field, &|this, field| this.field(scope, field))?;
-        self.each(3, &message.nested_type, &|this, inner| {
-            this.message(scope, inner)
-        })?;
-        self.each(4, &message.enum_type, &|this, item| {
-            this.enumeration(scope, item)
-        })?;
-        self.each(6, &message.extension, &|this, field| {
-            this.extension(scope, field)
-        })?;
-        self.each(8, &message.oneof_decl, &|this, oneof| {
-            this.declare(scope, oneof.name(), raw_options!(oneof))
-                .map(drop)
-        })
+        Node::Extension(it) => {
+            dotted_name(it.extendee())?;
+            field(it, from_text)
+        }
+        Node::Enum(it) => ranges(it.reserved_ranges.len()),
+        Node::Method(it) => dotted_name(&it.input).and_then(|()| dotted_name(&it.output)),
+        Node::Oneof(_) | Node::ExtensionRange(_) | Node::Constant(_) | Node::Service(_) => Ok(()),
     }
+}
 
-    fn extension(&mut self, scope: &str, field: &FieldDescriptorProto) -> Checked {
-        require(
-            field.extendee.is_some(),
-            "an extension must name the message that it extends",
-        )?;
-        let extended = field.extendee().rsplit('.').next().unwrap_or_default();
-        require(
-            self.seen
-                .extensions
-                .insert((extended.to_owned(), field.number())),
-            "another extension of this message has the same number",
-        )?;
-        self.field(scope, field)
+fn file(file: &File) -> Checked {
+    if !file.package.is_empty() {
+        dotted_name(&file.package)?;
     }
+    check_name(file.package.len())?;
+    require(
+        file.package.split('.').count() <= PROTOBUF_NESTING_MAX,
+        "the package name has too many parts",
+    )?;
+    require(file.syntax() != "editions", NO_EDITIONS)?;
+    require(
+        matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")),
+        "the syntax must be proto2 or proto3",
+    )?;
+    let mut positions = file.public_imports.iter().chain(&file.weak_imports);
+    require(
+        positions.all(|&position| (position as usize) < file.imports.len()),
+        "the descriptor has invalid imports",
+    )
+}
 
-    fn field(&mut self, scope: &str, field: &FieldDescriptorProto) -> Checked {
-        self.declare(scope, field.name(), raw_options!(field))?;
-        require(
-            field.r#type() != Type::Group,
-            "Protobuf groups are not supported; use a nested message",
-        )?;
-        let Some(default) = &field.default_value else {
-            return Ok(());
-        };
-        require(
-            field.label() != Label::Repeated,
-            "a repeated field cannot have a default",
-        )?;
-        let overflows = default
-            .replace(r"\\", "-")
-            .as_bytes()
-            .windows(2)
-            .any(|pair| matches!(pair, [b'\\', b'4'..=b'7']));
-        require(
-            field.r#type() != Type::Bytes || (default.is_ascii() && !overflows),
-            "the default has an invalid escape",
-        )
+fn message(message: &Message, depth: usize) -> Checked {
+    if depth > PROTOBUF_NESTING_MAX {
+        return Err(format!(
+            "the schema exceeds the limit of {PROTOBUF_NESTING_MAX} levels of nesting"
+        ));
     }
+    require(
+        !message.is_map_entry() || has_key_and_value(message),
+        "a map entry must have exactly the fields key = 1 and value = 2",
+    )?;
+    let mut oneofs = message.fields.iter().filter_map(|field| field.oneof_index);
+    require(
+        oneofs.all(|index| (index as usize) < message.oneofs.len()),
+        "a field belongs to a oneof that the message does not have",
+    )?;
+    ranges(message.reserved_ranges.len() + message.extension_ranges.len())
+}
 
-    fn enumeration(&mut self, scope: &str, item: &EnumDescriptorProto) -> Checked {
-        self.declare(scope, item.name(), raw_options!(item))?;
-        ranges(
-            item.reserved_range
-                .iter()
-                .map(|range| (range.start(), range.end()))
-                .collect(),
-        )?;
-        self.each(2, &item.value, &|this, value| {
-            this.declare(scope, value.name(), raw_options!(value))
-                .map(drop)
-        })
+fn field(field: &Field, from_text: bool) -> Checked {
+    let has_named_type = !field.type_name.is_empty()
+        || matches!(field.kind(), Type::Message | Type::Group | Type::Enum);
+    if has_named_type {
+        dotted_name(&field.type_name)?;
     }
+    let Some(default) = &field.default_value else {
+        return Ok(());
+    };
+    require(
+        field.label() != Label::Repeated,
+        "a repeated field cannot have a default",
+    )?;
+    require(
+        field.kind() != Type::Bytes || unescape(default).is_some(),
+        "the default has an invalid escape",
+    )?;
+    // Other defaults become a part of the canonical text as they are.
+    let is_quoted = !has_named_type && matches!(field.kind(), Type::String | Type::Bytes);
+    require(
+        from_text || is_quoted || default.chars().all(|c| is_in_name(c) || "+.".contains(c)),
+        "the default is neither a number nor a name",
+    )
+}
+
+fn dotted_name(name: &str) -> Checked {
+    if name.is_empty() || !name.chars().all(|c| is_in_name(c) || c == '.') {
+        return Err(format!("{name:?} is not a valid name"));
+    }
+    Ok(())
 }
 
 fn require(holds: bool, reason: &str) -> Checked {
@@ -247,37 +138,21 @@ fn require(holds: bool, reason: &str) -> Checked {
     }
 }
 
-fn ranges(mut inclusive: Vec<(i32, i32)>) -> Checked {
-    if inclusive.len() > RANGES_MAX {
+fn ranges(count: usize) -> Checked {
+    if count > RANGES_MAX {
         return Err(format!(
             "this type exceeds the limit of {RANGES_MAX} reserved ranges"
         ));
     }
-    inclusive.sort_unstable();
-    require(
-        inclusive.iter().all(|(first, last)| first <= last)
-            && inclusive.is_sorted_by(|a, b| a.1 < b.0),
-        "ranges of numbers must not be empty or overlap",
-    )
+    Ok(())
 }
 
-fn is_map_entry(message: &DescriptorProto) -> bool {
-    message
-        .options
-        .as_ref()
-        .is_some_and(|options| options.map_entry == Some(true))
-        || raw_options!(message).iter().any(|option| {
-            option.identifier_value() == "true"
-                && matches!(&option.name[..], [name] if name.name_part == "map_entry")
-        })
-}
-
-fn has_key_and_value(entry: &DescriptorProto) -> bool {
-    let [key, value] = &entry.field[..] else {
+fn has_key_and_value(entry: &Message) -> bool {
+    let [key, value] = &entry.fields[..] else {
         return false;
     };
-    (key.name(), key.number(), key.label()) == ("key", 1, Label::Optional)
-        && (value.name(), value.number(), value.label()) == ("value", 2, Label::Optional)
-        && key.type_name().is_empty()
-        && !matches!(key.r#type(), Type::Double | Type::Float | Type::Bytes)
+    (&*key.name, key.number, key.label()) == ("key", 1, Label::Optional)
+        && (&*value.name, value.number, value.label()) == ("value", 2, Label::Optional)
+        && key.type_name.is_empty()
+        && !matches!(key.kind(), Type::Double | Type::Float | Type::Bytes)
 }

@@ -1,121 +1,137 @@
-//! Resolves a file, given as text or as a descriptor, against its imports.
+//! Reads a schema and its imports, each given as text or as a descriptor, into syntax trees.
 
-use std::collections::{HashMap, HashSet};
+use std::sync::OnceLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message;
-use prost_reflect::prost_types::{FileDescriptorProto, SourceCodeInfo};
-use prost_reflect::{DescriptorPool, FileDescriptor};
+use prost_reflect::DescriptorPool;
+use prost_reflect::prost_types::SourceCodeInfo;
 
-use super::{builtin, guard, raw, source};
-use crate::limits::check_name;
+use super::link::{Linked, Linker};
+use super::tree::File;
+use super::walk::Fault;
+use super::{Protobuf, builtin, dialect, guard, options, source};
+use crate::limits::{Declarations, check_name};
 use crate::{Import, SchemaError};
 
 /// The name that Confluent's clients give to the file of a schema.
 const FILE_NAME: &str = "default";
-/// The library can follow every path through public imports, and there may be exponentially many.
-const PUBLIC_PATHS_MAX: usize = 200;
 
-pub(super) fn load(text: &str, imports: &[Import<'_>]) -> Result<FileDescriptor, SchemaError> {
+pub(super) fn load(text: &str, imports: &[Import<'_>]) -> Result<Protobuf, SchemaError> {
     let mut loader = Loader::default();
     for import in imports {
-        if !loader.has(import.name) && !loader.add_well_known(import.name) {
+        if !loader.linker.has(import.name) && !loader.add_well_known(import.name) {
             loader
                 .add(import.name, import.text)
                 .map_err(|error| error.in_import(import.name))?;
         }
     }
     let mut name = FILE_NAME.to_owned();
-    while loader.has(&name) {
+    while loader.linker.has(&name) {
         name.push('_');
     }
-    loader.add(&name, text)
+    let has_localized_text = imports.iter().any(|it| it.name == builtin::LOCALIZED_TEXT);
+    let (Linked { index, flaw }, positions) = loader.add(&name, text)?;
+    let (files, names) = loader.linker.finish();
+    let mut file = files[index].clone();
+    let flaw = flaw.or_else(|| unknown_to_java(&file).filter(|_| !has_localized_text));
+    let mut schema = Protobuf {
+        files,
+        own: index,
+        names,
+        flaw: flaw.map(|fault| locate(&positions, &fault)),
+        pool: OnceLock::new(),
+    };
+    options::interpret(&mut file, &schema).map_err(|fault| locate(&positions, &fault))?;
+    schema.files[index] = file;
+    Ok(schema)
+}
+
+fn unknown_to_java(file: &File) -> Option<Fault> {
+    let name = builtin::LOCALIZED_TEXT;
+    let (position, _) = (0..).zip(&file.imports).find(|(_, it)| *it == name)?;
+    Some(Fault {
+        path: vec![3, position],
+        reason: format!(
+            "Confluent's Java client does not have {name}; register that file, and add it to the schema's references"
+        ),
+    })
 }
 
 #[derive(Default)]
 struct Loader {
-    pool: DescriptorPool,
-    seen: guard::Seen,
-    public_paths: HashMap<String, usize>,
+    linker: Linker,
+    declarations: Declarations,
 }
 
 impl Loader {
-    fn has(&self, name: &str) -> bool {
-        self.pool.get_file_by_name(name).is_some()
-    }
-
     fn add_well_known(&mut self, name: &str) -> bool {
-        DescriptorPool::global()
-            .get_file_by_name(name)
-            .is_some_and(|file| {
-                file.dependencies()
-                    .all(|import| self.add_well_known(import.name()))
-                    && self
-                        .pool
-                        .decode_file_descriptor_proto(&file.encode_to_vec()[..])
-                        .is_ok()
-            })
-    }
-
-    fn import(&mut self, name: &str) -> Result<(), String> {
-        if self.has(name) || self.add_well_known(name) {
-            return Ok(());
+        let found = DescriptorPool::global().get_file_by_name(name);
+        let Some(Ok(file)) = found.map(|file| File::decode(&file.encode_to_vec()[..])) else {
+            return false;
+        };
+        for import in &file.imports {
+            self.add_built_in(import);
         }
-        let text = builtin::source(name)
-            .ok_or_else(|| format!("the import {name:?} is not among the schema's references"))?;
-        self.add(name, &text)
-            .map(drop)
-            .map_err(|_| format!("a reference redefines a type of the built-in file {name}"))
+        self.linker.add(file).is_ok()
     }
 
-    fn add(&mut self, name: &str, text: &str) -> Result<FileDescriptor, SchemaError> {
+    /// Does nothing for any other name. The linker reports an import that is missing.
+    fn add_built_in(&mut self, name: &str) {
+        if !self.linker.has(name)
+            && !self.add_well_known(name)
+            && let Some(text) = builtin::source(name)
+        {
+            _ = self.add(name, &text);
+        }
+    }
+
+    /// Also returns the positions of the file's declarations.
+    fn add(&mut self, name: &str, text: &str) -> Result<(Linked, SourceCodeInfo), SchemaError> {
         check_name(name.len()).map_err(|reason| SchemaError::whole(&reason))?;
         if text.trim().is_empty() {
             return Err(SchemaError::whole("the schema is empty"));
         }
-        let (mut file, descriptor) = match descriptor(text) {
-            Some((file, bytes)) => (file, Some(bytes)),
-            None => (source::parse(text)?, None),
+        let descriptor = descriptor(text);
+        let from_text = descriptor.is_none();
+        let (mut file, positions) = match descriptor {
+            Some(file) => (file, SourceCodeInfo::default()),
+            None => parse(text)?,
         };
-        // The library would search the positions once for each option and each error.
-        let positions = file.source_code_info.take().unwrap_or_default();
-        let fail = |path: &[i32], reason: &str| locate(&positions, path, reason);
-        guard::check(&file, &mut self.seen, descriptor.is_none())
-            .map_err(|(path, reason)| fail(&path, &reason))?;
-        let mut seen = HashSet::new();
-        let mut public_paths = 1;
-        for (index, import) in (0..).zip(&file.dependency) {
-            if !seen.insert(import) {
-                return Err(fail(&[3, index], &format!("{import:?} is imported twice")));
-            }
-            self.import(import)
-                .map_err(|reason| fail(&[3, index], &reason))?;
-            if file.public_dependency.contains(&index) {
-                public_paths += self.public_paths.get(import).unwrap_or(&1);
-            }
-            if public_paths > PUBLIC_PATHS_MAX {
-                return Err(fail(
-                    &[3, index],
-                    &format!("the schema exceeds the limit of {PUBLIC_PATHS_MAX} public imports"),
-                ));
+        name.clone_into(&mut file.name);
+        let fail = |fault: Fault| locate(&positions, &fault);
+        guard::check(&mut file, &mut self.declarations, from_text).map_err(fail)?;
+        for import in &file.imports {
+            self.add_built_in(import);
+        }
+        for type_name in self.linker.unknown_types(&mut file) {
+            if let Some(import) = builtin::file_of(&type_name) {
+                self.add_built_in(&import);
             }
         }
-        self.public_paths.insert(name.to_owned(), public_paths);
-        let mut bytes = descriptor.unwrap_or_else(|| file.encode_to_vec());
-        // Appended fields replace the name and add to the imports.
-        prost::encoding::string::encode(1, &name.to_owned(), &mut bytes);
-        let meta = builtin::META.to_owned();
-        if !seen.contains(&meta) && uses_meta(&bytes) {
-            self.import(&meta).map_err(|reason| fail(&[], &reason))?;
-            prost::encoding::string::encode(3, &meta, &mut bytes);
-        }
-        self.pool
-            .decode_file_descriptor_proto(&bytes[..])
-            .map_err(|error| fail(error.path().unwrap_or_default(), &error.to_string()))?;
-        self.pool
-            .get_file_by_name(name)
-            .ok_or_else(|| fail(&[], "the file has no name"))
+        let linked = self.linker.add(file).map_err(fail)?;
+        Ok((linked, positions))
     }
+}
+
+fn descriptor(text: &str) -> Option<File> {
+    let bytes = BASE64_STANDARD
+        .decode(text.replace(['\r', '\n'], "").trim())
+        .ok()?;
+    File::decode(&bytes[..]).ok()
+}
+
+fn parse(text: &str) -> Result<(File, SourceCodeInfo), SchemaError> {
+    let mut parsed = source::parse(text)?;
+    let positions = parsed.source_code_info.take().unwrap_or_default();
+    let bytes = parsed.encode_to_vec();
+    let mut file =
+        File::decode(&bytes[..]).map_err(|error| SchemaError::whole(&error.to_string()))?;
+    dialect::unmask_names(&mut file);
+    if uses_meta(&bytes) && !file.imports.iter().any(|it| it == builtin::META) {
+        file.imports.push(builtin::META.to_owned());
+    }
+    Ok((file, positions))
 }
 
 /// Kafka Connect writes Confluent's options without importing their file.
@@ -127,27 +143,11 @@ fn uses_meta(descriptor: &[u8]) -> bool {
         .any(|kind| text.contains(&format!("confluent.{kind}_meta\x10\x01")))
 }
 
-/// Also returns the bytes, because `FileDescriptorProto` drops custom options.
-fn descriptor(text: &str) -> Option<(FileDescriptorProto, Vec<u8>)> {
-    const SOURCE_CODE_INFO: u32 = 9;
-    let bytes = BASE64_STANDARD
-        .decode(text.replace(['\r', '\n'], "").trim())
-        .ok()?;
-    let (mut rest, mut kept) = (&bytes[..], Vec::new());
-    while !rest.is_empty() {
-        let before = rest;
-        if raw::next_field(&mut rest).ok()?.0 != SOURCE_CODE_INFO {
-            kept.extend(&before[..before.len() - rest.len()]);
-        }
-    }
-    Some((FileDescriptorProto::decode(&kept[..]).ok()?, kept))
-}
-
-fn locate(positions: &SourceCodeInfo, path: &[i32], reason: &str) -> SchemaError {
+fn locate(positions: &SourceCodeInfo, fault: &Fault) -> SchemaError {
     let nearest = positions
         .location
         .iter()
-        .filter(|location| path.starts_with(&location.path))
+        .filter(|location| fault.path.starts_with(&location.path))
         .max_by_key(|location| location.path.len());
     let part = |index: usize| {
         nearest
@@ -155,5 +155,5 @@ fn locate(positions: &SourceCodeInfo, path: &[i32], reason: &str) -> SchemaError
             .unwrap_or(0)
             + 1
     };
-    SchemaError::new(part(0), part(1), reason)
+    SchemaError::new(part(0), part(1), &fault.reason)
 }

@@ -2,28 +2,33 @@
 
 use prost_reflect::prost_types::FileDescriptorProto;
 
+use super::dialect;
 use crate::SchemaError;
 use crate::limits::{PROTOBUF_NESTING_MAX, check_name};
 
 pub(super) const NO_EDITIONS: &str = "Protobuf editions are not supported; use proto2 or proto3";
-pub(super) const NO_RANGE_OPTIONS: &str = "options on extension ranges are not supported";
 
+/// The names in the result are still masked: see [`dialect`].
 pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
+    let text =
+        &dialect::adapt(text).map_err(|(offset, reason)| SchemaError::at(text, offset, &reason))?;
     let code = screen(text).map_err(|(offset, reason)| SchemaError::at(text, offset, &reason))?;
     protox_parse::parse("", &code).map_err(|error| {
-        SchemaError::at(
-            text,
-            error.span().map_or(text.len(), |span| span.start),
-            &error.to_string(),
-        )
+        let mut reason = error.to_string();
+        dialect::unmask(&mut reason);
+        let offset = error.span().map_or(text.len(), |span| span.start);
+        SchemaError::at(text, offset, &reason)
     })
 }
 
 /// Returns the text with spaces in place of its comments. The parser rejects some valid comments.
 fn screen(text: &str) -> Result<String, (usize, String)> {
     let mut code = String::with_capacity(text.len());
-    let (mut braces, mut angles, mut name_bytes, mut dots) = (0_usize, 0_usize, 0, 0);
-    let (mut previous, mut in_ranges) = ("", false);
+    let mut braces = 0_usize;
+    let mut angles = 0_usize;
+    let mut name_bytes = 0;
+    let mut dots = 0;
+    let mut previous = "";
     while code.len() < text.len() {
         let offset = code.len();
         let token = token(&text[offset..])
@@ -38,17 +43,11 @@ fn screen(text: &str) -> Result<String, (usize, String)> {
         }
         match token {
             "edition" if previous.is_empty() => return Err((offset, NO_EDITIONS.to_owned())),
-            // The parser copies these options for each range.
-            "[" if in_ranges => return Err((offset, NO_RANGE_OPTIONS.to_owned())),
             "{" => braces += 1,
             "}" => braces = braces.saturating_sub(1),
             "<" => angles += 1,
             ">" => angles = angles.saturating_sub(1),
-            ";" => in_ranges = false,
-            _ => {
-                in_ranges |= previous == "extensions"
-                    && token.starts_with(|c: char| c.is_ascii_digit() || c == '-');
-            }
+            _ => {}
         }
         // The parser copies names, and each dot in the name of an option nests a message.
         match token {
@@ -86,18 +85,23 @@ pub(super) fn spells_entries(mut text: &str) -> bool {
 }
 
 /// Whether the token is white space or a comment.
-fn is_blank(token: &str) -> bool {
+pub(super) fn is_blank(token: &str) -> bool {
     matches!(
         token.as_bytes(),
         [b'#' | b' ' | b'\t'..=b'\r', ..] | [b'/', _, ..]
     )
 }
 
-pub(super) fn is_word(c: char) -> bool {
+/// Whether a name may have this character. Confluent's parser allows hyphens.
+pub(super) fn is_in_name(c: char) -> bool {
+    is_word(c) || c == '-'
+}
+
+fn is_word(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-fn token(text: &str) -> Option<&str> {
+pub(super) fn token(text: &str) -> Option<&str> {
     let length = match text.as_bytes() {
         [b'#', ..] | [b'/', b'/', ..] => text.find('\n').unwrap_or(text.len()),
         [b'/', b'*', ..] => text[2..].find("*/")? + 4,

@@ -213,11 +213,6 @@ fn a_malformed_schema_gets_the_line_and_the_reason() {
         ),
         (
             Protobuf,
-            "message M {\noptional group G = 1 {} }",
-            "1: Protobuf groups",
-        ),
-        (
-            Protobuf,
             "\nmessage M { option map_entry = true; }",
             "1: a map entry",
         ),

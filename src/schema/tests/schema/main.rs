@@ -10,6 +10,7 @@ mod indexes;
 mod json_schemas;
 mod limits;
 mod numbers;
+mod protobuf_forms;
 mod records;
 
 use serde_json::{Value, json};

@@ -1,0 +1,175 @@
+//! Rewrites source text that Confluent's parser, Square's Wire, accepts and that `protox-parse` would reject.
+//!
+//! A name with a hyphen or a leading digit is masked as an identifier, and is unmasked in the syntax tree. Lines keep their numbers.
+
+use super::source::{is_blank, is_in_name, token};
+use super::tree::{File, Type};
+use super::walk::{Node, change};
+use crate::limits::SCHEMA_BYTES_MAX;
+
+/// Stands for a hyphen, for nothing or for itself, depending on the next letter.
+const MASK: &str = "Mask0x2D";
+/// A list that is the whole value of an option becomes the value of a field with this name.
+pub(super) const LIST: &str = "Mask0x2Dlist";
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Context {
+    #[default]
+    Names,
+    /// After an equals sign.
+    Value,
+    /// Within so many braces and brackets of an option's value.
+    Nested(usize),
+    Reserved,
+    Extensions,
+}
+
+#[derive(Default)]
+struct Adapter<'a> {
+    out: String,
+    context: Context,
+    /// The last two tokens, of which the second is the later one.
+    previous: [&'a str; 2],
+    tokens: usize,
+    is_proto3: bool,
+    /// The ranges after the first in the current `extensions` statement. The parser copies its options for each of them.
+    further_ranges: usize,
+    copied_bytes: usize,
+}
+
+/// An error has its offset in `text`.
+pub(super) fn adapt(text: &str) -> Result<String, (usize, String)> {
+    let mut adapter = Adapter::default();
+    let mut rest = text;
+    while let Some(mut token) = token(rest).filter(|token| !token.is_empty()) {
+        if adapter.context == Context::Names && token.starts_with(is_in_name) {
+            token = &rest[..rest.find(|c| !is_in_name(c)).unwrap_or(rest.len())];
+        }
+        if is_blank(token) {
+            adapter.out.push_str(token);
+        } else {
+            adapter.add(token);
+        }
+        if adapter.copied_bytes > SCHEMA_BYTES_MAX {
+            let reason = format!(
+                "the options of extension ranges exceed the limit of {SCHEMA_BYTES_MAX} bytes"
+            );
+            return Err((text.len() - rest.len(), reason));
+        }
+        rest = &rest[token.len()..];
+    }
+    Ok(adapter.out + rest)
+}
+
+impl<'a> Adapter<'a> {
+    fn add(&mut self, token: &'a str) {
+        match self.replacement(token) {
+            Some(text) => self.out.push_str(&text),
+            None => self.out.push_str(token),
+        }
+        match (self.context, token) {
+            (Context::Extensions, ",") => self.further_ranges += 1,
+            (Context::Extensions | Context::Names, ";") => self.further_ranges = 0,
+            (Context::Extensions, _) => {}
+            _ => self.copied_bytes += self.further_ranges * token.len(),
+        }
+        self.is_proto3 |= self.tokens == 2 && matches!(token, "\"proto3\"" | "'proto3'");
+        self.context = self.context_after(token);
+        self.previous = [self.previous[1], token];
+        self.tokens += 1;
+    }
+
+    fn replacement(&self, token: &str) -> Option<String> {
+        let [earlier, last] = self.previous;
+        match (self.context, token) {
+            // Only proto2 has defaults, so this becomes an option without a definition.
+            (Context::Names, "default") if self.is_proto3 && matches!(last, "[" | ",") => {
+                Some(format!("{MASK}e{token}"))
+            }
+            (Context::Names, _) if token.starts_with(is_in_name) => Some(mask(token)),
+            (Context::Value, "[") if last == "=" => Some(format!("{{{LIST}:[")),
+            (Context::Nested(1), "]") => Some("]}".to_owned()),
+            // The parser reads options only after a range that has both of its ends.
+            (Context::Extensions, "[") if matches!(earlier, "extensions" | ",") => {
+                Some(format!(" to {last}["))
+            }
+            (Context::Reserved, _) if token.starts_with(['"', '\'']) => {
+                let name = &token[1..token.len() - 1];
+                // The parser wants a reserved name to begin with a letter.
+                let is_name = !name.is_empty() && name.chars().all(is_in_name);
+                is_name.then(|| match mask(name) {
+                    masked if masked.starts_with('_') => format!("\"{MASK}e{masked}\""),
+                    masked => format!("\"{masked}\""),
+                })
+            }
+            _ => None,
+        }
+    }
+
+    fn context_after(&self, token: &str) -> Context {
+        let last = self.previous[1];
+        let starts_statement = matches!(last, ";" | "{" | "}");
+        match (self.context, token) {
+            (Context::Nested(depth), "{" | "[") => Context::Nested(depth + 1),
+            (Context::Nested(1), "}" | "]") => Context::Names,
+            (Context::Nested(depth), "}" | "]") => Context::Nested(depth - 1),
+            (Context::Nested(_), _) => self.context,
+            (Context::Value, "{" | "[") if last == "=" => Context::Nested(1),
+            (Context::Value, "," | "]" | "{") | (_, ";" | "[") => Context::Names,
+            (_, "=") => Context::Value,
+            (Context::Names, "reserved") if starts_statement => Context::Reserved,
+            (Context::Names, "extensions") if starts_statement => Context::Extensions,
+            _ => self.context,
+        }
+    }
+}
+
+fn mask(name: &str) -> String {
+    let mut masked = String::new();
+    if name.starts_with(|c: char| c.is_ascii_digit()) {
+        masked.extend([MASK, "e"]);
+    }
+    if !name.contains('-') && !name.contains(MASK) {
+        return masked + name;
+    }
+    let escaped = name.replace(MASK, &format!("{MASK}m"));
+    masked + &escaped.replace('-', &format!("{MASK}h"))
+}
+
+pub(super) fn unmask(text: &mut String) {
+    if text.contains(MASK) {
+        for (letter, meaning) in [('h', "-"), ('e', ""), ('m', MASK)] {
+            *text = text.replace(&format!("{MASK}{letter}"), meaning);
+        }
+    }
+}
+
+pub(super) fn unmask_names(file: &mut File) {
+    change(file, &mut |_, mut node| {
+        if let Some(name) = node.name() {
+            unmask(name);
+        }
+        for option in node.options().iter_mut().flat_map(|it| &mut it.written) {
+            for part in &mut option.name {
+                unmask(&mut part.name_part);
+            }
+        }
+        match node {
+            Node::File(file) => unmask(&mut file.package),
+            Node::Message(message) => message.reserved_names.iter_mut().for_each(unmask),
+            Node::Enum(item) => item.reserved_names.iter_mut().for_each(unmask),
+            Node::Field(field) | Node::Extension(field) => {
+                unmask(&mut field.type_name);
+                field.extendee.iter_mut().for_each(unmask);
+                if field.kind() == Type::Group {
+                    field.name = field.type_name.to_ascii_lowercase();
+                }
+            }
+            Node::Method(method) => {
+                unmask(&mut method.input);
+                unmask(&mut method.output);
+            }
+            Node::Oneof(_) | Node::ExtensionRange(_) | Node::Constant(_) | Node::Service(_) => {}
+        }
+    });
+}
