@@ -2,6 +2,7 @@
 
 mod annotations;
 mod api;
+mod flaws;
 mod log;
 mod matching;
 mod parsing;

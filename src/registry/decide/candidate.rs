@@ -6,7 +6,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use ottla_schema::Format;
+use ottla_schema::{Format, SchemaError};
 
 use super::Case;
 use crate::annotations::Annotations;
@@ -20,6 +20,7 @@ use crate::state::{Stored, Version};
 pub(super) struct Valid {
     /// The form in which it would be stored.
     pub(super) content: Content,
+    pub(super) flaw: Option<SchemaError>,
     source: Source,
     checksums: Checksums,
 }
@@ -143,6 +144,7 @@ impl<'a> Candidate<'a> {
         }
         Ok(Valid {
             content,
+            flaw: description.flaw.clone(),
             source,
             checksums: description.checksums,
         })

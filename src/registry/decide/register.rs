@@ -67,8 +67,8 @@ impl Case<'_> {
         self.check_supported()?;
         let is_verbose = self.query().flag("verbose");
         let new = Candidate::new(self, offer);
-        let reasons = match new.valid() {
-            Ok(_) => self.incompatibilities(&new, &earlier)?,
+        let reasons = match self.check_usable(&new) {
+            Ok(()) => self.incompatibilities(&new, &earlier)?,
             Err(refusal) if is_verbose && refusal.code == Code::InvalidSchema => {
                 vec![refusal.message]
             }
@@ -150,6 +150,9 @@ impl Case<'_> {
         let registration = if is_import {
             self.import(offer, &new, number)?
         } else {
+            if new.valid().is_ok() {
+                self.check_usable(&new)?;
+            }
             self.check_successor(offer, &new, next)?;
             content.annotations = inherited;
             content.annotations.renumber(number);
@@ -179,6 +182,16 @@ impl Case<'_> {
         self.offered_source(&new.content)?;
         let (_, known) = self.identify(&new.content);
         known.map(|_| new.content.clone()).ok_or(refusal)
+    }
+
+    /// Refuses a schema that clients could not compile, unless the registry holds it already.
+    fn check_usable(&self, new: &Candidate<'_>) -> Result<()> {
+        let valid = new.valid()?;
+        let is_held = |content: &Content| self.identify(content).1.is_some();
+        match &valid.flaw {
+            Some(flaw) if !is_held(&new.content) && !is_held(&valid.content) => Err(invalid(flaw)),
+            _ => Ok(()),
+        }
     }
 
     fn check_successor(&self, offer: &Offer, new: &Candidate<'_>, next: Option<i32>) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ottla_schema::{Schema, identity};
+use ottla_schema::{Schema, SchemaError, admission, identity};
 
 use super::Source;
 use crate::reply::{Result, invalid};
@@ -14,6 +14,8 @@ pub(crate) struct Description {
     pub(crate) normalized: Arc<str>,
     pub(crate) checksums: Checksums,
     pub(crate) record_names: Vec<String>,
+    /// Why clients could not use the schema.
+    pub(crate) flaw: Option<SchemaError>,
 }
 
 /// Rules out most matches without parsing.
@@ -93,6 +95,7 @@ impl Parsed {
             normalized: normalized.into(),
             checksums,
             record_names: schema.record_names(),
+            flaw: admission::flaw(&schema).cloned(),
         };
         Ok(Self {
             schema,
