@@ -32,6 +32,8 @@ struct Adapter<'a> {
     previous: [&'a str; 2],
     tokens: usize,
     is_proto3: bool,
+    /// Whether the current statement declares a field of the type `bytes`.
+    declares_bytes: bool,
     /// The ranges after the first in the current `extensions` statement. The parser copies its options for each of them.
     further_ranges: usize,
     copied_bytes: usize,
@@ -44,6 +46,10 @@ pub(super) fn adapt(text: &str) -> Result<String, (usize, String)> {
     while let Some(mut token) = token(rest).filter(|token| !token.is_empty()) {
         if adapter.context == Context::Names && token.starts_with(is_in_name) {
             token = &rest[..rest.find(|c| !is_in_name(c)).unwrap_or(rest.len())];
+        }
+        if !is_blank(token) && adapter.is_bare_default(token) {
+            token = rest[..rest.find([',', ']', '\n']).unwrap_or(rest.len())]
+                .trim_end_matches([' ', '\r']);
         }
         if is_blank(token) {
             adapter.out.push_str(token);
@@ -74,14 +80,27 @@ impl<'a> Adapter<'a> {
             _ => self.copied_bytes += self.further_ranges * token.len(),
         }
         self.is_proto3 |= self.tokens == 2 && matches!(token, "\"proto3\"" | "'proto3'");
+        let names_bytes = token == "=" && self.previous[0] == "bytes";
+        let ends_statement = token == ";" && !matches!(self.context, Context::Nested(_));
+        self.declares_bytes = names_bytes || (self.declares_bytes && !ends_statement);
         self.context = self.context_after(token);
         self.previous = [self.previous[1], token];
         self.tokens += 1;
     }
 
+    /// Wire prints the default of a `bytes` field without quotes, even if it is empty.
+    fn is_bare_default(&self, token: &str) -> bool {
+        self.declares_bytes && self.previous == ["default", "="] && !token.starts_with(['"', '\''])
+    }
+
     fn replacement(&self, token: &str) -> Option<String> {
         let [earlier, last] = self.previous;
         match (self.context, token) {
+            _ if self.is_bare_default(token) => Some(quote_bytes(token)),
+            // Wire does not escape this character.
+            _ if token.starts_with('"') && token.contains('\0') => {
+                Some(token.replace('\0', r"\000"))
+            }
             // Only proto2 has defaults, so this becomes an option without a definition.
             (Context::Names, "default") if self.is_proto3 && matches!(last, "[" | ",") => {
                 Some(format!("{MASK}e{token}"))
@@ -122,6 +141,20 @@ impl<'a> Adapter<'a> {
             _ => self.context,
         }
     }
+}
+
+/// Wire has one character for each byte. In a default that comes from a descriptor, the escapes are still there.
+fn quote_bytes(bare: &str) -> String {
+    let mut quoted = String::from('"');
+    for c in bare.chars() {
+        match u8::try_from(c) {
+            Ok(byte) if byte != b'\\' && !quoted.ends_with('\\') => {
+                quoted.extend(byte.escape_ascii().map(char::from));
+            }
+            _ => quoted.push(c),
+        }
+    }
+    quoted + "\""
 }
 
 fn mask(name: &str) -> String {
