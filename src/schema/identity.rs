@@ -12,7 +12,8 @@ use crate::{Parsed, Schema};
 pub fn key(schema: &Schema) -> String {
     match &schema.parsed {
         Parsed::Avro(_) => schema.normalized(),
-        Parsed::Protobuf(_) => schema.normalized(),
+        // Printing fails only at the size limit, and equal canonical texts still match then.
+        Parsed::Protobuf(parsed) => parsed.key().unwrap_or_else(|_| schema.canonical.clone()),
         Parsed::Json(_) => schema.normalized(),
     }
 }
@@ -20,7 +21,9 @@ pub fn key(schema: &Schema) -> String {
 /// Whether every message has the same message indexes in both schemas. Only Protobuf has indexes.
 pub fn has_same_indexes(a: &Schema, b: &Schema) -> bool {
     match (&a.parsed, &b.parsed) {
-        (Parsed::Protobuf(_), Parsed::Protobuf(_)) => a.normalized() == b.normalized(),
+        (Parsed::Protobuf(one), Parsed::Protobuf(other)) => {
+            one.positions(&a.canonical) == other.positions(&b.canonical)
+        }
         _ => true,
     }
 }

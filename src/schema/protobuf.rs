@@ -8,6 +8,7 @@ mod decode;
 mod dialect;
 mod encode;
 mod guard;
+mod key;
 mod link;
 mod literal;
 mod load;

@@ -7,7 +7,8 @@ use std::collections::HashSet;
 
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
-use super::Protobuf;
+use super::tree::{self, Type};
+use super::{Protobuf, source};
 use crate::Message;
 
 #[derive(Clone, Copy)]
@@ -73,7 +74,58 @@ pub(super) fn indexes_of(message: &MessageDescriptor) -> Vec<usize> {
         .collect()
 }
 
+/// A message, and its position among those beside it.
+#[derive(PartialEq)]
+pub(crate) struct Position<'a> {
+    depth: usize,
+    name: &'a str,
+    in_descriptor: usize,
+    /// Counts only what the canonical text declares with `message`, as Java does.
+    in_text: usize,
+}
+
+struct Positions<'a> {
+    spells_entries: bool,
+    all: Vec<Position<'a>>,
+}
+
+impl<'a> Positions<'a> {
+    fn add(&mut self, depth: usize, messages: &'a [tree::Message], fields: &[tree::Field]) {
+        let groups: HashSet<_> = fields
+            .iter()
+            .filter(|field| field.kind() == Type::Group)
+            .filter_map(|field| field.type_name.rsplit('.').next())
+            .collect();
+        let mut in_text = 0;
+        for (in_descriptor, message) in messages.iter().enumerate() {
+            if message.is_map_entry() {
+                in_text += usize::from(self.spells_entries);
+                continue;
+            }
+            let name = message.name.as_str();
+            self.all.push(Position {
+                depth,
+                name,
+                in_descriptor,
+                in_text,
+            });
+            in_text += usize::from(!groups.contains(name));
+            self.add(depth + 1, &message.messages, &message.fields);
+        }
+    }
+}
+
 impl Protobuf {
+    /// Two schemas with equal positions give each message the same indexes, whichever client counts them.
+    pub(crate) fn positions(&self, canonical: &str) -> Vec<Position<'_>> {
+        let mut positions = Positions {
+            spells_entries: source::spells_entries(canonical),
+            all: Vec::new(),
+        };
+        positions.add(0, &self.indexed().messages, &[]);
+        positions.all
+    }
+
     pub(crate) fn doubt_about_indexes(&self, selected: &Message) -> Option<String> {
         let message = self.select(selected).ok()?;
         let indexes = indexes_of(&message);

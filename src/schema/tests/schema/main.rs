@@ -11,6 +11,7 @@ mod json_schemas;
 mod limits;
 mod numbers;
 mod protobuf_forms;
+mod protobuf_key;
 mod records;
 
 use serde_json::{Value, json};
