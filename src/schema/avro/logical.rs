@@ -1,4 +1,5 @@
-//! Avro's logical types as readable text. Unknown and invalid ones are ignored, as the specification requires.
+//! Avro's logical types as readable text. Unknown and invalid ones are ignored, as the specification requires, except for
+//! a decimal whose value is certain.
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -23,16 +24,8 @@ pub(super) struct Time {
 
 impl Logical {
     pub(super) fn of(schema: &Value, kind: &Kind) -> Option<Self> {
-        let number = |value: &Value| usize::try_from(value.as_u64()?).ok();
         let (nanoseconds, prefix, suffix) = match (schema.get("logicalType")?.as_str()?, kind) {
-            ("decimal", Kind::Bytes | Kind::Fixed(_)) => {
-                let (precision, scale) = (
-                    number(schema.get("precision")?)?,
-                    schema.get("scale").map_or(Some(0), number)?,
-                );
-                return (precision > 0 && scale <= precision.min(DIGITS_MAX))
-                    .then_some(Self::Decimal { precision, scale });
-            }
+            ("decimal", Kind::Bytes | Kind::Fixed(_)) => return Self::decimal(schema),
             ("uuid", Kind::Fixed(16)) => return Some(Self::Uuid),
             ("date", Kind::Int) => (86_400_000_000_000, "", "T00:00:00Z"),
             ("time-millis", Kind::Int) => (1_000_000, "1970-01-01T", "Z"),
@@ -50,6 +43,22 @@ impl Logical {
             prefix,
             suffix,
         }))
+    }
+
+    /// The scale alone gives the value. Connectors copy columns such as `NUMERIC(3, 5)`, whose scale exceeds the precision.
+    fn decimal(schema: &Value) -> Option<Self> {
+        let number = |value: &Value| usize::try_from(value.as_u64()?).ok();
+        let precision = schema.get("precision").and_then(number);
+        let precision = precision.filter(|&digits| digits > 0);
+        let scale = match schema.get("scale") {
+            Some(scale) => number(scale)?,
+            None if precision.is_some() => 0,
+            None => return None,
+        };
+        (scale <= DIGITS_MAX).then_some(Self::Decimal {
+            precision: precision.unwrap_or(DIGITS_MAX),
+            scale,
+        })
     }
 }
 
