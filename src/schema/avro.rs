@@ -65,6 +65,12 @@ struct Field {
     default: Option<Value>,
 }
 
+impl Kind {
+    fn is_named(&self) -> bool {
+        matches!(self, Self::Record(_) | Self::Enum { .. } | Self::Fixed(_))
+    }
+}
+
 impl Avro {
     /// A record of a union has the name of its branch.
     pub(crate) fn record_names(&self) -> Vec<String> {

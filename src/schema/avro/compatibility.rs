@@ -1,5 +1,7 @@
 //! Avro's schema resolution, with the verdicts of the Java library's `SchemaCompatibility`.
 
+use std::collections::HashMap;
+
 use indexmap::IndexMap;
 
 use super::{Avro, Field, Kind, Type, split_name};
@@ -11,6 +13,7 @@ impl Avro {
             Sides {
                 reader: &self.types,
                 writer: &writer.types,
+                by_name: by_name(&self.types),
             }
             .compare(check, self.root, writer.root);
         })
@@ -20,6 +23,21 @@ impl Avro {
 struct Sides<'a> {
     reader: &'a [Type],
     writer: &'a [Type],
+    /// The reader's named types by their short names and by their aliases.
+    by_name: HashMap<&'a str, Vec<usize>>,
+}
+
+fn by_name(types: &[Type]) -> HashMap<&str, Vec<usize>> {
+    let mut index: HashMap<_, Vec<_>> = HashMap::new();
+    for (id, item) in types.iter().enumerate() {
+        if item.kind.is_named() {
+            let aliases = item.aliases.iter().map(String::as_str);
+            for name in aliases.chain([split_name(&item.name, "").1]) {
+                index.entry(name).or_default().push(id);
+            }
+        }
+    }
+    index
 }
 
 impl Sides<'_> {
@@ -32,26 +50,7 @@ impl Sides<'_> {
                         self.compare(check, read, branch);
                     }
                 }
-                (Kind::Union(branches), _) => {
-                    if !check.spend(branches.len() * (1 + writer.name.len() / 100)) {
-                        return;
-                    }
-                    let mut candidates = branches
-                        .values()
-                        .copied()
-                        .filter(|&branch| corresponds(&self.reader[branch], writer));
-                    let Some(first) = candidates.next() else {
-                        return check.reject(&format!(
-                            "the reader's union has no branch for the writer's {}",
-                            describe(writer)
-                        ));
-                    };
-                    if !candidates
-                        .any(|branch| check.passes(|check| self.compare(check, branch, written)))
-                    {
-                        self.compare(check, first, written);
-                    }
-                }
+                (Kind::Union(branches), _) => self.union(check, branches, written),
                 _ if !corresponds(reader, writer) => check.reject(&format!(
                     "the reader's {} cannot read the writer's {}",
                     describe(reader),
@@ -89,6 +88,62 @@ impl Sides<'_> {
                 _ => {}
             }
         });
+    }
+
+    /// Some branch of the reader's union must read the writer's type.
+    fn union(&self, check: &mut Comparison, branches: &IndexMap<String, usize>, written: usize) {
+        let writer = &self.writer[written];
+        if !check.spend_on(&writer.name) {
+            return;
+        }
+        // Thousands of branches can have one short name, so the branch with the same full name goes first.
+        let namesake = branches.get(&writer.name).copied();
+        let likeliest = namesake
+            .filter(|&branch| corresponds(&self.reader[branch], writer))
+            .or_else(|| self.candidates(check, branches, writer).first().copied());
+        let Some(likeliest) = likeliest else {
+            return check.reject(&format!(
+                "the reader's union has no branch for the writer's {}",
+                describe(writer)
+            ));
+        };
+        let has_other = |check: &mut Comparison| {
+            let candidates = self.candidates(check, branches, writer);
+            candidates
+                .into_iter()
+                .any(|branch| check.passes(|check| self.compare(check, branch, written)))
+        };
+        check.unless(has_other, |check| self.compare(check, likeliest, written));
+    }
+
+    /// The branches that correspond to the writer's type, in the order of the union.
+    fn candidates(
+        &self,
+        check: &mut Comparison,
+        branches: &IndexMap<String, usize>,
+        writer: &Type,
+    ) -> Vec<usize> {
+        let called = |name: &str| self.by_name.get(name).map_or(&[][..], Vec::as_slice);
+        let by_short_name = called(split_name(&writer.name, "").1);
+        let by_alias = called(&writer.name);
+        let is_index_shorter =
+            writer.kind.is_named() && by_short_name.len() + by_alias.len() < branches.len();
+        let mut positions = Vec::new();
+        if is_index_shorter {
+            let names = by_short_name.iter().chain(by_alias);
+            let names = names.map(|&id| &self.reader[id].name);
+            for name in names.take_while(|name| check.spend_on(name)) {
+                positions.extend(branches.get_index_of(name));
+            }
+            positions.sort_unstable();
+        } else if check.spend(branches.len() * (1 + writer.name.len() / 100)) {
+            positions.extend(0..branches.len());
+        }
+        positions
+            .into_iter()
+            .map(|position| branches[position])
+            .filter(|&branch| corresponds(&self.reader[branch], writer))
+            .collect()
     }
 
     fn field(

@@ -73,10 +73,7 @@ impl Avro {
         // In the order of the table, the definitions nest no deeper than they do in the text.
         let mut definitions = Vec::new();
         for (id, item) in self.types.iter().enumerate() {
-            if matches!(
-                item.kind,
-                Kind::Record(_) | Kind::Enum { .. } | Kind::Fixed(_)
-            ) {
+            if item.kind.is_named() {
                 definitions.push(builder.schema(id)?);
             }
         }
