@@ -5,6 +5,7 @@
 mod canonical;
 mod compatibility;
 mod decode;
+mod defaults;
 mod encode;
 mod expand;
 mod logical;

@@ -1,10 +1,12 @@
 //! Avro's schema resolution, with the verdicts of the Java library's `SchemaCompatibility`.
+//!
+//! That class relies on Java's parser to reject a default that does not fit its type. Here such a default does not count.
 
 use std::collections::HashMap;
 
 use indexmap::IndexMap;
 
-use super::{Avro, Field, Kind, Type, split_name};
+use super::{Avro, Field, Kind, Type, defaults, split_name};
 use crate::comparison::Comparison;
 
 impl Avro {
@@ -167,7 +169,12 @@ impl Sides<'_> {
             (Some(_), Some(_)) => {
                 check.reject("the name and aliases match several of the writer's fields");
             }
-            (None, _) if field.default.is_some() => {}
+            (None, _) if defaults::is_usable(self.reader, field, check) => {}
+            (None, _) if field.default.is_some() => check.reject(&format!(
+                "the writer lacks this field, and the reader's default does not fit its type {}; \
+                correct the default or the type",
+                self.reader[field.id].name
+            )),
             (None, _) => {
                 check.reject("the writer lacks this field, and the reader has no default for it");
             }

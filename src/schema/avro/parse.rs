@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
 
-use super::{Avro, Field, Kind, Logical, Type, canonical, full_name, split_name};
+use super::{Avro, Field, Kind, Logical, Type, canonical, defaults, full_name, split_name};
 use crate::document::{Document, Fault, array, string};
 use crate::limits::Declarations;
 use crate::{Import, SchemaError};
@@ -195,10 +195,12 @@ impl Parser {
                     "the order must be ascending, descending or ignore".to_owned(),
                 ));
             }
+            let id = self.schema(required(value, "type")?, space)?;
+            let default = value.get("default");
             let field = Field {
-                id: self.schema(required(value, "type")?, space)?,
+                id,
                 aliases: self.aliases(value, "")?,
-                default: value.get("default").cloned(),
+                default: default.map(|it| defaults::read(it, &self.types[id].kind)),
             };
             if fields.insert(name.to_owned(), field).is_some() {
                 return Err(Fault(written, format!("the field {name} occurs twice")));
