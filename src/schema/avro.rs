@@ -8,6 +8,7 @@ mod decode;
 mod defaults;
 mod encode;
 mod expand;
+mod key;
 mod logical;
 mod parse;
 mod read;
@@ -19,6 +20,7 @@ use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
 
 pub(crate) use self::canonical::normalize;
+use self::key::Notes;
 use self::logical::Logical;
 
 pub(crate) struct Avro {
@@ -36,6 +38,7 @@ struct Type {
     name: String,
     aliases: HashSet<String>,
     logical: Option<Logical>,
+    notes: Notes,
 }
 
 enum Kind {
@@ -51,7 +54,8 @@ enum Kind {
     Fixed(usize),
     Enum {
         symbols: IndexSet<String>,
-        has_default: bool,
+        /// The position of the symbol that replaces unknown ones.
+        default: Option<usize>,
     },
     Array(usize),
     Map(usize),
@@ -64,6 +68,7 @@ struct Field {
     id: usize,
     aliases: HashSet<String>,
     default: Option<Value>,
+    notes: Notes,
 }
 
 impl Kind {

@@ -11,7 +11,7 @@ use crate::{Parsed, Schema};
 /// [`has_same_indexes`].
 pub fn key(schema: &Schema) -> String {
     match &schema.parsed {
-        Parsed::Avro(_) => schema.normalized(),
+        Parsed::Avro(parsed) => parsed.key(),
         // Printing fails only at the size limit, and equal canonical texts still match then.
         Parsed::Protobuf(parsed) => parsed.key().unwrap_or_else(|_| schema.canonical.clone()),
         Parsed::Json(_) => schema.normalized(),

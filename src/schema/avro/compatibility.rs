@@ -70,7 +70,7 @@ impl Sides<'_> {
                 (
                     Kind::Enum {
                         symbols: read,
-                        has_default: false,
+                        default: None,
                     },
                     Kind::Enum { symbols, .. },
                 ) => {

@@ -89,3 +89,41 @@ impl Fitting<'_> {
         }
     }
 }
+
+/// Gives each floating-point number one spelling, such as `0.0` for `0`. Confluent's normalized text has that spelling.
+pub(super) fn respell(types: &[Type], id: usize, value: &mut Value) {
+    match (&types[id].kind, &mut *value) {
+        (Kind::Float, Value::Number(number)) => {
+            if let Ok(number) = number.to_string().parse() {
+                *value = scalar::show_float(number);
+            }
+        }
+        (Kind::Double, Value::Number(number)) => {
+            if let Some(number) = number.as_f64() {
+                *value = scalar::show_double(number);
+            }
+        }
+        (Kind::Array(inner), Value::Array(items)) => {
+            for item in items {
+                respell(types, *inner, item);
+            }
+        }
+        (Kind::Map(inner), Value::Object(members)) => {
+            for member in members.values_mut() {
+                respell(types, *inner, member);
+            }
+        }
+        (Kind::Record(fields), Value::Object(members)) => {
+            for (name, member) in members {
+                if let Some(field) = fields.get(name) {
+                    respell(types, field.id, member);
+                }
+            }
+        }
+        // Only a number is certain to belong to the first branch.
+        (Kind::Union(branches), Value::Number(_)) if !branches.is_empty() => {
+            respell(types, branches[0], value);
+        }
+        _ => {}
+    }
+}

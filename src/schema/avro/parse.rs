@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
 
-use super::{Avro, Field, Kind, Logical, Type, canonical, defaults, full_name, split_name};
+use super::{Avro, Field, Kind, Logical, Notes, Type, canonical, defaults, full_name, split_name};
 use crate::document::{Document, Fault, array, string};
 use crate::limits::Declarations;
 use crate::{Import, SchemaError};
@@ -99,6 +99,7 @@ impl Parser {
         };
         self.types.push(Type {
             logical: Logical::of(value, &kind),
+            notes: Notes::of_type(value, &kind),
             kind,
             name: name.to_owned(),
             aliases: HashSet::new(),
@@ -156,6 +157,7 @@ impl Parser {
             name,
             aliases,
             logical: None,
+            notes: Notes::default(),
         });
         let kind = match keyword {
             "enum" => enumeration(value),
@@ -163,6 +165,7 @@ impl Parser {
             _ => self.record(value, space),
         }?;
         self.types[id].logical = Logical::of(value, &kind);
+        self.types[id].notes = Notes::of_type(value, &kind);
         self.types[id].kind = kind;
         Ok(id)
     }
@@ -201,6 +204,7 @@ impl Parser {
                 id,
                 aliases: self.aliases(value, "")?,
                 default: default.map(|it| defaults::read(it, &self.types[id].kind)),
+                notes: Notes::of_field(value),
             };
             if fields.insert(name.to_owned(), field).is_some() {
                 return Err(Fault(written, format!("the field {name} occurs twice")));
@@ -217,19 +221,17 @@ fn enumeration(value: &Value) -> Result<Kind, Fault<'_>> {
             return Err(Fault(symbol, format!("the symbol {symbol} occurs twice")));
         }
     }
-    let default = optional(value, "default");
-    if let Some(default) = default
-        && !symbols.contains(string(default, "the default of an enum")?)
-    {
-        return Err(Fault(
-            default,
-            format!("the default {default} is not one of the symbols"),
-        ));
-    }
-    Ok(Kind::Enum {
-        symbols,
-        has_default: default.is_some(),
-    })
+    let position = |default| {
+        let symbol = string(default, "the default of an enum")?;
+        symbols.get_index_of(symbol).ok_or_else(|| {
+            Fault(
+                default,
+                format!("the default {default} is not one of the symbols"),
+            )
+        })
+    };
+    let default = optional(value, "default").map(position).transpose()?;
+    Ok(Kind::Enum { symbols, default })
 }
 
 fn fixed(value: &Value) -> Result<Kind, Fault<'_>> {
