@@ -3,6 +3,7 @@
 //! `apache-avro` decodes records. Decision 0050 explains why it does not parse the schemas.
 
 mod canonical;
+mod comments;
 mod compatibility;
 mod decode;
 mod defaults;
@@ -10,6 +11,7 @@ mod encode;
 mod expand;
 mod key;
 mod logical;
+mod order;
 mod parse;
 mod read;
 
@@ -23,10 +25,13 @@ pub(crate) use self::canonical::normalize;
 use self::key::Notes;
 use self::logical::Logical;
 
+/// No document has more levels than this, but references and uses before a definition can nest types without end.
+const NESTING_MAX: usize = 127;
+
 pub(crate) struct Avro {
     types: Vec<Type>,
     root: usize,
-    /// The texts of the references.
+    /// The texts of the references, as plain JSON that defines each type at its first use.
     imports: Vec<String>,
     /// This is built for the first record, because the registry never needs it.
     layout: OnceLock<apache_avro::AvroResult<read::Layout>>,
@@ -86,6 +91,20 @@ impl Avro {
             _ => vec![root.name.clone()],
         }
     }
+}
+
+fn primitive(name: &str) -> Option<Kind> {
+    Some(match name {
+        "null" => Kind::Null,
+        "boolean" => Kind::Boolean,
+        "int" => Kind::Int,
+        "long" => Kind::Long,
+        "float" => Kind::Float,
+        "double" => Kind::Double,
+        "bytes" => Kind::Bytes,
+        "string" => Kind::String,
+        _ => return None,
+    })
 }
 
 /// Returns the namespace and the short name.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::split_name;
+use super::{primitive, split_name};
 use crate::SchemaError;
 use crate::document::Document;
 
@@ -19,14 +19,14 @@ pub(super) fn text(mut root: Value, sorted: bool) -> String {
 
 fn schema(value: &mut Value, space: &str, sorted: bool) {
     match value {
-        Value::String(name) => *name = relative(name, space).to_owned(),
+        Value::String(name) => *name = used(name, space).to_owned(),
         Value::Array(branches) => {
             for branch in branches {
                 schema(branch, space, sorted);
             }
         }
         Value::Object(members) => match text_of(members, "type").unwrap_or_default().as_str() {
-            name if members.len() == 1 => *value = relative(name, space).into(),
+            name if members.len() == 1 => *value = used(name, space).into(),
             "record" | "error" => named(members, "fields", space, sorted),
             "enum" => named(members, "symbols", space, sorted),
             "fixed" => named(members, "size", space, sorted),
@@ -122,6 +122,16 @@ fn arrange(members: &mut Map<String, Value>, standard: &[&str], sorted: bool) {
         custom.sort_keys();
     }
     members.append(&mut custom);
+}
+
+/// The spelling of a use. A type such as `shop.long` keeps its namespace, because `long` is the primitive type.
+fn used<'a>(name: &'a str, enclosing: &str) -> &'a str {
+    let short = relative(name, enclosing);
+    if primitive(short).is_some() {
+        name
+    } else {
+        short
+    }
 }
 
 fn relative<'a>(name: &'a str, enclosing: &str) -> &'a str {

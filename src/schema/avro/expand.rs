@@ -4,10 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use super::{Avro, canonical, split_name};
-
-/// References can nest types without end, but no single document has more levels than this.
-const NESTING_MAX: usize = 127;
+use super::{Avro, NESTING_MAX, canonical, primitive, split_name};
 
 impl Avro {
     pub(crate) fn expanded(&self, canonical: &str) -> Option<String> {
@@ -43,6 +40,7 @@ impl Definitions {
                     self.extract(inner, space);
                 }
             }
+            (Some(name), _) if primitive(name).is_some() => {}
             (Some(name), _) => {
                 let find = |space| {
                     let (space, short) = split_name(name, space);

@@ -6,7 +6,11 @@ use std::sync::OnceLock;
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
 
-use super::{Avro, Field, Kind, Logical, Notes, Type, canonical, defaults, full_name, split_name};
+use super::order::{self, Mentions};
+use super::{
+    Avro, Field, Kind, Logical, NESTING_MAX, Notes, Type, canonical, comments, defaults, full_name,
+    primitive, split_name,
+};
 use crate::document::{Document, Fault, array, string};
 use crate::limits::Declarations;
 use crate::{Import, SchemaError};
@@ -14,49 +18,140 @@ use crate::{Import, SchemaError};
 impl Avro {
     /// Returns the schema and its canonical text.
     pub(crate) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Self, String), SchemaError> {
-        let mut parser = Parser::default();
-        for import in imports {
-            Document::parse(import.text)
-                .and_then(|document| parser.document(&document))
-                .map_err(|error| error.in_import(import.name))?;
+        let mut table = Table::default();
+        let (schema, canonical) = table.build(text, imports)?;
+        if !table.was_reordered {
+            return Ok((schema, canonical));
         }
-        let document = Document::parse(text)?;
-        let root = parser.document(&document)?;
-        Ok((
-            Self {
-                types: parser.types,
-                root,
-                imports: imports.iter().map(|it| it.text.to_owned()).collect(),
-                layout: OnceLock::new(),
-            },
-            canonical::text(document.root, false),
-        ))
+        // The table must be that of the canonical text: in the order of first use, and without the repeated definitions.
+        let mut reordered = imports.to_vec();
+        for (import, text) in reordered.iter_mut().zip(&schema.imports) {
+            import.text = text;
+        }
+        Table::default().build(&canonical, &reordered)
     }
 }
 
+/// What the documents of one schema share.
 #[derive(Default)]
-struct Parser {
+struct Table {
     types: Vec<Type>,
     names: HashMap<String, usize>,
-    /// The number of types from earlier documents. A later document may define their names again.
-    imported: usize,
     declarations: Declarations,
+    was_reordered: bool,
 }
 
-impl Parser {
-    fn document(&mut self, document: &Document<'_>) -> Result<usize, SchemaError> {
-        self.imported = self.types.len();
-        self.schema(&document.root, "")
-            .map_err(|fault| document.locate(&fault))
+impl Table {
+    fn build(&mut self, text: &str, imports: &[Import<'_>]) -> Result<(Avro, String), SchemaError> {
+        let mut texts = Vec::new();
+        for import in imports {
+            let added = self.add(import.text);
+            let (_, json) = added.map_err(|error| error.in_import(import.name))?;
+            texts.push(json.to_string());
+        }
+        let (root, json) = self.add(text)?;
+        let schema = Avro {
+            types: std::mem::take(&mut self.types),
+            root,
+            imports: texts,
+            layout: OnceLock::new(),
+        };
+        Ok((schema, canonical::text(json, false)))
     }
 
-    fn declare<'a>(&mut self, at: &'a Value, name: &str) -> Result<(), Fault<'a>> {
+    /// Returns the document's type, and its JSON with each type defined at its first use.
+    fn add(&mut self, text: &str) -> Result<(usize, Value), SchemaError> {
+        let text = comments::blank(text);
+        let document = Document::parse(&text)?;
+        let mut parser = Parser {
+            imported: self.types.len(),
+            types: &mut self.types,
+            names: &mut self.names,
+            declarations: &mut self.declarations,
+            mentions: Mentions::default(),
+            awaited: HashMap::new(),
+            repetitions: Vec::new(),
+            is_in_order: true,
+        };
+        let root = parser
+            .document(&document.root)
+            .map_err(|fault| document.locate(&fault))?;
+        if parser.is_in_order {
+            return Ok((root, document.root));
+        }
+        self.was_reordered = true;
+        let reordered = parser
+            .mentions
+            .reorder(&document.root, parser.types, parser.names);
+        let json = reordered.ok_or_else(|| {
+            SchemaError::whole(&format!(
+                "with each type defined at its first use, the schema exceeds the limit of {NESTING_MAX} levels of nesting; \
+                define the types before you use them"
+            ))
+        })?;
+        Ok((root, json))
+    }
+}
+
+/// Adds one document to the table.
+struct Parser<'a> {
+    types: &'a mut Vec<Type>,
+    names: &'a mut HashMap<String, usize>,
+    declarations: &'a mut Declarations,
+    /// The number of types from earlier documents. A later document may define their names again.
+    imported: usize,
+    mentions: Mentions<'a>,
+    /// The full names that have been used but not yet defined.
+    awaited: HashMap<String, Awaited<'a>>,
+    repetitions: Vec<Repetition<'a>>,
+    /// Whether each type has been defined once, and before its uses.
+    is_in_order: bool,
+}
+
+struct Awaited<'a> {
+    id: usize,
+    first_use: &'a Value,
+}
+
+/// A second definition of a name in one document.
+struct Repetition<'a> {
+    first: usize,
+    second: usize,
+    name: &'a Value,
+}
+
+impl<'a> Parser<'a> {
+    fn document(&mut self, value: &'a Value) -> Result<usize, Fault<'a>> {
+        let root = self.schema(value, "")?;
+        if let Some(unknown) = self.awaited.values().min_by_key(|it| it.id) {
+            let name = unknown.first_use.get("type").unwrap_or(unknown.first_use);
+            return Err(Fault(
+                unknown.first_use,
+                format!("unknown type {name}; define it, or add a reference"),
+            ));
+        }
+        for repetition in &self.repetitions {
+            let first = &self.types[repetition.first];
+            if !order::repeats(self.types, first, &self.types[repetition.second]) {
+                return Err(Fault(
+                    repetition.name,
+                    format!(
+                        "the type {} is already defined in another way; rename one of the two",
+                        first.name
+                    ),
+                ));
+            }
+        }
+        Ok(root)
+    }
+
+    fn declare(&mut self, at: &'a Value, name: &str) -> Result<(), Fault<'a>> {
         self.declarations
             .add(name)
             .map_err(|reason| Fault(at, reason))
     }
 
-    fn schema<'a>(&mut self, value: &'a Value, space: &str) -> Result<usize, Fault<'a>> {
+    fn schema(&mut self, value: &'a Value, space: &str) -> Result<usize, Fault<'a>> {
         let name = match value {
             Value::String(name) => name,
             Value::Array(_) => "union",
@@ -80,21 +175,7 @@ impl Parser {
             ("map", Value::Object(_)) => Kind::Map(self.schema(required(value, "values")?, space)?),
             _ => match primitive(name) {
                 Some(kind) => kind,
-                None => {
-                    return self
-                        .names
-                        .get(&full_name(name, space))
-                        .or_else(|| self.names.get(name))
-                        .copied()
-                        .ok_or_else(|| {
-                            Fault(
-                                value,
-                                format!(
-                                    "unknown type {name:?}; define it first, or add a reference"
-                                ),
-                            )
-                        });
-                }
+                None => return Ok(self.used(name, value, space)),
             },
         };
         self.types.push(Type {
@@ -107,7 +188,35 @@ impl Parser {
         Ok(self.types.len() - 1)
     }
 
-    fn union<'a>(&mut self, values: &'a [Value], space: &str) -> Result<Kind, Fault<'a>> {
+    /// Resolves a use of a named type. As in Java, a name that is not yet known means a later definition in the enclosing namespace.
+    fn used(&mut self, name: &str, value: &'a Value, space: &str) -> usize {
+        let full = full_name(name, space);
+        let known = self.names.get(&full).or_else(|| self.names.get(name));
+        let awaited = || self.awaited.get(&full).map(|it| it.id);
+        let id = known.copied().or_else(awaited).unwrap_or_else(|| {
+            let id = self.reserve(&full);
+            let first_use = value;
+            self.awaited.insert(full, Awaited { id, first_use });
+            self.is_in_order = false;
+            id
+        });
+        self.mentions.add_use(value, id);
+        id
+    }
+
+    /// Enters a named type before its definition has been read, so that other types and its own fields can refer to it.
+    fn reserve(&mut self, name: &str) -> usize {
+        self.types.push(Type {
+            kind: Kind::Null,
+            name: name.to_owned(),
+            aliases: HashSet::new(),
+            logical: None,
+            notes: Notes::default(),
+        });
+        self.types.len() - 1
+    }
+
+    fn union(&mut self, values: &'a [Value], space: &str) -> Result<Kind, Fault<'a>> {
         let mut branches = IndexMap::new();
         for value in values {
             if value.is_array() {
@@ -125,7 +234,7 @@ impl Parser {
         Ok(Kind::Union(branches))
     }
 
-    fn named<'a>(
+    fn named(
         &mut self,
         keyword: &str,
         value: &'a Value,
@@ -138,27 +247,29 @@ impl Parser {
         let (space, short) = split_name(string(written, "a name")?, space);
         let name = full_name(identifier(written, short)?, space);
         self.declare(written, &name)?;
-        let id = self.types.len();
-        if primitive(short).is_some()
-            || self
-                .names
-                .insert(name.clone(), id)
-                .is_some_and(|earlier| earlier >= self.imported)
-        {
+        if primitive(&name).is_some() {
             return Err(Fault(
                 written,
                 format!("the type {name} is already defined"),
             ));
         }
-        // The type is entered before its fields, which may refer to it.
-        let aliases = self.aliases(value, space)?;
-        self.types.push(Type {
-            kind: Kind::Null,
-            name,
-            aliases,
-            logical: None,
-            notes: Notes::default(),
-        });
+        let id = match self.awaited.remove(&name) {
+            Some(awaited) => awaited.id,
+            None => self.reserve(&name),
+        };
+        let earlier = self.names.get(&name).copied();
+        let first = earlier.filter(|&it| it >= self.imported).unwrap_or(id);
+        if first != id {
+            self.is_in_order = false;
+            self.repetitions.push(Repetition {
+                first,
+                second: id,
+                name: written,
+            });
+        }
+        self.names.insert(name, first);
+        self.mentions.add_definition(value, first);
+        self.types[id].aliases = self.aliases(value, space)?;
         let kind = match keyword {
             "enum" => enumeration(value),
             "fixed" => fixed(value),
@@ -167,10 +278,10 @@ impl Parser {
         self.types[id].logical = Logical::of(value, &kind);
         self.types[id].notes = Notes::of_type(value, &kind);
         self.types[id].kind = kind;
-        Ok(id)
+        Ok(first)
     }
 
-    fn aliases<'a>(&mut self, value: &'a Value, space: &str) -> Result<HashSet<String>, Fault<'a>> {
+    fn aliases(&mut self, value: &'a Value, space: &str) -> Result<HashSet<String>, Fault<'a>> {
         let mut names = HashSet::new();
         if let Some(aliases) = optional(value, "aliases") {
             for alias in array(aliases, "\"aliases\"")? {
@@ -182,7 +293,7 @@ impl Parser {
         Ok(names)
     }
 
-    fn record<'a>(&mut self, value: &'a Value, space: &str) -> Result<Kind, Fault<'a>> {
+    fn record(&mut self, value: &'a Value, space: &str) -> Result<Kind, Fault<'a>> {
         let mut fields = IndexMap::new();
         for value in array(required(value, "fields")?, "\"fields\"")? {
             let written = required(value, "name")?;
@@ -240,20 +351,6 @@ fn fixed(value: &Value) -> Result<Kind, Fault<'_>> {
         .and_then(|size| size.try_into().ok())
         .map(Kind::Fixed)
         .ok_or_else(|| Fault(size, "the size must be a number of bytes".to_owned()))
-}
-
-fn primitive(name: &str) -> Option<Kind> {
-    Some(match name {
-        "null" => Kind::Null,
-        "boolean" => Kind::Boolean,
-        "int" => Kind::Int,
-        "long" => Kind::Long,
-        "float" => Kind::Float,
-        "double" => Kind::Double,
-        "bytes" => Kind::Bytes,
-        "string" => Kind::String,
-        _ => return None,
-    })
 }
 
 fn identifier<'a, 'n>(at: &'a Value, name: &'n str) -> Result<&'n str, Fault<'a>> {
