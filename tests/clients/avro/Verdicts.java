@@ -13,7 +13,7 @@ public final class Verdicts {
         });
     }
 
-    /** Confluent's registry does not validate defaults either. */
+    /** A stored schema may have a default that does not fit its type. */
     private static Schema parse(String text) {
         return new Schema.Parser().setValidateDefaults(false).parse(text);
     }

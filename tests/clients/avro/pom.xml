@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Resolves the jars of Apache Avro for the proof schemas/avro-matches-java. -->
+<!-- Resolves the jars of Apache Avro for the proofs schemas/avro-matches-java and schemas/java-finds-avro. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla.interop</groupId>
@@ -10,7 +10,7 @@
     <dependency>
       <groupId>org.apache.avro</groupId>
       <artifactId>avro</artifactId>
-      <version>1.12.0</version>
+      <version>1.12.1</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
