@@ -7,6 +7,7 @@ use ottla_schema::Format;
 use ottla_schema::limits::SCHEMA_BYTES_MAX;
 use serde_json::{Value, json};
 
+use crate::input_file;
 use crate::registry::{Reference, Stored};
 
 #[derive(Debug, clap::Args)]
@@ -71,7 +72,7 @@ fn format_of(path: &Path, text: &str) -> Result<Format> {
     Ok(match extension.to_str() {
         Some("avsc" | "avro") => Format::Avro,
         Some("proto") => Format::Protobuf,
-        Some("json") if serde_json::from_str(text).is_ok_and(is_avro) => Format::Avro,
+        Some("json") if input_file::json(text).is_ok_and(is_avro) => Format::Avro,
         Some("json") => Format::Json,
         _ => bail!(
             "the name {} does not tell the schema's format: add --format avro, protobuf or json",
@@ -83,4 +84,16 @@ fn format_of(path: &Path, text: &str) -> Result<Format> {
 /// The schema as the body of a request.
 pub(super) fn body(schema: &Stored) -> Value {
     json!({ "schema": schema.schema, "schemaType": schema.format_name(), "references": schema.references() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_json_file_with_an_avro_record_may_have_comments() {
+        let format = |text| format_of(Path::new("order.json"), text).unwrap();
+        assert_eq!(format(r#"/* Licence */ {"type": "record"}"#), Format::Avro);
+        assert_eq!(format(r#"{"type": "object"}"#), Format::Json);
+    }
 }

@@ -106,13 +106,22 @@ fn by_numbers(framed: &Framed<'_>) -> Result<Value, RecordError> {
     decode_raw_protobuf(framed.protobuf()?.1)
 }
 
+fn format_of(text: &str) -> Format {
+    let start = text.trim_start();
+    let is_json = start.starts_with(['"', '[', '{']);
+    // A file of either format may start with a comment.
+    let is_commented_avro =
+        start.starts_with('/') && Schema::parse(Format::Avro, text, &[]).is_ok();
+    if is_json || is_commented_avro {
+        Format::Avro
+    } else {
+        Format::Protobuf
+    }
+}
+
 impl Parsed {
     fn of(source: Source) -> Result<Self> {
-        let format = if source.text.trim_start().starts_with(['"', '[', '{']) {
-            Format::Avro
-        } else {
-            Format::Protobuf
-        };
+        let format = format_of(&source.text);
         Ok(Self {
             schema: Schema::parse(format, &source.text, &[])
                 .context("the schema under Filters > Schema is not valid")?,
@@ -156,5 +165,16 @@ impl Parsed {
             format!("the values are right only if the pasted schema is schema {id}; enter its ID under Filters > Schema")
         });
         reading
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comment_does_not_hide_the_format_of_a_pasted_schema() {
+        assert_eq!(format_of("// Licence\n\"int\""), Format::Avro);
+        assert_eq!(format_of("// Licence\nmessage M {}"), Format::Protobuf);
     }
 }
