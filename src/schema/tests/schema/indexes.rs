@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{fails, proto3};
 use ottla_schema::Message::{First, Indexes, Named};
 use ottla_schema::indexes::doubt;
+use ottla_schema::{Format, Schema};
 
 /// Python's index 1 is `Charge`, and Java's is `Refund`. A refund of 70 was shown as a charge of 70.
 #[test]
@@ -75,13 +76,23 @@ fn a_producer_learns_which_messages_other_clients_would_mistake() {
     for name in ["M", "M.Before", "Top"] {
         assert_eq!(about(name), None, "{name}");
     }
-    for name in ["M.A", "M.A.Deep", "M.B"] {
+    for name in ["M.A.Deep", "M.B"] {
         assert!(about(name).unwrap().contains("may fail to read"), "{name}");
     }
-    let schema = proto3("message M { map<bool, bool> m = 1; message A {} message B {} }");
-    let warning = doubt(&schema, &Named("M.A".to_owned())).unwrap();
+    let warning = about("M.A").unwrap();
     assert!(
         warning.contains("may read these records as M.B"),
         "{warning}"
     );
+}
+
+#[test]
+fn java_does_not_count_a_group() {
+    let text = "message M { optional group G = 1 { optional bool g = 1; } message A { optional bool a = 2; } }";
+    let schema = Schema::parse(Format::Protobuf, text, &[]).unwrap();
+    for index in [0, 1] {
+        let decoded = schema.decode(&Indexes(vec![0, index]), b"\x10\x01");
+        assert_eq!(decoded.unwrap(), json!({"a": true}));
+    }
+    assert!(doubt(&schema, &Named("M.A".to_owned())).is_some());
 }
