@@ -1,9 +1,10 @@
-//! JSON text with exact numbers, and the line on which each of its values stands.
+//! JSON text, and the line on which each of its values stands.
 
 use jsonc_parser::common::Ranged;
 use jsonc_parser::{CollectOptions, ParseOptions, ast};
 use serde_json::Value;
 
+use crate::digits::{Digits, is_rounded, quote};
 use crate::limits::Budget;
 use crate::{RecordError, SchemaError};
 
@@ -23,6 +24,12 @@ impl<'a> Document<'a> {
         })
     }
 
+    pub(crate) fn add_digits_to(&self, digits: &mut Digits) -> Result<(), SchemaError> {
+        digits
+            .add(self.text, &self.root)
+            .map_err(|error| SchemaError::whole(&format!("invalid JSON: {error}")))
+    }
+
     pub(crate) fn locate(&self, fault: &Fault<'_>) -> SchemaError {
         let offset = syntax(self.text)
             .ok()
@@ -31,17 +38,17 @@ impl<'a> Document<'a> {
     }
 }
 
+/// A number that a double would change becomes a string.
 pub(crate) fn read_record(payload: &[u8]) -> Result<Value, RecordError> {
     // Every value but the first follows one of these bytes.
     let values = payload.iter().filter(|byte| b",[:".contains(byte)).count();
     Budget::default().spend(payload.len() + values * Budget::VALUE_BYTES)?;
     let text =
         str::from_utf8(payload).map_err(|_| RecordError::new("the record is not UTF-8 text"))?;
-    strict(text)
-        .map(drop)
-        .and_then(|()| syntax(text))
-        .map(convert)
-        .map_err(|error| RecordError::new(error.to_string()))
+    strict(&quote(text, is_rounded)).map_err(|error| {
+        // The added quotes shift the columns, so the stored text gives the better position.
+        RecordError::new(strict(text).err().unwrap_or(error).to_string())
+    })
 }
 
 fn strict(text: &str) -> Result<Value, SchemaError> {
@@ -57,7 +64,7 @@ fn strict(text: &str) -> Result<Value, SchemaError> {
     })
 }
 
-/// The positions and the digits that `serde_json` drops. The text must have passed [`strict`], which limits the nesting.
+/// The positions that `serde_json` drops. The text must have passed [`strict`], which limits the nesting.
 fn syntax(text: &str) -> Result<ast::Value<'_>, SchemaError> {
     let parsed =
         jsonc_parser::parse_to_ast(text, &CollectOptions::default(), &ParseOptions::default());
@@ -65,36 +72,6 @@ fn syntax(text: &str) -> Result<ast::Value<'_>, SchemaError> {
         .ok()
         .and_then(|parsed| parsed.value)
         .ok_or_else(|| SchemaError::whole("invalid JSON"))
-}
-
-/// Keeps a number as a string if it has more digits than a double.
-fn exact(number: &str) -> Value {
-    let value: Value = number.parse().unwrap_or_default();
-    let digits = number
-        .split(['e', 'E'])
-        .next()
-        .unwrap_or_default()
-        .trim_matches(['-', '0', '.']);
-    if value.is_f64() && digits.bytes().filter(u8::is_ascii_digit).count() > 17 {
-        number.into()
-    } else {
-        value
-    }
-}
-
-fn convert(tree: ast::Value<'_>) -> Value {
-    match tree {
-        ast::Value::NullKeyword(_) => Value::Null,
-        ast::Value::BooleanLit(literal) => literal.value.into(),
-        ast::Value::NumberLit(literal) => exact(literal.value),
-        ast::Value::StringLit(literal) => literal.value.into(),
-        ast::Value::Array(array) => array.elements.into_iter().map(convert).collect(),
-        ast::Value::Object(object) => object
-            .properties
-            .into_iter()
-            .map(|member| (member.name.into_string(), convert(member.value)))
-            .collect(),
-    }
 }
 
 fn offset(tree: &ast::Value<'_>, value: &Value, wanted: &Value) -> Option<usize> {

@@ -1,29 +1,34 @@
 //! JSON Schema. A schema becomes a table of rules, which refer to each other by index.
 //!
 //! A schema that combines several rules, such as `type` and `enum`, becomes an `allOf` of them.
-//! Confluent's compatibility rules are defined on that form.
+//! Confluent's compatibility rules are defined on that form. It simplifies a few keywords and rounds long numbers, so a schema that
+//! has any of them gets a second table for validation.
 
+mod bound;
 mod compatibility;
+mod load;
 mod matching;
-mod number;
 mod parse;
 mod patterns;
 mod resolve;
 mod validate;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
-use serde_json::{Number, Value};
+use serde_json::Value;
 
-use self::number::Bound;
+use self::bound::Bound;
 use crate::SchemaError;
+use crate::digits::Digits;
 use crate::document::Document;
+use crate::number::Exact;
 
 /// The indexes of the schemas `true` and `false`.
 const ANY: usize = 0;
 const NEVER: usize = 1;
 
+#[derive(Default)]
 pub(crate) struct JsonSchema {
     rules: Vec<Rule>,
     root: usize,
@@ -32,15 +37,19 @@ pub(crate) struct JsonSchema {
     defaults: HashSet<usize>,
     /// The rules for Kafka Connect's bytes, which may be strings or numbers.
     connect_bytes: HashSet<usize>,
-    /// A keyword of this schema that validation does not support.
-    unchecked: Option<&'static str>,
     patterns: patterns::Patterns,
+    /// The table for validation, if this one is not exact enough. An error in it does not make the schema invalid.
+    for_validation: Option<Box<Result<Self, SchemaError>>>,
+    /// In a table for validation, the resource to which a rule belongs, if that has dynamic anchors.
+    resources: HashMap<usize, usize>,
+    /// The rules of each such resource's dynamic anchors, by their names.
+    dynamic_anchors: HashMap<usize, HashMap<String, usize>>,
 }
 
 enum Rule {
     Any,
     Never,
-    /// Stands for another rule. After parsing, that is never a `Same` itself.
+    /// Stands for another rule. In a table for comparisons, that is never a `Same` itself.
     Same(usize),
     Combined(Combination, Vec<usize>),
     /// The allowed values, each as its [`identity`].
@@ -49,6 +58,17 @@ enum Rule {
     /// The rules of `if`, `then` and `else`.
     Conditional([usize; 3]),
     Typed(Box<Typed>),
+    /// For validation: the dynamic anchor of the outermost resource that has one of this name, or else `fallback`.
+    Dynamic {
+        anchor: String,
+        fallback: usize,
+    },
+    /// For validation: `rule`, and the rules for the items and the properties that it leaves unevaluated.
+    Unevaluated {
+        rule: usize,
+        items: usize,
+        properties: usize,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -75,18 +95,20 @@ struct Typed {
     /// Without a `type` keyword, values of other types are allowed.
     implied: bool,
     bounds: Vec<Bound>,
-    multiple_of: Option<Number>,
+    multiple_of: Option<Exact>,
     pattern: Option<String>,
     unique: bool,
     tuple: Vec<usize>,
     contains: Option<usize>,
+    /// Since draft 2020-12, an item that matches `contains` counts as evaluated.
+    contains_evaluates: bool,
     properties: IndexMap<String, usize>,
     pattern_properties: IndexMap<String, usize>,
     property_names: usize,
     required: IndexSet<String>,
     dependent_required: IndexMap<String, IndexSet<String>>,
     dependent_schemas: IndexMap<String, usize>,
-    /// The rule for all other items or properties.
+    /// The rule for all other items or properties. It is [`ANY`] only if the keyword is absent.
     rest: usize,
 }
 
@@ -106,26 +128,35 @@ pub(crate) fn normalize(canonical: &str) -> Result<String, SchemaError> {
 }
 
 /// Text that is equal for equal values, regardless of the order of keys and the spelling of numbers.
-fn identity(value: &Value) -> String {
-    let mut parts: Vec<_> = match value {
-        Value::Array(items) => items.iter().map(identity).collect(),
-        Value::Object(members) => members
-            .iter()
-            .map(|(key, value)| format!("{key:?}:{}", identity(value)))
-            .collect(),
-        other => {
-            return match other.as_f64() {
-                // Adding zero removes the sign of a negative zero.
-                Some(whole) if other.is_f64() && whole.fract() == 0.0 && whole.abs() < 1e20 => {
-                    format!("{:.0}", whole + 0.0)
-                }
-                _ => other.to_string(),
-            };
+fn identity(value: &Value, digits: &Digits) -> String {
+    spell(value, digits, KeyOrder::Sorted)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum KeyOrder {
+    Kept,
+    Sorted,
+}
+
+/// Prints a value, with one spelling for each number.
+fn spell(value: &Value, digits: &Digits, order: KeyOrder) -> String {
+    match value {
+        Value::Array(items) => {
+            let parts: Vec<_> = items.iter().map(|it| spell(it, digits, order)).collect();
+            format!("[{}]", parts.join(","))
         }
-    };
-    if value.is_array() {
-        return format!("[{}]", parts.join(","));
+        Value::Object(members) => {
+            let mut parts: Vec<_> = members
+                .iter()
+                .map(|(key, value)| format!("{key:?}:{}", spell(value, digits, order)))
+                .collect();
+            if order == KeyOrder::Sorted {
+                parts.sort_unstable();
+            }
+            format!("{{{}}}", parts.join(","))
+        }
+        other => digits
+            .exact(other)
+            .map_or_else(|| other.to_string(), |number| number.to_string()),
     }
-    parts.sort_unstable();
-    format!("{{{}}}", parts.join(","))
 }

@@ -5,14 +5,17 @@
 pub mod admission;
 mod avro;
 mod comparison;
+mod digits;
 mod document;
 mod error;
+pub mod exact;
 pub mod id;
 pub mod identity;
 pub mod indexes;
 mod json;
 pub mod limits;
 mod message;
+mod number;
 mod protobuf;
 pub mod rest;
 mod scalar;
@@ -23,6 +26,7 @@ use std::str::FromStr;
 
 use serde_json::Value;
 
+use crate::digits::Digits;
 pub use crate::error::{RecordError, SchemaError};
 pub use crate::message::Message;
 pub use crate::protobuf::decode_raw_protobuf;
@@ -198,11 +202,20 @@ impl Schema {
         message: &Message,
         value: &Value,
     ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
+        self.encode_with_digits(message, value, &Digits::default())
+    }
+
+    fn encode_with_digits(
+        &self,
+        message: &Message,
+        value: &Value,
+        digits: &Digits,
+    ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
         limits::check_value(value, 0, &mut limits::Budget::default())?;
         match &self.parsed {
-            Parsed::Avro(schema) => Ok((Vec::new(), schema.encode(value)?)),
-            Parsed::Protobuf(schema) => schema.encode(message, value),
-            Parsed::Json(schema) => Ok((Vec::new(), schema.encode(value)?)),
+            Parsed::Avro(schema) => Ok((Vec::new(), schema.encode(value, digits)?)),
+            Parsed::Protobuf(schema) => schema.encode(message, value, digits),
+            Parsed::Json(schema) => Ok((Vec::new(), schema.encode(value, digits)?)),
         }
     }
 }

@@ -5,6 +5,7 @@ use num_bigint::{BigInt, Sign};
 use serde_json::Value;
 
 use crate::RecordError;
+use crate::digits::Digits;
 
 /// Converting a decimal takes quadratic time.
 pub(crate) const DIGITS_MAX: usize = 1000;
@@ -83,15 +84,21 @@ pub(crate) struct Decimal {
 }
 
 /// Reads a string or a number exactly, with the given scale or else with its own.
-pub(crate) fn decimal(value: &Value, scale: Option<usize>) -> Option<Decimal> {
+pub(crate) fn decimal(value: &Value, digits: &Digits, scale: Option<usize>) -> Option<Decimal> {
     let text = match value {
-        Value::String(text) if text.len() <= DIGITS_MAX + 3 => text.clone(),
-        // A longer number may have been rounded when the JSON was read.
+        Value::String(text) => text.clone(),
+        Value::Number(_) if digits.text(value).is_some() => {
+            digits.exact(value)?.plain(DIGITS_MAX)?
+        }
+        // Without the text, a longer number may have been rounded when the JSON was read.
         Value::Number(number) if number.is_f64() => Some(number.as_f64()?.to_string())
             .filter(|text| text.trim_start_matches(['-', '0', '.']).len() <= 15)?,
         Value::Number(number) => number.to_string(),
         _ => return None,
     };
+    if text.len() > DIGITS_MAX + 3 {
+        return None;
+    }
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
     let scale = scale.unwrap_or(fraction.len());
     let fraction = fraction.trim_end_matches('0');

@@ -4,6 +4,7 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use super::{Avro, Field, Kind, Logical, Type, tagged};
+use crate::digits::Digits;
 use crate::limits::Budget;
 use crate::varint::{write_length, write_signed};
 use crate::{RecordError, scalar};
@@ -11,18 +12,24 @@ use crate::{RecordError, scalar};
 type Encoded = Result<(), RecordError>;
 
 impl Avro {
-    pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
-        self.encode_as(value, false)
+    pub(crate) fn encode(&self, value: &Value, digits: &Digits) -> Result<Vec<u8>, RecordError> {
+        self.encode_as(value, digits, false)
     }
 
-    /// Encodes a value that is in the JSON encoding of Avro's specification.
+    /// Encodes a value that is in the JSON encoding of Avro's specification, which rounds floating-point numbers.
     pub(crate) fn encode_standard(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
-        self.encode_as(value, true)
+        self.encode_as(value, &Digits::default(), true)
     }
 
-    fn encode_as(&self, value: &Value, is_standard: bool) -> Result<Vec<u8>, RecordError> {
+    fn encode_as(
+        &self,
+        value: &Value,
+        digits: &Digits,
+        is_standard: bool,
+    ) -> Result<Vec<u8>, RecordError> {
         let mut encoder = Encoder {
             types: &self.types,
+            digits,
             out: Vec::new(),
             budget: Budget::default(),
             in_default: false,
@@ -40,6 +47,7 @@ impl Avro {
 
 struct Encoder<'a> {
     types: &'a [Type],
+    digits: &'a Digits,
     out: Vec<u8>,
     budget: Budget,
     /// A default has one character for each byte, and its unions are never tagged.
@@ -92,7 +100,11 @@ impl Encoder<'_> {
     }
 
     fn scalar(&mut self, item: &Type, value: &Value) -> Encoded {
-        self.budget.spend(value.as_str().map_or(0, str::len))?;
+        let text = value.as_str().or_else(|| self.digits.text(value));
+        self.budget.spend(text.map_or(0, str::len))?;
+        if matches!(item.kind, Kind::Float | Kind::Double) {
+            self.digits.check_double(value)?;
+        }
         let mismatch = || RecordError::expected(&format!("a value of type {}", item.name), value);
         match (&item.kind, value) {
             (Kind::Null, Value::Null) => {}
@@ -169,7 +181,7 @@ impl Encoder<'_> {
                     0
                 };
                 self.budget.spend(size.max(scale))?;
-                let digits = scalar::decimal(value, Some(scale))
+                let digits = scalar::decimal(value, self.digits, Some(scale))
                     .filter(|decimal| decimal.precision <= precision)
                     .ok_or_else(|| {
                         RecordError::expected(

@@ -1,7 +1,6 @@
 //! Checks, keyword by keyword, that the reader's schema is no stricter than the writer's.
 
 use super::matching::unmatched;
-use super::number::is_multiple;
 use super::{ANY, Combination, JsonSchema, NEVER, Rule, Typed};
 use crate::comparison::Comparison;
 
@@ -247,10 +246,11 @@ fn constraints(check: &mut Comparison, reader: &Typed, writer: &Typed) {
         }
     }
     if let Some(factor) = &reader.multiple_of
-        && !writer
+        && writer
             .multiple_of
             .as_ref()
-            .is_some_and(|written| is_multiple(written, factor))
+            .and_then(|written| written.is_multiple_of(factor))
+            != Some(true)
     {
         check.reject(&format!("only the reader requires a multiple of {factor}"));
     }
@@ -277,8 +277,10 @@ fn describe(rule: &Rule) -> String {
         Rule::Combined(combination, branches) => {
             format!("{} {} alternatives", combination.keyword(), branches.len())
         }
-        Rule::Same(_) | Rule::Not(_) | Rule::Conditional(_) => {
-            "values that meet a condition".to_owned()
-        }
+        Rule::Same(_)
+        | Rule::Not(_)
+        | Rule::Conditional(_)
+        | Rule::Dynamic { .. }
+        | Rule::Unevaluated { .. } => "values that meet a condition".to_owned(),
     }
 }

@@ -1,18 +1,15 @@
 //! Checks a JSON Schema and builds its table of rules. A queue replaces recursion.
 
-use std::collections::HashSet;
-use std::rc::Rc;
+use std::collections::HashMap;
 
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
-use url::Url;
 
-use super::patterns::Patterns;
-use super::resolve::{Index, Place};
+use super::resolve::{Draft, Index, Place, RECURSIVE_ANCHOR};
 use super::{ANY, Bound, Combination, JsonSchema, NEVER, Rule, Typed, identity};
-use crate::document::{Document, Fault, array, string};
+use crate::digits::Digits;
+use crate::document::{Fault, array, string};
 use crate::limits::{Declarations, WALK_DEPTH_MAX};
-use crate::{Import, SchemaError};
 
 /// The name of a type, its bounds, and its other keywords.
 type Keywords = (
@@ -21,6 +18,14 @@ type Keywords = (
     &'static [&'static str],
 );
 
+const REFERENCES: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
+/// A table for comparisons treats these like `$ref`, `items` and `additionalProperties`.
+const SIMPLIFIED: [&str; 4] = [
+    "$dynamicRef",
+    "$recursiveRef",
+    "unevaluatedItems",
+    "unevaluatedProperties",
+];
 const RANGE: &[&str] = &["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"];
 const TYPES: [Keywords; 7] = [
     ("null", &[], &[]),
@@ -56,88 +61,54 @@ const TYPES: [Keywords; 7] = [
     ),
 ];
 
-impl JsonSchema {
-    /// Returns the schema and its canonical text.
-    pub(crate) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Self, String), SchemaError> {
-        let mut documents = vec![Document::parse(text)?];
-        for import in imports {
-            documents
-                .push(Document::parse(import.text).map_err(|error| error.in_import(import.name))?);
-        }
-        let (index, root) =
-            index(&documents, imports).map_err(|reason| SchemaError::whole(&reason))?;
-        let schema = Self {
-            rules: vec![Rule::Any, Rule::Never],
-            root: ANY,
-            title: root.value["title"].as_str().map(str::to_owned),
-            defaults: HashSet::new(),
-            connect_bytes: HashSet::new(),
-            unchecked: None,
-            patterns: Patterns::default(),
-        };
-        let is_recent = |document: &Document<'_>| {
-            document.root["$schema"]
-                .as_str()
-                .is_some_and(|draft| draft.contains("/draft/20"))
-        };
-        let mut parser = Parser {
-            schema,
-            index,
-            queue: IndexMap::new(),
-            recent: documents.iter().map(is_recent).collect(),
-            declarations: Declarations::default(),
-        };
-        parser.run(root).map_err(|(document, fault)| {
-            let error = documents[document].locate(&fault);
-            match document {
-                0 => error,
-                _ => error.in_import(imports[document - 1].name),
-            }
-        })?;
-        Ok((parser.schema, documents[0].root.to_string()))
-    }
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    Comparison,
+    Validation,
 }
 
-fn index<'a>(
-    documents: &'a [Document<'_>],
-    imports: &[Import<'_>],
-) -> Result<(Index<'a>, Place<'a>), String> {
-    let place = |document: usize, base| {
-        let value = &documents[document].root;
-        Place {
-            value,
-            document,
-            base,
-        }
-        .enter(value)
+pub(super) struct Table {
+    pub(super) schema: JsonSchema,
+    /// Whether a subschema has one of the [`SIMPLIFIED`] keywords.
+    pub(super) has_simplified: bool,
+}
+
+/// An error comes with the number of its document.
+pub(super) fn table<'a>(
+    index: Index<'a>,
+    root: Place<'a>,
+    purpose: Purpose,
+    digits: &'a Digits,
+) -> Result<Table, (usize, Fault<'a>)> {
+    let schema = JsonSchema {
+        rules: vec![Rule::Any, Rule::Never],
+        title: root.value["title"].as_str().map(str::to_owned),
+        ..JsonSchema::default()
     };
-    let root = place(
-        0,
-        Rc::new(Url::parse("schema:///").map_err(|error| error.to_string())?),
-    );
-    let mut index = Index::default();
-    index.name(root.base.as_str(), &root)?;
-    index.scan(&root)?;
-    for (document, import) in (1..).zip(imports) {
-        let address = root
-            .join(import.name)
-            .map_or_else(|| Rc::clone(&root.base), Rc::new);
-        let place = place(document, Rc::clone(&address));
-        for name in [import.name, address.as_str(), place.base.as_str()] {
-            index.name(name, &place)?;
-        }
-        index.scan(&place)?;
-    }
-    Ok((index, root))
+    let mut parser = Parser {
+        schema,
+        purpose,
+        digits,
+        index,
+        queue: IndexMap::new(),
+        has_simplified: false,
+        declarations: Declarations::default(),
+    };
+    parser.run(root)?;
+    Ok(Table {
+        schema: parser.schema,
+        has_simplified: parser.has_simplified,
+    })
 }
 
 struct Parser<'a> {
     schema: JsonSchema,
+    purpose: Purpose,
+    digits: &'a Digits,
     index: Index<'a>,
     /// The subschemas by their addresses, each with the index of its rule.
     queue: IndexMap<*const Value, (usize, Place<'a>)>,
-    /// Whether each document has draft 2019-09 or later, in which the keywords beside `$ref` count.
-    recent: Vec<bool>,
+    has_simplified: bool,
     declarations: Declarations,
 }
 
@@ -153,8 +124,41 @@ impl<'a> Parser<'a> {
             if place.value["connect.type"] == "bytes" {
                 self.schema.connect_bytes.insert(id);
             }
+            if self.purpose == Purpose::Validation {
+                self.note_resource(id, &place)
+                    .map_err(|fault| (place.document, fault))?;
+            }
             done += 1;
         }
+        match self.purpose {
+            Purpose::Comparison => self.shorten_references(),
+            // A dynamic reference depends on each resource that a chain of references passes.
+            Purpose::Validation => Ok(()),
+        }
+    }
+
+    /// Notes the resource of a rule, and enqueues the resource's dynamic anchors if this is its first rule.
+    fn note_resource(&mut self, id: usize, place: &Place<'a>) -> Result<(), Fault<'a>> {
+        let Some((resource, anchors)) = self.index.dynamic_anchors(place) else {
+            return Ok(());
+        };
+        self.schema.resources.insert(id, resource);
+        if self.schema.dynamic_anchors.contains_key(&resource) {
+            return Ok(());
+        }
+        let anchors = anchors.to_vec();
+        let mut rules = HashMap::new();
+        for (name, anchor) in anchors {
+            rules
+                .entry(name.to_owned())
+                .or_insert(self.enqueue(anchor)?);
+        }
+        self.schema.dynamic_anchors.insert(resource, rules);
+        Ok(())
+    }
+
+    /// Makes each `$ref` point to the end of its chain.
+    fn shorten_references(&mut self) -> Result<(), (usize, Fault<'a>)> {
         for (id, place) in self.queue.values() {
             let target = std::iter::successors(Some(*id), |&id| Some(self.schema.follow(id)))
                 .take(WALK_DEPTH_MAX)
@@ -182,6 +186,13 @@ impl<'a> Parser<'a> {
         self.schema.rules.len() - 1
     }
 
+    fn index_of(&mut self, rule: Rule) -> usize {
+        match rule {
+            Rule::Same(id) => id,
+            rule => self.push(rule),
+        }
+    }
+
     fn enqueue(&mut self, place: Place<'a>) -> Result<usize, Fault<'a>> {
         let address = std::ptr::from_ref(place.value);
         if let Some((id, _)) = self.queue.get(&address) {
@@ -201,6 +212,49 @@ impl<'a> Parser<'a> {
             .iter()
             .find_map(|keyword| place.value.get(keyword))
             .map_or(Ok(ANY), |value| self.enqueue(place.enter(value)))
+    }
+
+    /// The rule for the items or the properties that an array or an object does not list.
+    fn rest(
+        &mut self,
+        place: &Place<'a>,
+        additional: &str,
+        unevaluated: &str,
+    ) -> Result<usize, Fault<'a>> {
+        match self.purpose {
+            Purpose::Comparison => self.child(place, &[additional, unevaluated]),
+            Purpose::Validation => self.child(place, &[additional]),
+        }
+    }
+
+    fn reference(&mut self, place: &Place<'a>, keyword: &str) -> Result<Rule, Fault<'a>> {
+        let reference = &place.value[keyword];
+        let text = string(reference, keyword)?;
+        let Some(target) = self.index.resolve(place, text) else {
+            return Err(Fault(
+                reference,
+                format!(
+                    "{reference} is not in the schema or its references; URLs and files are never \
+                     fetched"
+                ),
+            ));
+        };
+        // A reference is dynamic only if its static target is a dynamic anchor of that name.
+        let anchor = match keyword {
+            "$dynamicRef" => target.value["$dynamicAnchor"]
+                .as_str()
+                .filter(|name| text.split_once('#').is_some_and(|(_, it)| it == *name)),
+            "$recursiveRef" if target.value["$recursiveAnchor"] == true => Some(RECURSIVE_ANCHOR),
+            _ => None,
+        };
+        let id = self.enqueue(target)?;
+        Ok(match anchor {
+            Some(anchor) if self.purpose == Purpose::Validation => Rule::Dynamic {
+                anchor: anchor.to_owned(),
+                fallback: id,
+            },
+            _ => Rule::Same(id),
+        })
     }
 
     fn list(&mut self, place: &Place<'a>, keyword: &str) -> Result<Vec<usize>, Fault<'a>> {
@@ -223,28 +277,17 @@ impl<'a> Parser<'a> {
                 ));
             }
         }
+        self.has_simplified |= SIMPLIFIED.into_iter().any(has);
         let mut parts = Vec::new();
-        if let Some(reference) = ["$ref", "$dynamicRef", "$recursiveRef"]
-            .iter()
-            .find_map(|keyword| value.get(keyword))
-        {
-            let target = self
-                .index
-                .resolve(place, string(reference, "$ref")?)
-                .ok_or_else(|| {
-                    Fault(
-                        reference,
-                        format!(
-                            "{reference} is not in the schema or its references; URLs and files \
-                             are never fetched"
-                        ),
-                    )
-                })?;
-            let rule = Rule::Same(self.enqueue(target)?);
-            if !self.recent[place.document] {
+        for keyword in REFERENCES.into_iter().filter(|keyword| has(keyword)) {
+            let rule = self.reference(place, keyword)?;
+            if place.draft == Draft::UpTo7 {
                 return Ok(rule);
             }
             parts.push(rule);
+            if self.purpose == Purpose::Comparison {
+                break;
+            }
         }
         for combination in [Combination::All, Combination::Any, Combination::One] {
             if has(combination.keyword()) {
@@ -262,19 +305,6 @@ impl<'a> Parser<'a> {
                 self.child(place, &["else"])?,
             ]));
         }
-        // On their own, the `unevaluated` keywords mean the same as the `additional` ones.
-        if (!parts.is_empty() || has("contains") || has("dependentSchemas"))
-            && let Some(keyword) = [
-                "$dynamicRef",
-                "$recursiveRef",
-                "unevaluatedItems",
-                "unevaluatedProperties",
-            ]
-            .into_iter()
-            .find(|keyword| has(keyword))
-        {
-            self.schema.unchecked = Some(keyword);
-        }
         if has("not") {
             parts.push(Rule::Not(self.child(place, &["not"])?));
         }
@@ -282,12 +312,12 @@ impl<'a> Parser<'a> {
             parts.push(Rule::Enum(
                 array(&value["enum"], "enum")?
                     .iter()
-                    .map(identity)
+                    .map(|it| identity(it, self.digits))
                     .collect(),
             ));
         }
         if has("const") {
-            parts.push(Rule::Enum([identity(&value["const"])].into()));
+            parts.push(Rule::Enum([identity(&value["const"], self.digits)].into()));
         }
         if let Some(names) = value.get("type") {
             parts.push(self.types(place, names)?);
@@ -298,7 +328,16 @@ impl<'a> Parser<'a> {
                 }
             }
         }
-        Ok(self.combine(Combination::All, parts))
+        let rule = self.combine(Combination::All, parts);
+        let has_unevaluated = has("unevaluatedItems") || has("unevaluatedProperties");
+        if self.purpose == Purpose::Comparison || !has_unevaluated {
+            return Ok(rule);
+        }
+        Ok(Rule::Unevaluated {
+            rule: self.index_of(rule),
+            items: self.child(place, &["unevaluatedItems"])?,
+            properties: self.child(place, &["unevaluatedProperties"])?,
+        })
     }
 
     fn combine(&mut self, combination: Combination, mut parts: Vec<Rule>) -> Rule {
@@ -307,13 +346,7 @@ impl<'a> Parser<'a> {
         }
         Rule::Combined(
             combination,
-            parts
-                .into_iter()
-                .map(|part| match part {
-                    Rule::Same(id) => id,
-                    rule => self.push(rule),
-                })
-                .collect(),
+            parts.into_iter().map(|part| self.index_of(part)).collect(),
         )
     }
 
@@ -350,7 +383,7 @@ impl<'a> Parser<'a> {
         let mut typed = Typed {
             name,
             implied: value.get("type").is_none(),
-            bounds: bounds(value, limits)?,
+            bounds: bounds(value, limits, self.digits)?,
             ..Typed::default()
         };
         match name {
@@ -362,7 +395,7 @@ impl<'a> Parser<'a> {
                             "multipleOf must be a positive number".to_owned(),
                         ));
                     }
-                    typed.multiple_of = factor.as_number().cloned();
+                    typed.multiple_of = self.digits.exact(factor);
                 }
             }
             "string" => {
@@ -381,8 +414,9 @@ impl<'a> Parser<'a> {
                 }
                 if value.get("contains").is_some() {
                     typed.contains = Some(self.child(place, &["contains"])?);
+                    typed.contains_evaluates = place.draft != Draft::Of2019;
                 }
-                typed.rest = self.child(place, &[rest, "unevaluatedItems"])?;
+                typed.rest = self.rest(place, rest, "unevaluatedItems")?;
                 typed.unique = value["uniqueItems"] == true;
             }
             "object" => self.object(place, &mut typed)?,
@@ -392,7 +426,7 @@ impl<'a> Parser<'a> {
     }
 
     fn object(&mut self, place: &Place<'a>, typed: &mut Typed) -> Result<(), Fault<'a>> {
-        typed.rest = self.child(place, &["additionalProperties", "unevaluatedProperties"])?;
+        typed.rest = self.rest(place, "additionalProperties", "unevaluatedProperties")?;
         typed.property_names = self.child(place, &["propertyNames"])?;
         if let Some(required) = place.value.get("required") {
             typed.required = names(required, "required")?;
@@ -436,25 +470,26 @@ fn names<'a>(value: &'a Value, what: &str) -> Result<IndexSet<String>, Fault<'a>
         .collect()
 }
 
-fn bounds<'a>(schema: &'a Value, keywords: &[&'static str]) -> Result<Vec<Bound>, Fault<'a>> {
+fn bounds<'a>(
+    schema: &'a Value,
+    keywords: &[&'static str],
+    digits: &Digits,
+) -> Result<Vec<Bound>, Fault<'a>> {
     let mut bounds = Vec::new();
     for &keyword in keywords {
         let limit = match (keyword, schema.get(keyword)) {
-            (_, Some(Value::Number(limit))) => Some(limit),
+            (_, Some(limit @ Value::Number(_))) => digits.exact(limit),
             (_, None) => None,
             // In draft 4 these two are flags.
             ("exclusiveMinimum", Some(Value::Bool(set))) => {
-                schema["minimum"].as_number().filter(|_| *set)
+                digits.exact(&schema["minimum"]).filter(|_| *set)
             }
             ("exclusiveMaximum", Some(Value::Bool(set))) => {
-                schema["maximum"].as_number().filter(|_| *set)
+                digits.exact(&schema["maximum"]).filter(|_| *set)
             }
             (_, Some(other)) => return Err(Fault(other, format!("{keyword} must be a number"))),
         };
-        bounds.extend(limit.map(|limit| Bound {
-            keyword,
-            limit: limit.clone(),
-        }));
+        bounds.extend(limit.map(|limit| Bound { keyword, limit }));
     }
     Ok(bounds)
 }

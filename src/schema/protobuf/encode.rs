@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::numbering::indexes_of;
 use super::pool::{self, declared};
 use super::{DECIMAL, Protobuf, TIMESTAMP, WRAPPERS};
+use crate::digits::Digits;
 use crate::limits::Budget;
 use crate::message::write_indexes;
 use crate::{Message, RecordError, scalar};
@@ -18,17 +19,18 @@ impl Protobuf {
         &self,
         selected: &Message,
         value: &Value,
+        digits: &Digits,
     ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
         let descriptor = self.select(selected)?;
         Ok((
             write_indexes(&indexes_of(&descriptor)),
-            message(&descriptor, value, &mut Budget::default())?.encode_to_vec(),
+            message(&descriptor, value, digits, &mut Budget::default())?.encode_to_vec(),
         ))
     }
 }
 
 /// The object for which the short form of a well-known type stands.
-fn well_known(descriptor: &MessageDescriptor, value: &Value) -> Option<Value> {
+fn well_known(descriptor: &MessageDescriptor, value: &Value, digits: &Digits) -> Option<Value> {
     // A schema may define a recursive type with one of these names.
     if value.is_object()
         || descriptor
@@ -50,7 +52,7 @@ fn well_known(descriptor: &MessageDescriptor, value: &Value) -> Option<Value> {
                 unscaled,
                 precision,
                 scale,
-            } = scalar::decimal(value, None)?;
+            } = scalar::decimal(value, digits, None)?;
             Some(
                 json!({"value": scalar::show_bytes(&unscaled), "precision": precision, "scale": scale}),
             )
@@ -63,10 +65,15 @@ fn well_known(descriptor: &MessageDescriptor, value: &Value) -> Option<Value> {
 fn message(
     descriptor: &MessageDescriptor,
     value: &Value,
+    digits: &Digits,
     budget: &mut Budget,
 ) -> Result<DynamicMessage, RecordError> {
     budget.spend(super::MESSAGE_BYTES + descriptor.fields().len())?;
-    let expanded = well_known(descriptor, value);
+    if descriptor.parent_file().name() == WRAPPERS {
+        // The expanded form holds a copy of the value, whose digits are unknown.
+        digits.check_double(value)?;
+    }
+    let expanded = well_known(descriptor, value, digits);
     let members = expanded
         .as_ref()
         .unwrap_or(value)
@@ -97,14 +104,14 @@ fn message(
             }
             message.set_field(
                 &field,
-                member(&field.kind(), field.cardinality(), value, budget)
+                member(&field.kind(), field.cardinality(), value, digits, budget)
                     .map_err(|error| error.within(name))?,
             );
         } else if let Some(field) = descriptor.get_extension_by_json_name(name) {
             budget.spend(descriptor.extensions().len())?;
             message.set_extension(
                 &field,
-                member(&field.kind(), field.cardinality(), value, budget)
+                member(&field.kind(), field.cardinality(), value, digits, budget)
                     .map_err(|error| error.within(name))?,
             );
         } else {
@@ -130,10 +137,11 @@ fn member(
     kind: &Kind,
     cardinality: Cardinality,
     value: &Value,
+    digits: &Digits,
     budget: &mut Budget,
 ) -> Result<Proto, RecordError> {
     if cardinality != Cardinality::Repeated {
-        return single(kind, value, budget);
+        return single(kind, value, digits, budget);
     }
     let Some(entry) = kind.as_message().filter(|entry| entry.is_map_entry()) else {
         let items = value
@@ -142,7 +150,9 @@ fn member(
         return items
             .iter()
             .enumerate()
-            .map(|(index, item)| single(kind, item, budget).map_err(|error| error.within(&index)))
+            .map(|(index, item)| {
+                single(kind, item, digits, budget).map_err(|error| error.within(&index))
+            })
             .collect::<Result<_, _>>()
             .map(Proto::List);
     };
@@ -157,9 +167,9 @@ fn member(
     {
         let key = match name.parse() {
             Ok(flag) if keys == Kind::Bool => Proto::Bool(flag),
-            _ => single(&keys, &name.as_str().into(), budget)?,
+            _ => single(&keys, &name.as_str().into(), digits, budget)?,
         };
-        let value = single(&values, value, budget).map_err(|error| error.within(name))?;
+        let value = single(&values, value, digits, budget).map_err(|error| error.within(name))?;
         if key
             .into_map_key()
             .and_then(|key| map.insert(key, value))
@@ -171,7 +181,15 @@ fn member(
     Ok(Proto::Map(map))
 }
 
-fn single(kind: &Kind, value: &Value, budget: &mut Budget) -> Result<Proto, RecordError> {
+fn single(
+    kind: &Kind,
+    value: &Value,
+    digits: &Digits,
+    budget: &mut Budget,
+) -> Result<Proto, RecordError> {
+    if matches!(kind, Kind::Double | Kind::Float) {
+        digits.check_double(value)?;
+    }
     match kind {
         Kind::Double => Some(Proto::F64(scalar::double(value)?)),
         Kind::Float => Some(Proto::F32(scalar::float(value)?)),
@@ -182,7 +200,9 @@ fn single(kind: &Kind, value: &Value, budget: &mut Budget) -> Result<Proto, Reco
         Kind::Bool => value.as_bool().map(Proto::Bool),
         Kind::String => value.as_str().map(|text| Proto::String(text.to_owned())),
         Kind::Bytes => Some(Proto::Bytes(scalar::bytes(value)?.into())),
-        Kind::Message(descriptor) => Some(Proto::Message(message(descriptor, value, budget)?)),
+        Kind::Message(descriptor) => {
+            Some(Proto::Message(message(descriptor, value, digits, budget)?))
+        }
         Kind::Enum(item) => match value {
             Value::String(name) => pool::constant(item, name).map(|value| value.number()),
             other => integer(other),

@@ -2,8 +2,10 @@
 
 use serde_json::json;
 
-use super::{fails, json_schema};
+use super::{avro, fails, json_schema, proto3, record};
+use ottla_schema::Format::Json;
 use ottla_schema::Message::First;
+use ottla_schema::{Schema, exact};
 
 /// Numbers of 16 and 17 digits used to be rounded in silence.
 #[test]
@@ -40,4 +42,136 @@ fn a_decoded_number_is_the_stored_one() {
     for invalid in ["{1e400 :1}", "01e400", "1.e400", "1e400e1", "\"1e400\\"] {
         fails(decode(invalid), "invalid JSON");
     }
+}
+
+/// Validation used to judge the nearest double, while the record got the given digits.
+#[test]
+fn validation_judges_the_digits_that_are_written() {
+    for (schema, valid, invalid) in [
+        (
+            r#"{"maximum":100}"#,
+            "99.999999999999999999",
+            "100.000000000000000001",
+        ),
+        (
+            r#"{"minimum":-1}"#,
+            "-0.999999999999999999",
+            "-1.000000000000000001",
+        ),
+        (r#"{"exclusiveMinimum":0}"#, "1e-400", "-1e-400"),
+        (
+            r#"{"exclusiveMaximum":9007199254740993}"#,
+            "9007199254740992.5",
+            "9007199254740993.0",
+        ),
+        (
+            r#"{"type":"integer"}"#,
+            "123456789012345678901234567890",
+            "1.000000000000000001",
+        ),
+        (
+            r#"{"multipleOf":0.01}"#,
+            "90071992547409.93",
+            "90071992547409.935",
+        ),
+        (
+            r#"{"multipleOf":3}"#,
+            "100000000000000000002",
+            "100000000000000000001",
+        ),
+        (r#"{"multipleOf":0.0625}"#, "1e300", "1e-300"),
+        (
+            r#"{"const":90071992547409.93}"#,
+            "9007199254740993e-2",
+            "90071992547409.94",
+        ),
+        (
+            r#"{"maximum":999999999999999.99}"#,
+            "999999999999999.99",
+            "1e15",
+        ),
+        (
+            r#"{"uniqueItems":true}"#,
+            "[0.1, 0.10000000000000001]",
+            "[1e20,100000000000000000000]",
+        ),
+        (
+            r#"{"properties":{"a":{"maximum":1}}}"#,
+            r#"{"a":1.000000000000000001,"a":1}"#,
+            r#"{"a":1,"a":1.000000000000000001}"#,
+        ),
+    ] {
+        let parsed = Schema::parse(Json, schema, &[]).unwrap();
+        let encode = |text: &str| exact::encode(&parsed, &First, text.as_bytes());
+        assert_eq!(encode(valid).expect(schema).1, valid.as_bytes());
+        assert!(encode(invalid).is_err(), "{schema} allows {invalid}");
+    }
+}
+
+#[test]
+fn a_schema_with_a_long_number_is_compatible_with_its_stored_text() {
+    let offered = Schema::parse(Json, r#"{"maximum":90071992547409.93}"#, &[]).unwrap();
+    let stored = Schema::parse(Json, offered.canonical(), &[]).unwrap();
+    assert_eq!(stored.canonical(), r#"{"maximum":90071992547409.94}"#);
+    assert!(offered.incompatibilities(&stored).is_empty());
+    assert!(stored.incompatibilities(&offered).is_empty());
+}
+
+/// The field `a` after encoding and decoding.
+fn written(schema: &Schema, number: &str) -> Result<String, String> {
+    let json = format!(r#"{{"a":{number}}}"#);
+    let (_, payload) =
+        exact::encode(schema, &First, json.as_bytes()).map_err(|it| it.to_string())?;
+    Ok(schema.decode(&First, &payload).unwrap()["a"].to_string())
+}
+
+/// A decimal used to get the digits of the nearest double if those were few.
+#[test]
+fn a_decimal_gets_all_digits_of_a_number() {
+    let decimal = json!({"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 17});
+    let avro = avro(&record("R", &json!(["string", decimal, "double"])));
+    let protobuf = proto3(
+        "import 'confluent/type/decimal.proto'; message M { confluent.type.Decimal a = 1; }",
+    );
+    for number in ["0.10000000000000001", "-99999999999999.99999999999999999"] {
+        assert_eq!(
+            written(&avro, number),
+            Ok(format!(r#"{{"bytes":"{number}"}}"#))
+        );
+        assert_eq!(written(&protobuf, number), Ok(format!("\"{number}\"")));
+    }
+    assert_eq!(
+        written(&protobuf, "15e20").unwrap(),
+        "\"1500000000000000000000\""
+    );
+    fails(written(&protobuf, "1e-999999999"), "/a: expected");
+}
+
+#[test]
+fn a_floating_point_field_rounds_no_number() {
+    let wrapper =
+        "import 'google/protobuf/wrappers.proto'; message M { google.protobuf.DoubleValue a = 1; }";
+    for schema in [
+        avro(&record("R", &json!("double"))),
+        avro(&record("R", &json!(["null", "string", "float"]))),
+        proto3("message M { double a = 1; }"),
+        proto3("message M { float a = 1; }"),
+        proto3(wrapper),
+    ] {
+        // C prints 0.1 like this, and Java's `BigDecimal` like the second.
+        for tenth in [
+            "0.10000000000000001",
+            "0.1000000000000000055511151231257827021181583404541015625",
+        ] {
+            assert_eq!(written(&schema, tenth).unwrap(), "0.1");
+        }
+        for long in ["0.10000000000000000001", "90071992547409.93", "1e-400"] {
+            fails(written(&schema, long), "/a: ");
+        }
+    }
+    let double = proto3("message M { double a = 1; }");
+    fails(
+        written(&double, "90071992547409.93"),
+        "would round this number to 90071992547409.94",
+    );
 }

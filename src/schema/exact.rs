@@ -1,0 +1,52 @@
+//! JSON text whose numbers keep their digits. This module is for ottla's own parts, and may change in any release.
+//!
+//! A [`Value`] holds a number as a 64-bit integer or as a double, so it cannot hold 90071992547409.93.
+
+use serde_json::Value;
+
+use crate::digits::{Digits, is_rounded, quote};
+use crate::number::Exact;
+use crate::{Format, Message, RecordError, Schema};
+
+/// Like [`Schema::encode`], but it judges each number as it is written. With JSON Schema, the payload is the given text.
+///
+/// The caller must limit the size of `json`, because its tree takes many times as much memory.
+///
+/// # Errors
+/// The text is not JSON, does not match the schema, or exceeds one of the [`limits`](crate::limits).
+pub fn encode(
+    schema: &Schema,
+    message: &Message,
+    json: &[u8],
+) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
+    let invalid = |error: serde_json::Error| RecordError::new(format!("invalid JSON: {error}"));
+    let text = str::from_utf8(json).map_err(|_| RecordError::new("the JSON is not UTF-8 text"))?;
+    let value: Value = serde_json::from_str(text).map_err(invalid)?;
+    let mut digits = Digits::default();
+    digits.add(text, &value).map_err(invalid)?;
+    let (indexes, payload) = schema.encode_with_digits(message, &value, &digits)?;
+    if schema.format() == Format::Json {
+        return Ok((indexes, json.trim_ascii().to_vec()));
+    }
+    Ok((indexes, payload))
+}
+
+/// Parses JSON as [`Schema::decode`] does: a number that a double would change becomes a string. Returns `None` for other text.
+///
+/// The caller must limit the size of `json`.
+pub fn parse(json: &[u8]) -> Option<Value> {
+    serde_json::from_str(&quote(str::from_utf8(json).ok()?, is_rounded)).ok()
+}
+
+/// Whether both values are numbers, and are equal however they are spelled. The strings that [`parse`] makes count as numbers.
+pub fn is_same_number(one: &Value, other: &Value) -> bool {
+    number(one).is_some_and(|one| Some(one) == number(other))
+}
+
+fn number(value: &Value) -> Option<Exact> {
+    match value {
+        Value::Number(number) => Some(Exact::of(number)),
+        Value::String(text) if is_rounded(text) => Some(Exact::read(text)),
+        _ => None,
+    }
+}
