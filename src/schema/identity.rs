@@ -3,7 +3,7 @@
 //! Confluent's Java client parses a schema and prints it again before it looks the schema up. Its printers drop and reorder parts of
 //! the text, so the canonical text cannot decide such a lookup. Keys are never stored.
 
-use crate::{Parsed, Schema};
+use crate::{Parsed, Schema, json};
 
 /// A text that is equal for a schema and for whatever Java prints for it, also by way of the serialized descriptor.
 ///
@@ -14,7 +14,7 @@ pub fn key(schema: &Schema) -> String {
         Parsed::Avro(parsed) => parsed.key(),
         // Printing fails only at the size limit, and equal canonical texts still match then.
         Parsed::Protobuf(parsed) => parsed.key().unwrap_or_else(|_| schema.canonical.clone()),
-        Parsed::Json(_) => schema.normalized(),
+        Parsed::Json(_) => json::key(schema.canonical()),
     }
 }
 

@@ -127,6 +127,17 @@ pub(crate) fn normalize(canonical: &str) -> Result<String, SchemaError> {
     Ok(root.to_string())
 }
 
+/// Text that is equal for a schema and for what Jackson prints for it.
+///
+/// Jackson keeps the order of keys, but it respells numbers: `-0.0` becomes `0.0`, and `1.5e1` becomes `15`.
+pub(crate) fn key(canonical: &str) -> String {
+    match Document::parse(canonical) {
+        Ok(document) => spell(&document.root, &Digits::default(), KeyOrder::Kept),
+        // `parse` has already ruled this out.
+        Err(_) => canonical.to_owned(),
+    }
+}
+
 /// Text that is equal for equal values, regardless of the order of keys and the spelling of numbers.
 fn identity(value: &Value, digits: &Digits) -> String {
     spell(value, digits, KeyOrder::Sorted)
