@@ -11,9 +11,11 @@ mod matching;
 mod parse;
 mod patterns;
 mod resolve;
+mod shape;
 mod validate;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::OnceLock;
 
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value;
@@ -38,6 +40,8 @@ pub(crate) struct JsonSchema {
     /// The rules for Kafka Connect's bytes, which may be strings or numbers.
     connect_bytes: HashSet<usize>,
     patterns: patterns::Patterns,
+    /// The [`shape`] of each rule.
+    shapes: OnceLock<Vec<u64>>,
     /// The table for validation, if this one is not exact enough. An error in it does not make the schema invalid.
     for_validation: Option<Box<Result<Self, SchemaError>>>,
     /// In a table for validation, the resource to which a rule belongs, if that has dynamic anchors.

@@ -1,6 +1,7 @@
 //! Checks, keyword by keyword, that the reader's schema is no stricter than the writer's.
 
 use super::matching::unmatched;
+use super::shape::Branches;
 use super::{ANY, Combination, JsonSchema, NEVER, Rule, Typed};
 use crate::comparison::Comparison;
 
@@ -136,10 +137,24 @@ impl Sides<'_> {
         if old != Combination::All && read.len() < written.len() {
             return check.reject("the reader has fewer alternatives than the writer");
         }
-        let (few, many) = (read.len().min(written.len()), read.len().max(written.len()));
+        let readers = Branches {
+            schema: self.reader,
+            ids: read,
+        };
+        let writers = Branches {
+            schema: self.writer,
+            ids: written,
+        };
+        let pairs_writers = written.len() <= read.len();
+        let likely = if pairs_writers {
+            writers.likely_partners(readers)
+        } else {
+            readers.likely_partners(writers)
+        };
+        let many = read.len().max(written.len());
         check.spend(many);
-        let left = unmatched(few, many, &mut |item, candidate| {
-            let (read, written) = if written.len() == few {
+        let left = unmatched(&likely, many, &mut |item, candidate| {
+            let (read, written) = if pairs_writers {
                 (read[candidate], written[item])
             } else {
                 (read[item], written[candidate])

@@ -1,13 +1,14 @@
 //! Pairs the branches of two combined schemas, each branch at most once.
 
-/// Gives each of `few` items its own partner among `many`, or returns an item that is left without one.
+/// Gives each item its own partner among `many`, or returns an item that is left without one.
 ///
-/// `fits` returns `None` to stop the search.
+/// `likely` has the candidate to try first for each item. `fits` returns `None` to stop the search.
 pub(super) fn unmatched(
-    few: usize,
+    likely: &[usize],
     many: usize,
     fits: &mut dyn FnMut(usize, usize) -> Option<bool>,
 ) -> Option<usize> {
+    let few = likely.len();
     let mut owners = vec![None; many];
     let mut partners = vec![None; few];
     // For each candidate: the search that last reached it, and the item from which it did.
@@ -15,8 +16,7 @@ pub(super) fn unmatched(
     (0..few).find(|&start| {
         let mut displaced = vec![start];
         while let Some(item) = displaced.pop() {
-            // Branches usually keep their positions.
-            for candidate in (item..many).chain(0..item) {
+            for candidate in (likely[item]..many).chain(0..likely[item]) {
                 let Some(fits) = fits(item, candidate) else {
                     return true;
                 };

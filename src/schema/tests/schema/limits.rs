@@ -161,11 +161,12 @@ fn chains_and_cycles_of_references() {
 
 #[test]
 fn wide_comparisons() {
-    let mut branches: Vec<_> = (0..2000).map(|n| json!({"const": n})).collect();
+    let branches: Vec<_> = (0..2000).map(|n| json!({"const": n})).collect();
     let old = json_schema(&json!({"oneOf": branches}));
     assert!(old.incompatibilities(&old).is_empty());
-    branches.reverse();
-    assert!(json_schema(&json!({"oneOf": branches})).incompatibilities(&old)[0].contains("limit"));
+    // No branch keeps its place or its shape, so each is tried against half of the others.
+    let wider: Vec<_> = (0..2000).rev().map(|n| json!({"enum": [n, -1]})).collect();
+    assert!(json_schema(&json!({"oneOf": wider})).incompatibilities(&old)[0].contains("limit"));
     assert_eq!(
         json_schema(&json!({"const": 1}))
             .incompatibilities(&json_schema(&json!({"enum": branches})))
