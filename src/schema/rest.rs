@@ -1,26 +1,26 @@
 //! Records in the JSON form of Confluent's REST Proxy. This module exists for ottla's own parts.
 
-use serde_json::Value;
+use crate::{Message, Parsed, RecordError, Schema, exact, limits};
 
-use crate::{Message, Parsed, RecordError, Schema, limits};
-
-/// Like [`Schema::encode`], but an Avro value is in the JSON encoding of Avro's specification.
+/// Like [`exact::encode`], but an Avro value is in the JSON encoding of Avro's specification.
 ///
 /// That encoding writes bytes as one character each, also those of a decimal. Many such strings are valid base64 as well, so the value
 /// alone cannot tell which form is meant.
 ///
 /// # Errors
-/// The value does not match the schema, or exceeds one of the [`limits`].
+/// The text is not JSON, does not match the schema, or exceeds one of the [`limits`].
 pub fn encode(
     schema: &Schema,
     message: &Message,
-    value: &Value,
+    json: &[u8],
 ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
     let Parsed::Avro(avro) = &schema.parsed else {
-        return schema.encode(message, value);
+        return exact::encode(schema, message, json);
     };
-    limits::check_value(value, 0, &mut limits::Budget::default())?;
-    Ok((Vec::new(), avro.encode_standard(value)?))
+    let value = serde_json::from_slice(json)
+        .map_err(|error| RecordError::new(format!("invalid JSON: {error}")))?;
+    limits::check_value(&value, 0, &mut limits::Budget::default())?;
+    Ok((Vec::new(), avro.encode_standard(&value)?))
 }
 
 #[cfg(test)]
@@ -46,8 +46,7 @@ mod tests {
         ];
         for (text, json, expected) in cases {
             let schema = Schema::parse(Format::Avro, text, &[]).unwrap();
-            let value = serde_json::from_str(json).unwrap();
-            let encoded = encode(&schema, &Message::First, &value).ok();
+            let encoded = encode(&schema, &Message::First, json.as_bytes()).ok();
             let payload = encoded.map(|(_, payload)| payload);
             assert_eq!(payload.as_deref(), expected, "{text} {json}");
         }

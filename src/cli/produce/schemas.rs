@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use ottla_schema::id::{KEY_HEADER, SchemaId, VALUE_HEADER};
-use ottla_schema::{Format, Message, Schema, indexes};
-use serde_json::Value;
+use ottla_schema::{Format, Message, Schema, exact, indexes};
+use serde::de::IgnoredAny;
 
 use super::input::Parsing;
 use super::json::{Fields, Given};
@@ -137,22 +137,16 @@ impl Encoder {
             json.len() <= JSON_BYTES_MAX,
             "it has more than {JSON_BYTES_MAX} bytes"
         );
-        let value: Value = serde_json::from_slice(json).map_err(|error| {
+        serde_json::from_slice::<IgnoredAny>(json).map_err(|error| {
             let reason = error.to_string().replace(" at line 1 ", " at ");
             anyhow!("it is not JSON ({reason}); write each record on one line, and put a string in double quotes")
         })?;
         let (indexes, payload) = if self.is_rest {
-            ottla_schema::rest::encode(&self.schema, &self.message, &value)?
+            ottla_schema::rest::encode(&self.schema, &self.message, json)?
         } else {
-            self.schema.encode(&self.message, &value)?
+            exact::encode(&self.schema, &self.message, json)?
         };
-        // The given text keeps numbers that the parser has rounded.
-        let payload = if self.schema.format() == Format::Json {
-            json.trim_ascii()
-        } else {
-            &payload
-        };
-        Ok([&[0][..], &self.id.to_be_bytes(), &indexes, payload].concat())
+        Ok([&[0][..], &self.id.to_be_bytes(), &indexes, &payload].concat())
     }
 }
 

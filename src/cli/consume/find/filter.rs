@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use anyhow::{Context as _, Result};
+use ottla_schema::exact;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
@@ -73,12 +74,12 @@ impl Filter {
             decoded_key: flags
                 .key
                 .as_ref()
-                .map(|key| (key.clone(), serde_json::from_str(key).ok())),
+                .map(|key| (key.clone(), exact::parse(key.as_bytes()))),
             text: text.transpose().context("--text is too long")?,
             fields: flags
                 .field
                 .iter()
-                .map(|field| (field.clone(), serde_json::from_str(&field.value).ok()))
+                .map(|field| (field.clone(), exact::parse(field.value.as_bytes())))
                 .collect(),
         })
     }
@@ -166,7 +167,7 @@ fn is_wanted(found: &Value, text: &str, parsed: Option<&Value>) -> bool {
 /// Parses JSON, which may follow a byte-order mark or the five bytes of a schema registry's header.
 fn json_in(bytes: &[u8]) -> Option<Value> {
     let ([0, _, _, _, _, text @ ..] | [0xef, 0xbb, 0xbf, text @ ..] | text) = bytes;
-    (text.len() <= JSON_BYTES_MAX).then(|| serde_json::from_slice(text).ok())?
+    (text.len() <= JSON_BYTES_MAX).then(|| exact::parse(text))?
 }
 
 /// Whether any string or name contains the text once its escapes are resolved.
@@ -181,12 +182,9 @@ fn has_string(json: &Value, text: &Regex) -> bool {
     }
 }
 
-/// Compares numbers by value. Two integers are compared exactly, because a float cannot tell large ids apart.
+/// Compares numbers by their exact values, because a double cannot tell large ids or amounts apart.
 fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
-        (Value::Number(one), Value::Number(other)) if one.is_f64() || other.is_f64() => {
-            one.as_f64() == other.as_f64()
-        }
         (Value::Array(one), Value::Array(other)) => {
             one.len() == other.len() && one.iter().zip(other).all(|(a, b)| is_same(a, b))
         }
@@ -196,7 +194,7 @@ fn is_same(one: &Value, other: &Value) -> bool {
                     .iter()
                     .all(|(name, a)| other.get(name).is_some_and(|b| is_same(a, b)))
         }
-        _ => one == other,
+        _ => one == other || exact::is_same_number(one, other),
     }
 }
 
@@ -271,6 +269,17 @@ mod tests {
             (r#"{"all":[{"n":150}]}"#, r#"all=[{"n":1.5e2}]"#, true),
             (r#"{"total":150.5}"#, "total=150", false),
             (r#"{"id":9007199254740993}"#, "id=9007199254740992", false),
+            (r#"{"id":9007199254740993}"#, "id=9007199254740992.0", false),
+            (r#"{"id":9007199254740993}"#, "id=9007199254740993.0", true),
+            (r#"{"n":90071992547409.93}"#, "n=90071992547409.94", false),
+            (r#"{"n":90071992547409.93}"#, "n=90071992547409.930", true),
+            (
+                r#"{"n":20000000000000000001}"#,
+                "n=20000000000000000002",
+                false,
+            ),
+            (r#"{"n":1e400,"id":7}"#, "id=7", true),
+            (r#"{"zip":"7.0"}"#, "zip=7", false),
         ] {
             let field = condition.parse().ok();
             let flags = Flags {
