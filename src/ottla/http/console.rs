@@ -27,7 +27,7 @@ const BODY_BYTES_MAX: usize = 4 << 20;
 const HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
-        "default-src 'none'; script-src 'self' 'sha256-Y0XQXim+tYaQcAlmS1dYZNrXaA35dbh2JJjuetb29NM='; style-src 'self'; \
+        "default-src 'none'; script-src 'self' 'sha256-xpMFD/RxU42OdwduTWyl/4HRZkk3Fe8TkJTbrcYNDGw='; style-src 'self'; \
          img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
          require-trusted-types-for 'script'; trusted-types 'none'",
     ),
@@ -197,6 +197,12 @@ impl ConsoleRoutes {
             }),
         ))
     }
+}
+
+/// Whether the request only reads one of the console's files.
+pub(super) fn is_file(request: &Parts) -> bool {
+    let name = request.uri.path().strip_prefix("/console/");
+    request.method == Method::GET && name.and_then(files::find).is_some()
 }
 
 /// Whether the console changes things for this client; an error if it shows it nothing.

@@ -6,7 +6,8 @@
 //!
 //! - `Sec-Fetch-Site`, which no script can set. Browsers send it only to HTTPS and loopback addresses.
 //! - [`OWN_ORIGIN`], which the console sends. A browser sends it to another origin only if that approves a preflight request, and
-//!   the listener approves none.
+//!   the listener approves none. The browser's own requests for the console's scripts have an `Origin` but cannot have this header,
+//!   so they pass without it. Those files hold no data, and a browser withholds them from other origins.
 
 use std::net::IpAddr;
 
@@ -29,7 +30,7 @@ impl Hosts {
     }
 
     /// The reason if the request is refused.
-    pub(super) fn check(&self, headers: &HeaderMap) -> Result<(), String> {
+    pub(super) fn check(&self, headers: &HeaderMap, is_console_file: bool) -> Result<(), String> {
         // Every browser sends a host; the health checks of some load balancers don't.
         let host = text(headers, HOST.as_str());
         if let Some(host) = host.as_ref().filter(|host| !self.allows(host)) {
@@ -40,11 +41,17 @@ impl Hosts {
         let Some(origin) = text(headers, ORIGIN.as_str()) else {
             return Ok(());
         };
-        self.check_origin(&origin, &host.unwrap_or_default(), headers)
+        self.check_origin(&origin, &host.unwrap_or_default(), headers, is_console_file)
             .map_err(|why| format!("requests from pages of {origin:?} are refused: {why}"))
     }
 
-    fn check_origin(&self, origin: &str, host: &str, headers: &HeaderMap) -> Result<(), String> {
+    fn check_origin(
+        &self,
+        origin: &str,
+        host: &str,
+        headers: &HeaderMap,
+        is_console_file: bool,
+    ) -> Result<(), String> {
         let fetch_site = text(headers, FETCH_SITE).unwrap_or_default();
         // This comes first, because a `Host` that has lost its port equals the origin of a page on the default port.
         let is_foreign = matches!(fetch_site.as_str(), "same-site" | "cross-site");
@@ -57,7 +64,7 @@ impl Hosts {
         }
         let is_known = if fetch_site == "same-origin" {
             self.allows(site)
-        } else if text(headers, OWN_ORIGIN).as_deref() == Some(origin) {
+        } else if is_console_file || text(headers, OWN_ORIGIN).as_deref() == Some(origin) {
             // A proxy could approve the preflight request, so an arbitrary IP address is not enough here.
             name_of(site).is_some_and(|name| self.lists(&name) || Some(name) == name_of(host))
         } else {
@@ -135,11 +142,15 @@ mod tests {
             let headers = given
                 .filter_map(|(name, value)| Some((name, value?.parse().unwrap())))
                 .collect();
-            assert_eq!(hosts.check(&headers).is_ok(), passes, "{host:?} {origin:?}");
+            assert_eq!(
+                hosts.check(&headers, false).is_ok(),
+                passes,
+                "{host:?} {origin:?}"
+            );
         }
     }
 
-    /// `sign` is the value of `Sec-Fetch-Site`, or `console` for the console's own header, or both.
+    /// The words of `sign` are `console` for the console's own header, `file` for one of its files, and a value of `Sec-Fetch-Site`.
     fn behind_proxy(host: &str, origin: &str, sign: &str) -> Result<(), String> {
         let mut headers = HeaderMap::new();
         headers.insert(HOST, host.parse().unwrap());
@@ -147,10 +158,11 @@ mod tests {
         for word in sign.split_whitespace() {
             match word {
                 "console" => headers.insert(OWN_ORIGIN, origin.parse().unwrap()),
+                "file" => continue,
                 site => headers.insert(FETCH_SITE, site.parse().unwrap()),
             };
         }
-        Hosts::new(vec!["ui.test".to_owned()]).check(&headers)
+        Hosts::new(vec!["ui.test".to_owned()]).check(&headers, sign.contains("file"))
     }
 
     /// The console's calls were refused if a proxy dropped the port from `Host`, or replaced it.
@@ -162,6 +174,7 @@ mod tests {
             ("127.0.0.1:9644", "https://ui.test", "same-origin"),
             ("127.0.0.1:9644", "https://[2001:db8::1]", "same-origin"),
             ("ui.test", "https://ui.test", ""),
+            ("ui.test", "http://ui.test:8080", "file"),
             ("ui.test", "http://ui.test:8080", "console"),
             ("127.0.0.1:9644", "http://ui.test", "console"),
             ("192.0.2.1", "http://192.0.2.1:8080", "console"),
@@ -182,6 +195,8 @@ mod tests {
             ("ui.test", "https://ui.test", "same-site", OWN),
             ("ui.test", "http://ui.test", "cross-site", OWN),
             ("ui.test", "https://ui.test:3000", "console same-site", OWN),
+            ("ui.test", "https://ui.test:3000", "file same-site", OWN),
+            ("127.0.0.1:9644", "http://bad.test", "file", LIST),
             ("ui.test", "null", "console same-origin", OWN),
             ("ui.test", "http://ui.test:3000", "", PORT),
             ("ui.test", "http://ui.test:3000", "none", PORT),

@@ -14,7 +14,7 @@ use ottla_registry::Code;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::admission::Lane;
-use super::console::ConsoleRoutes;
+use super::console::{self, ConsoleRoutes};
 use super::guard::{CHALLENGE, Client, Guard, Kind, Verdict};
 use super::hosts::Hosts;
 use super::intake::Intake;
@@ -90,7 +90,9 @@ impl Routes {
         intake: &mut Intake<'_>,
         client: &Client,
     ) -> Response {
-        let checked = self.hosts.check(&request.headers);
+        let checked = self
+            .hosts
+            .check(&request.headers, console::is_file(request));
         if self.guard.config.serves_only_registry || registry::is_wanted(request) {
             let reply = match checked {
                 Ok(()) => registry::call(&self.guard, &self.monitor, request, intake, client)
