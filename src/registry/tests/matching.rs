@@ -45,6 +45,22 @@ fn what_java_prints_finds_the_version_and_registers_no_other() {
 }
 
 #[test]
+fn a_change_that_java_keeps_makes_a_new_version() {
+    let avro = "{'type':'record','name':'R','doc':'?','p':'?','fields':[{'name':'a','doc':'?','default':'?','p':['?'],
+        'type':{'type':'string','p':{'q':'?'}}},{'name':'b','type':{'type':'fixed','name':'F','size':1,'doc':'?','p':'?'}}]}";
+    let json = "{'description':'?','p':'?','properties':{'a':{'title':'?','default':'?'}}}";
+    for (format, template) in [("AVRO", avro), ("JSON", json)] {
+        let mut world = World::new();
+        for changes in 0..=template.matches('?').count() {
+            let text = template.replacen('?', "new", changes).replace('\'', "\"");
+            let body = json!({ "schemaType": format, "schema": text });
+            let id = i64::try_from(changes).unwrap() + 1;
+            assert_eq!(world.register("a", &body), id, "{text}");
+        }
+    }
+}
+
+#[test]
 fn what_java_prints_with_inline_types_finds_the_version_with_references() {
     let part = |name| json!({ "type": "record", "name": "Part", "fields": [{ "name": "n", "type": array(name) }] });
     let user = |part: Value| record("User", &json!([{ "name": "part", "type": part }]));
