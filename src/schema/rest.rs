@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn avro_values_are_read_as_the_specification_encodes_them() {
         let decimal = r#"{"type":"fixed","name":"d","size":2,"logicalType":"decimal","precision":4,"scale":2}"#;
-        let cases: [(&str, &str, Option<&[u8]>); 7] = [
+        let cases: [(&str, &str, Option<&[u8]>); 8] = [
             (r#""bytes""#, r#""abcd""#, Some(b"abcd")),
             (r#""bytes""#, r#""\u00ff""#, Some(b"\xff")),
             (r#""bytes""#, r#""\u0100""#, None),
@@ -43,6 +43,11 @@ mod tests {
             ),
             (r#"["null","int"]"#, r#"{"int":1}"#, Some(b"\x02\x02")),
             (r#""float""#, "3.14159265358979", Some(b"\xdb\x0f\x49\x40")),
+            (
+                r#""double""#,
+                "9007199254740993",
+                Some(b"\0\0\0\0\0\0\x40\x43"),
+            ),
         ];
         for (text, json, expected) in cases {
             let schema = Schema::parse(Format::Avro, text, &[]).unwrap();

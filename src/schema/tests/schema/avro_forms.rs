@@ -274,6 +274,7 @@ fn an_avro_decimal_needs_only_its_scale() {
         (json!({"scale": 2}), "1.23"),
         (json!({"precision": 3}), "123"),
         (json!({}), "ew=="),
+        (json!({"scale": 0}), "ew=="),
         (json!({"precision": 3, "scale": "2"}), "ew=="),
     ] {
         decimal["type"] = "bytes".into();
@@ -282,6 +283,20 @@ fn an_avro_decimal_needs_only_its_scale() {
         assert_eq!(schema.decode(&First, &[123]).unwrap(), shown);
         assert_eq!(schema.encode(&First, &json!(shown)).unwrap().1, [123]);
     }
+}
+
+/// Other clients treat such a decimal as bytes, and so did earlier releases.
+#[test]
+fn an_invalid_avro_decimal_also_takes_base64() {
+    let invalid = json!({"type": "bytes", "logicalType": "decimal", "precision": 3, "scale": 5});
+    let encode = |schema: &Value, text: &str| avro(schema).encode(&First, &json!(text));
+    assert_eq!(encode(&invalid, "ew==").unwrap().1, [123]);
+    fails(encode(&invalid, "1234"), "both a number and base64");
+    let union = json!([invalid, "string"]);
+    assert_eq!(encode(&union, "test").unwrap().1, b"\x02\x08test");
+    assert_eq!(encode(&union, "0.001").unwrap().1, b"\x02\x0a0.001");
+    let valid = json!({"type": "bytes", "logicalType": "decimal", "precision": 5, "scale": 5});
+    fails(encode(&valid, "ew=="), "a decimal string");
 }
 
 /// Each of the writer's branches was once compared with each of the reader's, which exceeded the limit of steps.

@@ -147,31 +147,33 @@ fn a_decimal_gets_all_digits_of_a_number() {
     fails(written(&protobuf, "1e-999999999"), "/a: expected");
 }
 
+/// C prints the double 49.99 as 49.990000000000002.
 #[test]
-fn a_floating_point_field_rounds_no_number() {
+fn a_decimal_takes_a_double_that_was_printed_with_more_digits() {
+    let decimal = json!({"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 2});
+    let schema = avro(&record("R", &decimal));
+    assert_eq!(written(&schema, "49.990000000000002").unwrap(), "\"49.99\"");
+    for other in ["49.990000000000001", "90071992547409.938", "1e-400"] {
+        fails(written(&schema, other), "scale 2");
+    }
+}
+
+#[test]
+fn a_floating_point_field_takes_the_nearest_double() {
     let wrapper =
         "import 'google/protobuf/wrappers.proto'; message M { google.protobuf.DoubleValue a = 1; }";
     for schema in [
         avro(&record("R", &json!("double"))),
-        avro(&record("R", &json!(["null", "string", "float"]))),
         proto3("message M { double a = 1; }"),
-        proto3("message M { float a = 1; }"),
         proto3(wrapper),
     ] {
-        // C prints 0.1 like this, and Java's `BigDecimal` like the second.
-        for tenth in [
-            "0.10000000000000001",
-            "0.1000000000000000055511151231257827021181583404541015625",
-        ] {
-            assert_eq!(written(&schema, tenth).unwrap(), "0.1");
-        }
-        for long in ["0.10000000000000000001", "90071992547409.93", "1e-400"] {
-            fails(written(&schema, long), "/a: ");
-        }
+        let amount = written(&schema, "90071992547409.93");
+        assert_eq!(amount.unwrap(), "90071992547409.94");
     }
-    let double = proto3("message M { double a = 1; }");
-    fails(
-        written(&double, "90071992547409.93"),
-        "would round this number to 90071992547409.94",
-    );
+    for schema in [
+        avro(&record("R", &json!(["null", "string", "float"]))),
+        proto3("message M { float a = 1; }"),
+    ] {
+        assert_eq!(written(&schema, "0.10000000000000000001").unwrap(), "0.1");
+    }
 }
