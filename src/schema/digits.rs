@@ -5,7 +5,6 @@ use std::collections::HashMap;
 
 use serde_json::{Number, Value};
 
-use crate::RecordError;
 use crate::number::{Exact, is_number};
 
 /// A double keeps any number of this many digits, unless the exponent is extreme.
@@ -60,20 +59,6 @@ impl Digits {
             self.text(value)
                 .map_or_else(|| Exact::of(number), Exact::read),
         )
-    }
-
-    /// Rejects a number that would lose digits as a double.
-    pub(crate) fn check_double(&self, value: &Value) -> Result<(), RecordError> {
-        let (Some(text), Some(double)) = (self.text(value), value.as_f64()) else {
-            return Ok(());
-        };
-        if !is_rounded(text) || Exact::read(text).is_print_of(double) {
-            return Ok(());
-        }
-        Err(RecordError::new(format!(
-            "a floating-point field would round this number to {value}; write that number, or \
-             use a decimal or a string field for {text}"
-        )))
     }
 }
 

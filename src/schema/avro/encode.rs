@@ -52,7 +52,7 @@ struct Encoder<'a> {
     budget: Budget,
     /// A default has one character for each byte, and its unions are never tagged.
     in_default: bool,
-    /// The whole value has its bytes and floats in the form of a default.
+    /// The whole value has its bytes in the form of a default, and its floating-point numbers may be rounded.
     is_standard: bool,
 }
 
@@ -102,9 +102,6 @@ impl Encoder<'_> {
     fn scalar(&mut self, item: &Type, value: &Value) -> Encoded {
         let text = value.as_str().or_else(|| self.digits.text(value));
         self.budget.spend(text.map_or(0, str::len))?;
-        if matches!(item.kind, Kind::Float | Kind::Double) {
-            self.digits.check_double(value)?;
-        }
         let mismatch = || RecordError::expected(&format!("a value of type {}", item.name), value);
         match (&item.kind, value) {
             (Kind::Null, Value::Null) => {}
@@ -137,6 +134,10 @@ impl Encoder<'_> {
                         .map_err(|_| mismatch())?
                         .to_le_bytes(),
                 );
+            }
+            (Kind::Double, Value::Number(number)) if self.is_standard => {
+                let nearest = number.as_f64().ok_or_else(mismatch)?;
+                self.out.extend(nearest.to_le_bytes());
             }
             (Kind::Float, _) => self.out.extend(scalar::float(value)?.to_le_bytes()),
             (Kind::Double, _) => self.out.extend(scalar::double(value)?.to_le_bytes()),

@@ -69,10 +69,6 @@ fn message(
     budget: &mut Budget,
 ) -> Result<DynamicMessage, RecordError> {
     budget.spend(super::MESSAGE_BYTES + descriptor.fields().len())?;
-    if descriptor.parent_file().name() == WRAPPERS {
-        // The expanded form holds a copy of the value, whose digits are unknown.
-        digits.check_double(value)?;
-    }
     let expanded = well_known(descriptor, value, digits);
     let members = expanded
         .as_ref()
@@ -187,9 +183,6 @@ fn single(
     digits: &Digits,
     budget: &mut Budget,
 ) -> Result<Proto, RecordError> {
-    if matches!(kind, Kind::Double | Kind::Float) {
-        digits.check_double(value)?;
-    }
     match kind {
         Kind::Double => Some(Proto::F64(scalar::double(value)?)),
         Kind::Float => Some(Proto::F32(scalar::float(value)?)),
