@@ -39,8 +39,15 @@ pub fn parse(json: &[u8]) -> Option<Value> {
 }
 
 /// Whether both values are numbers, and are equal however they are spelled. The strings that [`parse`] makes count as numbers.
+///
+/// A double also equals its longer prints, such as `49.990000000000002` for `49.99`.
 pub fn is_same_number(one: &Value, other: &Value) -> bool {
-    number(one).is_some_and(|one| Some(one) == number(other))
+    let Some((first, second)) = number(one).zip(number(other)) else {
+        return false;
+    };
+    first == second
+        || (one.is_string() && first.is_print_of(other))
+        || (other.is_string() && second.is_print_of(one))
 }
 
 fn number(value: &Value) -> Option<Exact> {

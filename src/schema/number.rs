@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use serde_json::Number;
+use serde_json::{Number, Value};
 
 /// A number that needs more zeros than this is printed with an exponent.
 const PRINTED_ZEROS_MAX: usize = 20;
@@ -55,12 +55,15 @@ impl Exact {
         self.exponent >= 0
     }
 
-    /// Whether printing `double` with as many digits as this number has yields this number.
+    /// Whether `value` is a double, and printing it with as many digits as this number has yields this number.
     ///
     /// This holds for `0.10000000000000001`, which is how C prints 0.1 with 17 digits.
-    pub(crate) fn is_print_of(&self, double: f64) -> bool {
+    pub(crate) fn is_print_of(&self, value: &Value) -> bool {
         // No double has more digits, and the formatter panics on a very large precision.
         const DOUBLE_DIGITS_MAX: usize = 767;
+        let Some(double) = value.as_f64().filter(|_| value.is_f64()) else {
+            return false;
+        };
         let precision = self.digits.len().clamp(1, DOUBLE_DIGITS_MAX) - 1;
         Self::parse(&format!("{double:.precision$e}")).as_ref() == Some(self)
     }

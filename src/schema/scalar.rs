@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::RecordError;
 use crate::digits::Digits;
+use crate::number::Exact;
 
 /// Converting a decimal takes quadratic time.
 pub(crate) const DIGITS_MAX: usize = 1000;
@@ -85,21 +86,32 @@ pub(crate) struct Decimal {
 
 /// Reads a string or a number exactly, with the given scale or else with its own.
 pub(crate) fn decimal(value: &Value, digits: &Digits, scale: Option<usize>) -> Option<Decimal> {
-    let text = match value {
-        Value::String(text) => text.clone(),
-        Value::Number(_) if digits.text(value).is_some() => {
-            digits.exact(value)?.plain(DIGITS_MAX)?
-        }
-        // Without the text, a longer number may have been rounded when the JSON was read.
-        Value::Number(number) if number.is_f64() => Some(number.as_f64()?.to_string())
-            .filter(|text| text.trim_start_matches(['-', '0', '.']).len() <= 15)?,
-        Value::Number(number) => number.to_string(),
-        _ => return None,
+    let Some(written) = digits.text(value).map(Exact::read) else {
+        return read_decimal(&decimal_text(value)?, scale);
     };
+    // A number that does not fit may be a double that was printed with more digits than it needs.
+    read_decimal(&written.plain(DIGITS_MAX)?, scale).or_else(|| {
+        let shortest = decimal_text(value).filter(|_| written.is_print_of(value))?;
+        read_decimal(&shortest, scale)
+    })
+}
+
+fn decimal_text(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        // A longer number may have been rounded when the JSON was read.
+        Value::Number(number) if number.is_f64() => Some(number.as_f64()?.to_string())
+            .filter(|text| text.trim_start_matches(['-', '0', '.']).len() <= 15),
+        Value::Number(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+fn read_decimal(text: &str, scale: Option<usize>) -> Option<Decimal> {
     if text.len() > DIGITS_MAX + 3 {
         return None;
     }
-    let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let scale = scale.unwrap_or(fraction.len());
     let fraction = fraction.trim_end_matches('0');
     if fraction.len() > scale
