@@ -175,7 +175,19 @@ impl Encoder<'_> {
                 .and_then(|text| uuid::Uuid::try_parse(text).ok())
                 .map(Vec::from)
                 .ok_or_else(|| RecordError::expected("a UUID", value)),
-            Some(Logical::Decimal { precision, scale }) => {
+            Some(Logical::Decimal {
+                precision,
+                scale,
+                is_valid,
+            }) => {
+                if !is_valid && let Ok(bytes) = scalar::bytes(value) {
+                    if scalar::decimal(value, self.digits, None).is_some() {
+                        return Err(RecordError::new(
+                            "this string is both a number and base64; write the decimal with a point",
+                        ));
+                    }
+                    return Ok(bytes);
+                }
                 let size = if let Kind::Fixed(size) = item.kind {
                     size
                 } else {
@@ -247,7 +259,7 @@ impl Encoder<'_> {
             Kind::Null if !value.is_null() => None,
             _ if in_default => Some(0),
             // Many ordinary words are valid base64.
-            Kind::Bytes | Kind::Fixed(_) if types[branches[index]].logical.is_none() => Some(2),
+            Kind::Bytes | Kind::Fixed(_) if takes_base64(&types[branches[index]]) => Some(2),
             Kind::Double => Some(1),
             Kind::Float => Some(2),
             _ => Some(0),
@@ -270,4 +282,14 @@ impl Encoder<'_> {
         }
         Err(deepest.unwrap_or_else(|| RecordError::expected("a branch of the union", value)))
     }
+}
+
+fn takes_base64(item: &Type) -> bool {
+    matches!(
+        item.logical,
+        None | Some(Logical::Decimal {
+            is_valid: false,
+            ..
+        })
+    )
 }

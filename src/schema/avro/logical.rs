@@ -9,7 +9,12 @@ use crate::scalar::DIGITS_MAX;
 
 #[derive(Clone, Copy)]
 pub(super) enum Logical {
-    Decimal { precision: usize, scale: usize },
+    Decimal {
+        precision: usize,
+        scale: usize,
+        /// The specification allows this precision. Otherwise other clients treat the value as plain bytes.
+        is_valid: bool,
+    },
     Uuid,
     Time(Time),
 }
@@ -50,14 +55,13 @@ impl Logical {
         let number = |value: &Value| usize::try_from(value.as_u64()?).ok();
         let precision = schema.get("precision").and_then(number);
         let precision = precision.filter(|&digits| digits > 0);
-        let scale = match schema.get("scale") {
-            Some(scale) => number(scale)?,
-            None if precision.is_some() => 0,
-            None => return None,
-        };
-        (scale <= DIGITS_MAX).then_some(Self::Decimal {
+        let scale = schema.get("scale").map_or(Some(0), number)?;
+        let is_valid = precision.is_some_and(|digits| scale <= digits);
+        // Without a point, the text of an invalid decimal could not be told from base64.
+        ((is_valid || scale > 0) && scale <= DIGITS_MAX).then_some(Self::Decimal {
             precision: precision.unwrap_or(DIGITS_MAX),
             scale,
+            is_valid,
         })
     }
 }
