@@ -103,7 +103,7 @@ pub(crate) fn quote(text: &str, selects: fn(&str) -> bool) -> Cow<'_, str> {
 }
 
 /// The length of the string at the start of `json`, with its quotes.
-fn string_length(json: &[u8]) -> usize {
+pub(crate) fn string_length(json: &[u8]) -> usize {
     let mut length = 1;
     while let Some(byte) = json.get(length) {
         match byte {

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::digits::string_length;
+
 /// Replaces each comment with spaces, so that errors keep their line and column. An unclosed comment stays, and is invalid JSON.
 pub(super) fn blank(text: &str) -> Cow<'_, str> {
     let mut blanked = String::new();
@@ -11,7 +13,7 @@ pub(super) fn blank(text: &str) -> Cow<'_, str> {
         position += skipped;
         let rest = &text[position..];
         if rest.starts_with('"') {
-            position += string_length(rest);
+            position += string_length(rest.as_bytes());
             continue;
         }
         let Some(length) = comment_length(rest) else {
@@ -27,18 +29,6 @@ pub(super) fn blank(text: &str) -> Cow<'_, str> {
         return text.into();
     }
     (blanked + &text[copied..]).into()
-}
-
-/// The length of the string with which `text` starts, including its quotes.
-fn string_length(text: &str) -> usize {
-    let mut is_escaped = false;
-    for (index, byte) in text.bytes().enumerate().skip(1) {
-        if byte == b'"' && !is_escaped {
-            return index + 1;
-        }
-        is_escaped = byte == b'\\' && !is_escaped;
-    }
-    text.len()
 }
 
 fn comment_length(text: &str) -> Option<usize> {
