@@ -37,3 +37,18 @@ fn a_flawed_schema_is_refused_unless_the_registry_takes_it_over() {
     let references = json!([{ "name": name, "subject": "text", "version": 1 }]);
     assert!(world.register("a", &with(user("bool b = 2;"), "references", references)) > 7);
 }
+
+/// A subject's default metadata becomes a part of the stored schema, but a producer does not send it.
+#[test]
+fn a_flawed_schema_is_held_whatever_its_metadata_is() {
+    let offer = proto("import 'google/type/localized_text.proto'; message M {}");
+    let metadata = json!({ "properties": { "owner": "shop" } });
+    let stored = with(with(offer.clone(), "metadata", metadata), "id", 7.into());
+    let mut world = World::new();
+    world.call("PUT /mode/a", &json!({ "mode": "IMPORT" }));
+    assert_eq!(world.register("a", &stored), 7);
+    world.call("PUT /mode/a", &json!({ "mode": "READWRITE" }));
+    let checked = world.call("POST /compatibility/subjects/a/versions", &offer);
+    assert_eq!(checked["is_compatible"], true);
+    assert!(world.register("b", &offer) > 7);
+}

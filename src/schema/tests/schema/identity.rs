@@ -211,16 +211,6 @@ fn a_malformed_schema_gets_the_line_and_the_reason() {
             "// New.\nedition = '2023';",
             "1: Protobuf editions",
         ),
-        (
-            Protobuf,
-            "\nmessage M { option map_entry = true; }",
-            "1: a map entry",
-        ),
-        (
-            Protobuf,
-            "message M { extensions 1; } extend M { optional M a = 1;\noptional bool b = 1; }",
-            "1: another extension",
-        ),
     ] {
         fails(
             Schema::parse(format, &text.replace('\'', "\""), &[]),

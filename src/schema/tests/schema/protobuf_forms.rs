@@ -323,3 +323,93 @@ fn what_the_parser_copies_is_limited() {
     let text = format!("extend {} {{}}", "a-".repeat(1000));
     fails(Schema::parse(Protobuf, &text, &[]), "a name exceeds");
 }
+
+/// For the parser, only braces nest within the value of an option.
+#[test]
+fn an_open_bracket_does_not_lift_the_limit_on_copies() {
+    let ranges = vec!["1 to 1"; 1000].join(",");
+    let value = "x".repeat(1000);
+    let text = format!("message M {{ option a = {{ [ }}; extensions {ranges} [a = '{value}']; }}");
+    fails(
+        Schema::parse(Protobuf, &text, &[]),
+        "options of extension ranges",
+    );
+}
+
+/// The library panics if a standard option has another type, and a message can stand for a part of the package's name.
+#[test]
+fn a_nested_message_does_not_redefine_the_standard_options() {
+    let schema = parse(
+        "package google; message M { repeated int32 a = 1 [packed = true]; }
+        message protobuf { message FieldOptions { repeated bool packed = 2 [packed = true]; } }",
+    );
+    both_ways(&schema, &json!({"a": [1]}), b"\x0a\x01\x01");
+}
+
+#[track_caller]
+fn flawed(text: &str, reason: &str) -> Schema {
+    let schema = parse(text);
+    fails(flaw(&schema).map_or(Ok(()), Err), reason);
+    assert!(flaw(&parse(schema.canonical())).is_some(), "{text}");
+    assert!(schema.incompatibilities(&schema).is_empty(), "{text}");
+    schema
+}
+
+#[test]
+fn a_malformed_map_entry_is_an_ordinary_message() {
+    let schema = flawed(
+        "message M { repeated AEntry a = 1;\nmessage AEntry { option map_entry = true; optional bool key = 1; } }",
+        "line 2, column 1: a map entry",
+    );
+    both_ways(&schema, &json!({"a": [{"key": true}]}), b"\x0a\x02\x08\x01");
+}
+
+/// The library would read and write it as a map, which is not a group.
+#[test]
+fn a_group_cannot_be_a_map_entry() {
+    let text = "message M { repeated group G = 1 { option map_entry = true; optional bool key = 1; optional bool value = 2; } }";
+    fails(Schema::parse(Protobuf, text, &[]), "a group cannot be");
+}
+
+#[test]
+fn extensions_that_share_a_number_are_shown_by_it() {
+    let schema = flawed(
+        "message M { extensions 1; } extend M { optional int32 a = 1;\noptional bool b = 1; }",
+        "line 2, column 1: another extension",
+    );
+    assert_eq!(schema.decode(&First, b"\x08\x01").unwrap(), json!({"1": 1}));
+}
+
+#[test]
+fn a_new_enum_needs_distinct_constants() {
+    flawed("\nenum E { }", "line 2, column 1: an enum must have");
+    flawed(
+        "enum E { A = 0;\nA = 1; }",
+        "line 2, column 1: name 'A' is defined twice",
+    );
+}
+
+#[test]
+fn an_extension_or_a_method_may_lack_a_built_in_import() {
+    for text in [
+        "extend google.protobuf.FieldOptions { optional bool a = 5000; }",
+        "message M { extensions 1; } extend M { optional google.type.Date a = 1; }",
+        "message M { } service S { rpc R(M) returns (google.protobuf.Empty); }",
+    ] {
+        flawed(text, "import that file");
+    }
+}
+
+#[test]
+fn an_option_can_be_infinite() {
+    for value in ["inf", "-inf", "nan"] {
+        let schema = parse(&format!(
+            "import '{DESCRIPTOR}'; extend google.protobuf.FileOptions {{ optional double o = 5000; }} option (o) = {value};"
+        ));
+        assert!(printed(&schema).contains(&format!("option (o) = {value};")));
+        let described = parse(&schema.serialized().unwrap());
+        assert_eq!(described.canonical(), schema.canonical());
+        let undefined = format!("message M {{ double a = 1 [default = {value}]; }}");
+        assert_eq!(printed(&proto3(&undefined)), undefined);
+    }
+}
