@@ -126,4 +126,49 @@ mod tests {
             [true, false, true, true, true]
         );
     }
+
+    /// Whether the first schema is still cached after all of them were used.
+    fn keeps_first(format: Format, texts: &[String]) -> bool {
+        let source = |text: &str| Source {
+            format,
+            text: text.into(),
+            imports: Vec::new(),
+        };
+        let cache = Cache::default();
+        for text in texts {
+            assert!(cache.get_or_parse(&source(text)).is_ok());
+        }
+        cache.get(&source(&texts[0])).is_some()
+    }
+
+    /// The cache kept about 2000 of these, and each may hold a copy of `descriptor.proto`.
+    #[test]
+    fn few_short_schemas_are_kept() {
+        let texts: Vec<_> = (0..300)
+            .map(|number| format!("syntax = 'proto3'; message M{number} {{}}"))
+            .collect();
+        assert!(!keeps_first(Format::Protobuf, &texts));
+    }
+
+    /// Only the source counted, although a parsed schema repeats its namespace in each full name.
+    #[test]
+    fn full_names_count() {
+        let namespace = "n".repeat(900);
+        let messages: Vec<_> = (0..700).map(|it| format!("message M{it} {{}}")).collect();
+        let messages = messages.concat();
+        let fields: Vec<_> = (0..700)
+            .map(|it| {
+                format!(r#"{{"name":"f{it}","type":{{"type":"fixed","name":"F{it}","size":1}}}}"#)
+            })
+            .collect();
+        let fields = fields.join(",");
+        let protobuf =
+            |number| format!("syntax = 'proto3'; package {namespace}{number}; {messages}");
+        let avro = |number| {
+            format!(r#"{{"type":"record","name":"{namespace}.R{number}","fields":[{fields}]}}"#)
+        };
+        let numbers = [1, 2, 3, 4, 5, 6, 7];
+        assert!(!keeps_first(Format::Protobuf, &numbers.map(protobuf)));
+        assert!(!keeps_first(Format::Avro, &numbers.map(avro)));
+    }
 }

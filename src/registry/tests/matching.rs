@@ -18,8 +18,22 @@ fn array(name: Option<&str>) -> Value {
     }
 }
 
-fn avro(schema: &Value) -> Value {
+pub(super) fn avro(schema: &Value) -> Value {
     json!({ "schema": schema.to_string() })
+}
+
+pub(super) fn part(field_type: &Value) -> Value {
+    json!({ "type": "record", "name": "Part", "fields": [{ "name": "n", "type": field_type }] })
+}
+
+pub(super) fn user(part: &Value) -> Value {
+    record("User", &json!([{ "name": "part", "type": part }]))
+}
+
+/// Refers to version 1 of the subject `part`.
+pub(super) fn referring_user() -> Value {
+    let references = json!([{ "name": "Part", "subject": "part", "version": 1 }]);
+    with(user(&json!("Part")), "references", references)
 }
 
 fn look_up(world: &mut World, body: &Value) -> Value {
@@ -62,13 +76,10 @@ fn a_change_that_java_keeps_makes_a_new_version() {
 
 #[test]
 fn what_java_prints_with_inline_types_finds_the_version_with_references() {
-    let part = |name| json!({ "type": "record", "name": "Part", "fields": [{ "name": "n", "type": array(name) }] });
-    let user = |part: Value| record("User", &json!([{ "name": "part", "type": part }]));
     let mut world = World::new();
-    world.register("part", &avro(&part(Some("list"))));
-    let references = json!([{ "name": "Part", "subject": "part", "version": 1 }]);
-    world.register("a", &with(user(json!("Part")), "references", references));
-    assert_eq!(look_up(&mut world, &user(part(None))), 2);
+    world.register("part", &avro(&part(&array(Some("list")))));
+    world.register("a", &referring_user());
+    assert_eq!(look_up(&mut world, &user(&part(&array(None)))), 2);
 }
 
 #[test]
@@ -109,4 +120,27 @@ fn a_text_with_inherited_metadata_wins_over_a_key_without_any() {
     );
     assert_eq!(look_up(&mut world, &second), 2);
     assert_eq!(world.register("a", &second), 2);
+}
+
+/// The registry remembered a checksum of the version with its old reference, and ruled the version out by it.
+#[test]
+fn a_version_is_found_after_another_registry_has_replaced_its_reference() {
+    let mut world = World::new();
+    world.register("part", &avro(&part(&json!("int"))));
+    assert_eq!(world.register("a", &referring_user()), 2);
+    assert_eq!(look_up(&mut world, &user(&part(&json!("int")))), 2);
+    let replaced = part(&json!("long"));
+    world.log.push(foreign("part", 1, 3, &replaced.to_string()));
+    world.commit();
+    assert_eq!(look_up(&mut world, &user(&replaced)), 2);
+    assert!(look_up(&mut world, &user(&part(&json!("int")))).is_null());
+}
+
+#[test]
+fn of_two_spellings_of_one_schema_the_exact_text_wins() {
+    let texts = [format!("{:#}", array(None)), format!(" {}", array(None))];
+    let log = vec![foreign("a", 1, 7, &texts[0]), foreign("a", 2, 8, &texts[1])];
+    let mut world = World::loading(log, 0);
+    let ids = texts.map(|text| look_up(&mut world, &json!({ "schema": text })));
+    assert_eq!(ids, [7, 8]);
 }

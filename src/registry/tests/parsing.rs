@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::log::foreign;
+use super::matching::{avro, part, referring_user, user};
 use super::{World, primitive};
 use crate::{Call, Request};
 
@@ -74,6 +75,24 @@ fn a_registration_is_decided_on_the_state_after_its_check() {
         rounds(&mut world, slow);
         assert_eq!(world.reply(slow)["error_code"], code, "{line}");
     }
+}
+
+#[test]
+fn a_check_is_repeated_if_a_reference_is_registered_anew_meanwhile() {
+    let mut world = World::new();
+    world.register("part", &avro(&part(&json!("long"))));
+    world.register("a", &user(&part(&json!("int"))));
+    world.holds_work = true;
+    let slow = world.begin("POST /subjects/a/versions", &referring_user());
+    world.work(slow);
+    let comparison = world.working.remove(&slow).unwrap();
+    world.holds_work = false;
+    world.delete("/subjects/part");
+    world.delete("/subjects/part?permanent=true");
+    world.register("part", &avro(&part(&json!("string"))));
+    world.working.insert(slow, comparison);
+    world.commit();
+    assert_eq!(world.reply(slow)["error_code"], 409);
 }
 
 #[test]
