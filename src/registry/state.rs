@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use ottla_coordinator::batch::UnreadableError;
+use ottla_platform::sync::Mutex;
 use ottla_schema::id::SchemaId;
 use ottla_storage::LeaderEpoch;
 use ottla_storage::batch::BatchView;
@@ -32,16 +33,19 @@ pub(crate) struct Stored {
     pub(crate) id: i32,
     pub(crate) guid: Uuid,
     pub(crate) content: Content,
-    /// These are known once a call has needed the schema parsed.
-    pub(crate) checksums: OnceLock<Checksums>,
+    /// These are known once a call has needed the schema parsed. They hold only for that [`Registry::generation`].
+    checksums: Mutex<Option<(u64, Checksums)>>,
 }
 
 impl Stored {
     /// Whether a schema with these checksums is known to be another one.
-    pub(crate) fn rules_out(&self, other: Checksums) -> bool {
-        self.checksums
-            .get()
-            .is_some_and(|own| !own.may_match(other))
+    pub(crate) fn rules_out(&self, generation: u64, other: Checksums) -> bool {
+        let known = *self.checksums.lock();
+        known.is_some_and(|(learnt_in, own)| learnt_in == generation && !own.may_match(other))
+    }
+
+    pub(crate) fn remember(&self, generation: u64, checksums: Checksums) {
+        *self.checksums.lock() = Some((generation, checksums));
     }
 }
 
@@ -112,6 +116,8 @@ pub struct Registry {
     spellings: BTreeSet<(String, String)>,
     size: usize,
     pub(crate) cache: Arc<Cache>,
+    /// Rises whenever a referenced version is written, because another registry may have put a different schema there.
+    pub(crate) generation: u64,
 }
 
 fn first_place() -> Place {
@@ -246,10 +252,13 @@ impl Registry {
                     id,
                     guid,
                     content,
-                    checksums: OnceLock::new(),
+                    checksums: Mutex::default(),
                 })
             }),
         };
+        if self.referrers(&version).next().is_some() {
+            self.generation += 1;
+        }
         self.by_id.insert((id, version.place()));
         self.by_guid.insert((guid, version.place()));
         self.links.extend(version.links());

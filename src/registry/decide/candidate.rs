@@ -31,6 +31,7 @@ impl Valid {
             new: self.source.clone(),
             old: case.stored_source(&stored.content)?,
             stored: stored.clone(),
+            generation: case.registry.generation,
         })
     }
 }
@@ -160,7 +161,7 @@ impl<'a> Candidate<'a> {
     pub(super) fn match_with(&self, stored: &Arc<Stored>) -> Match {
         let judged = || {
             let new = self.valid().ok()?;
-            if stored.rules_out(new.checksums) {
+            if stored.rules_out(self.case.registry.generation, new.checksums) {
                 return None;
             }
             let references = References::between(&self.content, &stored.content)?;

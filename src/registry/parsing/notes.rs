@@ -18,6 +18,8 @@ pub(crate) struct Pair {
     pub(crate) old: Source,
     /// The schema of which `old` is the source.
     pub(crate) stored: Arc<Stored>,
+    /// The registry's generation when the references of `old` were looked up.
+    pub(crate) generation: u64,
 }
 
 #[derive(Debug)]

@@ -71,8 +71,7 @@ impl Work {
 
     /// Whether the question was asked twice, or another call has ruled the stored schema out meanwhile.
     fn is_needless(&self, question: &Question) -> bool {
-        let is_ruled_out =
-            matches!(question, Question::Likeness(pair, new) if pair.stored.rules_out(*new));
+        let is_ruled_out = matches!(question, Question::Likeness(pair, new) if pair.stored.rules_out(pair.generation, *new));
         is_ruled_out || self.sheet.lock().answered.contains_key(&question.key())
     }
 
@@ -98,8 +97,8 @@ impl Work {
 
     fn stored(&self, pair: &Pair) -> Result<Arc<Parsed>> {
         let old = self.cache.get_or_parse(&pair.old)?;
-        let checksums = old.description.checksums;
-        pair.stored.checksums.get_or_init(|| checksums);
+        pair.stored
+            .remember(pair.generation, old.description.checksums);
         Ok(old)
     }
 }
