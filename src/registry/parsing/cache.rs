@@ -12,8 +12,8 @@ use crate::reply::Result;
 
 /// Counts the bytes of texts. A parsed schema takes some tens of times as much memory as its text.
 const BYTES_MAX: usize = 4 << 20;
-/// What an entry counts beside its texts. This also bounds the search for the oldest entry.
-const OVERHEAD_BYTES: usize = 2 << 10;
+/// What an entry counts beside its texts. Even a short Protobuf schema has a copy of each built-in file that it imports.
+const OVERHEAD_BYTES: usize = 16 << 10;
 
 #[derive(Default)]
 pub(crate) struct Cache(Mutex<Entries>);
@@ -34,7 +34,8 @@ struct Entry {
 
 impl Entry {
     fn size(&self) -> usize {
-        OVERHEAD_BYTES + self.source.size()
+        let spelled_out = self.parsed.as_ref().map_or(0, |it| it.spelled_out_bytes);
+        OVERHEAD_BYTES + self.source.size().max(spelled_out)
     }
 }
 

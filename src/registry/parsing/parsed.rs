@@ -78,6 +78,8 @@ pub(super) struct Parsed {
     expanded: Option<String>,
     key: String,
     serialized: OnceLock<Option<Arc<str>>>,
+    /// The size with the full name of each type. A long namespace makes this far larger than the source.
+    pub(super) spelled_out_bytes: usize,
 }
 
 impl Parsed {
@@ -97,7 +99,9 @@ impl Parsed {
             record_names: schema.record_names(),
             flaw: admission::flaw(&schema).cloned(),
         };
+        let name_bytes = description.record_names.iter().map(String::len).sum();
         Ok(Self {
+            spelled_out_bytes: key.len().max(name_bytes),
             schema,
             description: Arc::new(description),
             expanded,
