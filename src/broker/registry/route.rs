@@ -26,7 +26,7 @@ use crate::peers::Connection;
 /// No further attempt begins after this time.
 const RETRY_FOR: Duration = Duration::from_secs(8);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
-/// No further parsing begins for a call after this time, so that a broker that has passed the call on still gets the answer.
+/// Ends a call whose subject keeps changing: no further round of work begins after this time. A round that has begun runs to its end.
 const PARSE_FOR: Duration = Duration::from_secs(SLOW_ANSWER_WITHIN.as_secs() / 2);
 /// Room for the largest schema with JSON's escapes.
 const BATCH_BYTES_MAX: &str = "8388608";
