@@ -5,7 +5,6 @@
 use super::source::{is_blank, is_in_name, token};
 use super::tree::{File, Type};
 use super::walk::{Node, change};
-use crate::limits::SCHEMA_BYTES_MAX;
 
 /// Stands for a hyphen, for nothing or for itself, depending on the next letter.
 const MASK: &str = "Mask0x2D";
@@ -34,13 +33,9 @@ struct Adapter<'a> {
     is_proto3: bool,
     /// Whether the current statement declares a field of the type `bytes`.
     declares_bytes: bool,
-    /// The ranges after the first in the current `extensions` statement. The parser copies its options for each of them.
-    further_ranges: usize,
-    copied_bytes: usize,
 }
 
-/// An error has its offset in `text`.
-pub(super) fn adapt(text: &str) -> Result<String, (usize, String)> {
+pub(super) fn adapt(text: &str) -> String {
     let mut adapter = Adapter::default();
     let mut rest = text;
     while let Some(mut token) = token(rest).filter(|token| !token.is_empty()) {
@@ -56,15 +51,9 @@ pub(super) fn adapt(text: &str) -> Result<String, (usize, String)> {
         } else {
             adapter.add(token);
         }
-        if adapter.copied_bytes > SCHEMA_BYTES_MAX {
-            let reason = format!(
-                "the options of extension ranges exceed the limit of {SCHEMA_BYTES_MAX} bytes"
-            );
-            return Err((text.len() - rest.len(), reason));
-        }
         rest = &rest[token.len()..];
     }
-    Ok(adapter.out + rest)
+    adapter.out + rest
 }
 
 impl<'a> Adapter<'a> {
@@ -72,12 +61,6 @@ impl<'a> Adapter<'a> {
         match self.replacement(token) {
             Some(text) => self.out.push_str(&text),
             None => self.out.push_str(token),
-        }
-        match (self.context, token) {
-            (Context::Extensions, ",") => self.further_ranges += 1,
-            (Context::Extensions | Context::Names, ";") => self.further_ranges = 0,
-            (Context::Extensions, _) => {}
-            _ => self.copied_bytes += self.further_ranges * token.len(),
         }
         self.is_proto3 |= self.tokens == 2 && matches!(token, "\"proto3\"" | "'proto3'");
         let names_bytes = token == "=" && self.previous[0] == "bytes";

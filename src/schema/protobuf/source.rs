@@ -4,14 +4,13 @@ use prost_reflect::prost_types::FileDescriptorProto;
 
 use super::dialect;
 use crate::SchemaError;
-use crate::limits::{PROTOBUF_NESTING_MAX, check_name};
+use crate::limits::{PROTOBUF_NESTING_MAX, SCHEMA_BYTES_MAX, check_name};
 
 pub(super) const NO_EDITIONS: &str = "Protobuf editions are not supported; use proto2 or proto3";
 
 /// The names in the result are still masked: see [`dialect`].
 pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
-    let text =
-        &dialect::adapt(text).map_err(|(offset, reason)| SchemaError::at(text, offset, &reason))?;
+    let text = &dialect::adapt(text);
     let code = screen(text).map_err(|(offset, reason)| SchemaError::at(text, offset, &reason))?;
     protox_parse::parse("", &code).map_err(|error| {
         let mut reason = error.to_string();
@@ -28,6 +27,7 @@ fn screen(text: &str) -> Result<String, (usize, String)> {
     let mut angles = 0_usize;
     let mut name_bytes = 0;
     let mut dots = 0;
+    let mut copies = Copies::default();
     let mut previous = "";
     while code.len() < text.len() {
         let offset = code.len();
@@ -63,10 +63,49 @@ fn screen(text: &str) -> Result<String, (usize, String)> {
                 format!("the schema exceeds the limit of {PROTOBUF_NESTING_MAX} levels of nesting"),
             ));
         }
+        copies.add(previous, token, braces);
+        if copies.bytes > SCHEMA_BYTES_MAX {
+            let reason = format!(
+                "the options of extension ranges exceed the limit of {SCHEMA_BYTES_MAX} bytes"
+            );
+            return Err((offset, reason));
+        }
         code.push_str(token);
         previous = token;
     }
     Ok(code)
+}
+
+/// Counts the copies that the parser makes of the options of an `extensions` statement: one for each range after the first.
+#[derive(Default)]
+struct Copies {
+    /// The number of braces around the current statement, if it is such a statement.
+    depth: Option<usize>,
+    further_ranges: usize,
+    in_options: bool,
+    bytes: usize,
+}
+
+impl Copies {
+    fn add(&mut self, previous: &str, token: &str, braces: usize) {
+        let Some(depth) = self.depth else {
+            let starts_number = token.starts_with(|c: char| c.is_ascii_digit() || c == '-');
+            self.depth = (previous == "extensions" && starts_number).then_some(braces);
+            return;
+        };
+        let ends_statement = braces < depth || (braces == depth && token == ";");
+        if ends_statement {
+            *self = Self {
+                bytes: self.bytes,
+                ..Self::default()
+            };
+        } else if self.in_options {
+            self.bytes += self.further_ranges * token.len();
+        } else {
+            self.further_ranges += usize::from(token == ",");
+            self.in_options = token == "[";
+        }
+    }
 }
 
 /// Whether the text declares the entry type of a map as a message, as the Java client does.
