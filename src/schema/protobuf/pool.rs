@@ -44,13 +44,12 @@ fn disguised(name: &str, owner: &str) -> String {
 }
 
 pub(super) fn build(files: &[File]) -> Result<DescriptorPool, String> {
-    let names: Vec<_> = files.iter().map(|file| &file.name).collect();
+    let names: Vec<_> = files.iter().map(|file| file.name.clone()).collect();
     let mut files = files.to_vec();
     let mut builder = Builder::default();
-    for file in &mut files {
-        // All names of types are resolved, so each file may see all the others.
-        let others = names.iter().filter(|name| ***name != file.name);
-        file.imports = others.map(|name| (*name).clone()).collect();
+    for (index, file) in files.iter_mut().enumerate() {
+        // The names of types were resolved against all earlier files.
+        file.imports = names[..index].to_vec();
         file.public_imports.clear();
         file.weak_imports.clear();
         file.services.clear();
@@ -80,13 +79,16 @@ impl Builder {
         let scope = file.scope() + ".";
         let packages = scope.match_indices('.').map(|(end, _)| &scope[..end]);
         self.taken.extend(packages.map(str::to_owned));
-        let may_redefine_options = file.package == "google.protobuf" && file.name != DESCRIPTOR;
+        let is_built_in = file.name == DESCRIPTOR;
         change(file, &mut |place, mut node| {
             let options = node.options().take();
             let keep = |flag: Flag| flag.get(options.as_ref()).map(|value| flag.alone(value));
             match node {
                 Node::Message(message) => {
-                    if may_redefine_options && message.name.ends_with("Options") {
+                    let has_standard_name = place.scope.trim_start_matches('.')
+                        == "google.protobuf"
+                        && message.name.ends_with("Options");
+                    if has_standard_name && !is_built_in {
                         hide_standard_options(message);
                     } else {
                         message.options = keep(Flag::MAP_ENTRY);
