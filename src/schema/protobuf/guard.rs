@@ -86,10 +86,6 @@ fn message(message: &Message, depth: usize) -> Checked {
             "the schema exceeds the limit of {PROTOBUF_NESTING_MAX} levels of nesting"
         ));
     }
-    require(
-        !message.is_map_entry() || has_key_and_value(message),
-        "a map entry must have exactly the fields key = 1 and value = 2",
-    )?;
     let mut oneofs = message.fields.iter().filter_map(|field| field.oneof_index);
     require(
         oneofs.all(|index| (index as usize) < message.oneofs.len()),
@@ -145,14 +141,4 @@ fn ranges(count: usize) -> Checked {
         ));
     }
     Ok(())
-}
-
-fn has_key_and_value(entry: &Message) -> bool {
-    let [key, value] = &entry.fields[..] else {
-        return false;
-    };
-    (&*key.name, key.number, key.label()) == ("key", 1, Label::Optional)
-        && (&*value.name, value.number, value.label()) == ("value", 2, Label::Optional)
-        && key.type_name.is_empty()
-        && !matches!(key.kind(), Type::Double | Type::Float | Type::Bytes)
 }

@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::names::{Declared, Names, Sort};
-use super::tree::{Field, File, Flag, Message, Type, camel_case};
+use super::tree::{Enum, Field, File, Flag, Message, Type, camel_case};
 use super::walk::{Fault, Node, Place, change, walk};
 
 /// The number of paths through public imports. A compiler may follow each of them, and there can be exponentially many.
@@ -35,20 +35,23 @@ impl Linker {
         (self.files, self.names)
     }
 
-    /// The qualified types of fields that neither `file` nor an earlier file declares under that name.
+    /// The qualified names of types that `file` uses, and that neither it nor an earlier file declares under that name.
     pub(super) fn unknown_types(&self, file: &mut File) -> Vec<String> {
         let mut own = HashSet::new();
         let mut used = Vec::new();
         change(file, &mut |place, node| match node {
             Node::Message(it) => _ = own.insert(place.full_name(&it.name)),
             Node::Enum(it) => _ = own.insert(place.full_name(&it.name)),
-            Node::Field(it) if it.type_name.contains('.') => {
-                used.push(format!(".{}", it.type_name.trim_start_matches('.')));
-            }
+            Node::Field(it) => used.push(it.type_name.clone()),
+            Node::Extension(it) => used.extend([it.type_name.clone(), it.extendee().to_owned()]),
+            Node::Method(it) => used.extend([it.input.clone(), it.output.clone()]),
             _ => {}
         });
-        used.retain(|name| !own.contains(name) && self.names.get(name).is_none());
-        used
+        used.iter()
+            .filter(|name| name.contains('.'))
+            .map(|name| format!(".{}", name.trim_start_matches('.')))
+            .filter(|name| !own.contains(name) && self.names.get(name).is_none())
+            .collect()
     }
 
     pub(super) fn add(&mut self, mut file: File) -> Result<Linked, Fault> {
@@ -140,16 +143,18 @@ impl Resolver<'_> {
             Node::Message(message) => {
                 name_synthetic_oneofs(message);
                 if self.flaw.is_none() {
-                    self.flaw = repeated_field(place, message);
+                    self.flaw = message_flaw(place, message);
                 }
             }
+            Node::Enum(item) if self.flaw.is_none() => self.flaw = enum_flaw(place, item),
             Node::Field(field) => self.field(place, field)?,
             Node::Extension(field) => {
                 let extendee = field.extendee.get_or_insert_default();
                 self.resolve(place, 2, extendee, Sort::MESSAGES)?;
-                if !self.extensions.insert((extendee.clone(), field.number)) {
+                if !self.extensions.insert((extendee.clone(), field.number)) && self.flaw.is_none()
+                {
                     let reason = "another extension of this message has the same number";
-                    return Err(place.fault(&[], reason.to_owned()));
+                    self.flaw = Some(place.fault(&[], reason.to_owned()));
                 }
                 self.field(place, field)?;
             }
@@ -171,6 +176,9 @@ impl Resolver<'_> {
         }
         match self.resolve(place, 6, &mut field.type_name, Sort::TYPES)? {
             Some(Sort::Enum | Sort::EnumWithAliases) => field.set_kind(Type::Enum),
+            Some(Sort::MapEntry) if field.kind() == Type::Group => {
+                return Err(place.fault(&[], "a group cannot be a map entry".to_owned()));
+            }
             _ if field.kind() == Type::Group => {}
             _ => field.set_kind(Type::Message),
         }
@@ -227,7 +235,23 @@ fn name_synthetic_oneofs(message: &mut Message) {
     }
 }
 
-fn repeated_field(place: &Place, message: &Message) -> Option<Fault> {
+fn enum_flaw(place: &Place, item: &Enum) -> Option<Fault> {
+    if item.constants.is_empty() {
+        return Some(place.fault(&[], "an enum must have at least one constant".to_owned()));
+    }
+    let mut names = HashSet::new();
+    let (index, repeated) = (0..)
+        .zip(&item.constants)
+        .find(|&(_, it)| !names.insert(&it.name))?;
+    let reason = format!("name '{}' is defined twice", repeated.name);
+    Some(place.fault(&[2, index], reason))
+}
+
+fn message_flaw(place: &Place, message: &Message) -> Option<Fault> {
+    if message.has_map_entry_option() && !message.has_key_and_value() {
+        let reason = "a map entry must have exactly the fields key = 1 and value = 2";
+        return Some(place.fault(&[], reason.to_owned()));
+    }
     let mut numbers = HashSet::new();
     let mut names = HashSet::new();
     (0..).zip(&message.fields).find_map(|(index, field)| {

@@ -69,8 +69,8 @@ struct Builder {
     taken: HashSet<String>,
     /// By the full name of a message.
     extension_ranges: HashMap<String, Vec<Range>>,
-    /// Each extended message with the number of the extension.
-    extensions: HashSet<(String, i32)>,
+    /// How many extensions a message has with a number.
+    extensions: HashMap<(String, i32), usize>,
 }
 
 impl Builder {
@@ -90,7 +90,7 @@ impl Builder {
                         && message.name.ends_with("Options");
                     if has_standard_name && !is_built_in {
                         hide_standard_options(message);
-                    } else {
+                    } else if message.has_key_and_value() {
                         message.options = keep(Flag::MAP_ENTRY);
                     }
                     self.strip_message(place, message);
@@ -98,6 +98,9 @@ impl Builder {
                 Node::Field(field) | Node::Extension(field) => {
                     field.options = keep(Flag::PACKED);
                     field.default_value = None;
+                    if let Some(extendee) = field.extendee.clone() {
+                        *self.extensions.entry((extendee, field.number)).or_default() += 1;
+                    }
                 }
                 Node::Enum(item) => {
                     item.options = Some(Flag::ALLOW_ALIAS.alone(true));
@@ -180,7 +183,7 @@ impl Builder {
             let extendee = field.extendee().to_owned();
             let ranges = self.extension_ranges.get(&extendee);
             ranges.is_some_and(|ranges| ranges.iter().any(|range| contains(range, field)))
-                && self.extensions.insert((extendee, field.number))
+                && self.extensions.get(&(extendee, field.number)) == Some(&1)
                 && self.taken.insert(format!("{scope}.{}", field.name))
         });
     }

@@ -301,8 +301,23 @@ impl File {
 }
 
 impl Message {
+    /// A message that has the option but not the fields of an entry is an ordinary message.
     pub(super) fn is_map_entry(&self) -> bool {
+        self.has_key_and_value() && self.has_map_entry_option()
+    }
+
+    pub(super) fn has_map_entry_option(&self) -> bool {
         Flag::MAP_ENTRY.get(self.options.as_ref()) == Some(true)
+    }
+
+    pub(super) fn has_key_and_value(&self) -> bool {
+        let [key, value] = &self.fields[..] else {
+            return false;
+        };
+        (&*key.name, key.number, key.label()) == ("key", 1, Label::Optional)
+            && (&*value.name, value.number, value.label()) == ("value", 2, Label::Optional)
+            && key.type_name.is_empty()
+            && !matches!(key.kind(), Type::Double | Type::Float | Type::Bytes)
     }
 
     /// `map<K, V>`, for the entry type of a map.
