@@ -90,6 +90,8 @@ impl<'a> Adapter<'a> {
             }
             (Context::Names, _) if token.starts_with(is_in_name) => Some(mask(token)),
             (Context::Value, "[") if last == "=" => Some(format!("{{{LIST}:[")),
+            // The parser accepts a minus sign before a name only in a default. This number rounds to infinity.
+            (Context::Value, "inf") if last == "-" => Some("1e999".to_owned()),
             (Context::Nested(1), "]") => Some("]}".to_owned()),
             // The parser reads options only after a range that has both of its ends.
             (Context::Extensions, "[") if matches!(earlier, "extensions" | ",") => {

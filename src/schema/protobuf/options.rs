@@ -216,8 +216,10 @@ impl Step {
 fn value(option: &UninterpretedOption, kind: &Kind) -> Option<Value> {
     let negative = option.negative_int_value.map(i128::from);
     let integer = option.positive_int_value.map(i128::from).or(negative);
-    let float = option.double_value.or_else(|| integer.map(|it| it as f64));
     let name = option.identifier_value.as_deref();
+    let number = option.double_value.or_else(|| integer.map(|it| it as f64));
+    // The names are `inf` and `nan`.
+    let float = number.or_else(|| name?.parse().ok());
     Some(match kind {
         Kind::Bool => Value::Bool(name?.parse().ok()?),
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Value::I32(integer?.try_into().ok()?),
