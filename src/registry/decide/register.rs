@@ -187,7 +187,10 @@ impl Case<'_> {
     /// Refuses a schema that clients could not compile, unless the registry holds it already.
     fn check_usable(&self, new: &Candidate<'_>) -> Result<()> {
         let valid = new.valid()?;
-        let is_held = |content: &Content| self.identify(content).1.is_some();
+        let is_held = |content: &Content| {
+            let mut versions = self.registry.subjects("").flatten();
+            versions.any(|it| it.schema.content.has_source_of(content))
+        };
         match &valid.flaw {
             Some(flaw) if !is_held(&new.content) && !is_held(&valid.content) => Err(invalid(flaw)),
             _ => Ok(()),
