@@ -27,8 +27,8 @@ enum Context {
 struct Adapter<'a> {
     out: String,
     context: Context,
-    /// The last two tokens, of which the second is the later one.
-    previous: [&'a str; 2],
+    /// The last three tokens, in their order.
+    previous: [&'a str; 3],
     tokens: usize,
     is_proto3: bool,
     /// Whether the current statement declares a field of the type `bytes`.
@@ -63,21 +63,23 @@ impl<'a> Adapter<'a> {
             None => self.out.push_str(token),
         }
         self.is_proto3 |= self.tokens == 2 && matches!(token, "\"proto3\"" | "'proto3'");
-        let names_bytes = token == "=" && self.previous[0] == "bytes";
+        let [earliest, earlier, last] = self.previous;
+        let names_bytes = token == "=" && earlier == "bytes" && earliest != ".";
         let ends_statement = token == ";" && !matches!(self.context, Context::Nested(_));
         self.declares_bytes = names_bytes || (self.declares_bytes && !ends_statement);
         self.context = self.context_after(token);
-        self.previous = [self.previous[1], token];
+        self.previous = [earlier, last, token];
         self.tokens += 1;
     }
 
     /// Wire prints the default of a `bytes` field without quotes, even if it is empty.
     fn is_bare_default(&self, token: &str) -> bool {
-        self.declares_bytes && self.previous == ["default", "="] && !token.starts_with(['"', '\''])
+        let is_default = matches!(self.previous, ["[" | ",", "default", "="]);
+        self.declares_bytes && is_default && !token.starts_with(['"', '\''])
     }
 
     fn replacement(&self, token: &str) -> Option<String> {
-        let [earlier, last] = self.previous;
+        let [_, earlier, last] = self.previous;
         match (self.context, token) {
             _ if self.is_bare_default(token) => Some(quote_bytes(token)),
             // Wire does not escape this character.
@@ -111,7 +113,7 @@ impl<'a> Adapter<'a> {
     }
 
     fn context_after(&self, token: &str) -> Context {
-        let last = self.previous[1];
+        let last = self.previous[2];
         let starts_statement = matches!(last, ";" | "{" | "}");
         match (self.context, token) {
             (Context::Nested(depth), "{" | "[") => Context::Nested(depth + 1),

@@ -59,6 +59,8 @@ fn these_forms_are_printed_compared_and_used() {
             "",
         ),
         (3, "message M { int32 a = 1 [default = 5]; }", ""),
+        (3, "message M { bytes default = 1; }", ""),
+        (3, "message M { bytes a = 1 [(b).default = 2]; }", ""),
         (3, "import 'absent.proto'; message M { }", ""),
         (
             2,
