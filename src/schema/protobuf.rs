@@ -71,7 +71,7 @@ impl Protobuf {
         let reason = "the schema cannot be written as canonical text";
         let flaw = schema.flaw.take();
         for _ in 0..REPRINTS_MAX {
-            schema = load::load(&canonical, imports)
+            schema = load::reload(&canonical, imports)
                 .map_err(|error| SchemaError::whole(&format!("{reason} ({error})")))?;
             let again = print::print(schema.file(), style)?;
             if again == canonical {

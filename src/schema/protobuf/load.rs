@@ -17,7 +17,20 @@ use crate::{Import, SchemaError};
 /// The name that Confluent's clients give to the file of a schema.
 const FILE_NAME: &str = "default";
 
+/// Loads the text that a caller has offered.
 pub(super) fn load(text: &str, imports: &[Import<'_>]) -> Result<Protobuf, SchemaError> {
+    let has_reference = imports.iter().any(|it| it.name == builtin::LOCALIZED_TEXT);
+    // Python's serializer sends a descriptor, and by default no reference to any file in `google/type`.
+    let must_suit_java = !has_reference && descriptor(text).is_none();
+    read(text, imports, must_suit_java)
+}
+
+/// Loads the canonical text of a schema that [`load`] has judged.
+pub(super) fn reload(text: &str, imports: &[Import<'_>]) -> Result<Protobuf, SchemaError> {
+    read(text, imports, false)
+}
+
+fn read(text: &str, imports: &[Import<'_>], must_suit_java: bool) -> Result<Protobuf, SchemaError> {
     let mut loader = Loader::default();
     for import in imports {
         if !loader.linker.has(import.name) && !loader.add_well_known(import.name) {
@@ -30,11 +43,10 @@ pub(super) fn load(text: &str, imports: &[Import<'_>]) -> Result<Protobuf, Schem
     while loader.linker.has(&name) {
         name.push('_');
     }
-    let has_localized_text = imports.iter().any(|it| it.name == builtin::LOCALIZED_TEXT);
     let (Linked { index, flaw }, positions) = loader.add(&name, text)?;
     let (files, names) = loader.linker.finish();
     let mut file = files[index].clone();
-    let flaw = flaw.or_else(|| unknown_to_java(&file).filter(|_| !has_localized_text));
+    let flaw = flaw.or_else(|| unknown_to_java(&file).filter(|_| must_suit_java));
     let mut schema = Protobuf {
         files,
         own: index,

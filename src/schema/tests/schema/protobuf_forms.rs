@@ -310,6 +310,16 @@ fn a_missing_reference_can_be_added_in_the_next_version() {
     both_ways(&stored, &value, b"\x0a\x03\x0a\x01x");
 }
 
+/// Python's serializer counts this file as built in, and its producers could always register such a schema.
+#[test]
+fn a_descriptor_needs_no_reference_to_localized_text() {
+    let source = proto3(
+        "import 'google/type/localized_text.proto'; message M { google.type.LocalizedText a = 1; }",
+    );
+    assert!(flaw(&source).is_some());
+    assert!(flaw(&parse(&source.serialized().unwrap())).is_none());
+}
+
 /// The parser copies the options for each range, and the name of an extended message for each field.
 #[test]
 fn what_the_parser_copies_is_limited() {
