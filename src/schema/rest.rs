@@ -28,6 +28,18 @@ mod tests {
     use super::*;
     use crate::Format;
 
+    /// The tree of one value in a request could take hundreds of megabytes, because it was measured only after it was built.
+    #[test]
+    fn a_value_is_refused_before_its_tree_is_built() {
+        let schema = Schema::parse(Format::Json, "{}", &[]).unwrap();
+        let encode = |json: &str| encode(&schema, &Message::First, json.as_bytes());
+        let many = "[0],".repeat(200_000);
+        // A parser would report the missing end.
+        let error = encode(&format!("[{many}")).unwrap_err().to_string();
+        assert!(error.contains("in decoded form"), "{error}");
+        assert!(encode(&format!(r#"["\\","\"{many}"]"#)).is_ok());
+    }
+
     #[test]
     fn avro_values_are_read_as_the_specification_encodes_them() {
         let decimal = r#"{"type":"fixed","name":"d","size":2,"logicalType":"decimal","precision":4,"scale":2}"#;

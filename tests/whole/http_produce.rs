@@ -171,6 +171,7 @@ fn records_are_encoded_by_their_schemas_and_a_topic_can_require_them() {
     ] {
         assert_refused(&rest(&lab, topic, "avro", &body), code, advice);
     }
+    assert_refused(&post(&lab, "/topics/_schemas", "", "v"), 40301, "internal");
 }
 
 #[test]
@@ -193,6 +194,12 @@ fn no_other_origin_and_no_other_port_can_write_and_an_upgrade_leaves_it_off() {
             "Host: localhost\r\nOrigin: null\r\n",
             40301,
             "null",
+        ),
+        (
+            "/topics/t",
+            "Host: localhost\r\nSec-Fetch-Site: cross-site\r\n",
+            40301,
+            "another origin",
         ),
         (
             "/topics/t",
@@ -239,6 +246,9 @@ fn a1_logins_acls_and_quotas_apply_on_every_node() {
         "acl add --allow reader --operation read --topic t",
         "quota set user:app --produce 1KB",
         "acl add --allow app --operation write --topic t",
+        "user create busy --new-password-file admin.txt",
+        "quota set user:busy --request-percentage 0.0001",
+        "acl add --allow busy --operation write --topic t",
     ] {
         lab.run(
             &format!("{line} --user admin --password-file admin.txt"),
@@ -271,5 +281,25 @@ fn a1_logins_acls_and_quotas_apply_on_every_node() {
         let refused = until_answer(|| ask(node, "app", "", "v"), |it| parsed(it).0 != 503);
         assert_refused(&parsed(&refused), 429, "producer_byte_rate");
         assert!(refused.contains("retry-after: "), "{refused}");
+    }
+    until_answer(|| parsed(&ask(1, "busy", "", "v")), |it| it.0 == 429);
+}
+
+/// A node answered 404 if another request had created the topic, and its own metadata did not have it yet.
+#[test]
+fn a_topic_that_is_being_created_is_not_called_missing() {
+    let lab = Lab::start_three();
+    for topic in ["a", "b", "c"] {
+        let path = &format!("/topics/{topic}");
+        let nodes = IDS.into_iter().cycle().take(12);
+        let sockets: Vec<_> = nodes.map(|node| http_socket(lab.node(node))).collect();
+        std::thread::scope(|scope| {
+            for socket in sockets {
+                scope.spawn(move || {
+                    let (status, answer) = parsed(&send(socket, path, "", "v"));
+                    assert!(matches!(status, 200 | 503 | 504), "{status} {answer}");
+                });
+            }
+        });
     }
 }

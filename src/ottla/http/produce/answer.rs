@@ -147,6 +147,18 @@ mod tests {
         );
     }
 
+    /// A body of 30 KB could get an answer of many megabytes, which no limit of the listener counts.
+    #[test]
+    fn a_long_reason_is_not_repeated_for_every_record() {
+        let reason = "x".repeat(1000);
+        let outcomes = vec![Err(Rc::new(Code::Invalid.because(&*reason))); 10_000];
+        let answer = Answer::rest(&outcomes, None, None);
+        assert!(answer.body.len() < 1 << 20, "{}", answer.body.len());
+        let offsets = &body(&answer)["offsets"];
+        assert_eq!(offsets[0]["error"], reason);
+        assert_eq!(offsets[9999]["error_code"], NOT_RETRIABLE);
+    }
+
     #[test]
     fn the_status_invites_a_retry_only_if_no_record_can_be_in_the_log() {
         for (codes, status, invites_retry, of_records) in [
