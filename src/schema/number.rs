@@ -8,7 +8,7 @@ use serde_json::{Number, Value};
 /// A number that needs more zeros than this is printed with an exponent.
 const PRINTED_ZEROS_MAX: usize = 20;
 
-/// The number `digits` × 10 ^ `exponent`. Each number has one form, so equal numbers have equal fields.
+/// The number `digits` * 10 ^ `exponent`. Each number has one form, so equal numbers have equal fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Exact {
     is_negative: bool,

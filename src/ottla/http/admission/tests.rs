@@ -1,3 +1,5 @@
+//! Tables of the requests that get a place, and of the connections that are kept or displaced.
+
 use super::Stage::{Arriving, Closing, Idle, Lagging, Sending, Working};
 use super::*;
 

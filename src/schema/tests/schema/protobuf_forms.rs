@@ -77,8 +77,8 @@ fn these_forms_are_printed_compared_and_used() {
         (
             3,
             "message M { bool a = 1 [(z) = X, deprecated = true, packed = 7,
-            (y) = { s: 'é' \"\\n\" n: -1; m < [p.q]: 2.5 > n: [2] l [{}] }]; }",
-            "message M { bool a = 1 [deprecated = true, (y) = { l: {  }, m: { [p.q]: 2.5 }, n: [-1, 2], s: 'é\\n' }, \
+            (y) = { s: '\u{e9}' \"\\n\" n: -1; m < [p.q]: 2.5 > n: [2] l [{}] }]; }",
+            "message M { bool a = 1 [deprecated = true, (y) = { l: {  }, m: { [p.q]: 2.5 }, n: [-1, 2], s: '\u{e9}\\n' }, \
              (z) = X, packed = 7]; }",
         ),
         (
@@ -215,6 +215,7 @@ fn a_descriptor_loses_the_options_that_nothing_defines() {
 /// Stored texts, and the ids that depend on them, were printed from the library's descriptors.
 #[test]
 fn defined_options_and_defaults_keep_their_canonical_text() {
+    let accented = '\u{e9}';
     let schema = parse(&format!(
         r"package p; import '{DESCRIPTOR}';
         message O {{ optional int32 n = 1; repeated E e = 2; map<int32, string> m = 3; optional O o = 4; }}
@@ -222,7 +223,7 @@ fn defined_options_and_defaults_keep_their_canonical_text() {
         extend google.protobuf.MessageOptions {{ repeated double d = 5001; optional O o = 5000; }}
         message M {{ option (d) = 2; option (o).o.n = 0x10; option (.p.d) = 1e30; option (o).e = B;
             option (o).m = {{ key: 1 }}; option deprecated = true;
-            optional bytes a = 1 [default = 'é\0\'']; optional float b = 2 [default = 16777217];
+            optional bytes a = 1 [default = '{accented}\0\'']; optional float b = 2 [default = 16777217];
             optional uint64 c = 3 [default = 0xffffffffffffffff]; optional E e = 4 [default = B];
             optional double f = 5 [default = -inf]; reserved 10 to 11; }}"
     ));
