@@ -134,7 +134,7 @@ impl Relay {
             });
             carried
                 .await
-                .map_err(|_| not_sent("this node is stopping"))?
+                .map_err(|_| RelayError::Unanswered("this node is stopping".to_owned()))?
                 .map_err(|error| match error {
                     CarryError::NotSent(_) => RelayError::NotSent(error.to_string()),
                     CarryError::Unknown(_) => RelayError::Unanswered(error.to_string()),
