@@ -1,11 +1,16 @@
 //! Answers a Kafka request of a user of the HTTP listener, by the handlers and rules that hold for a connection of that user. No data core
 //! is involved.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_metadata::quota::QuotaKey;
+use ottla_security::principal;
 use ottla_storage::fs::read_exact_at;
+use ottla_telemetry::clock;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::frame::encode_response;
@@ -20,20 +25,29 @@ use super::context::ConnectionContext;
 use super::dispatch::{Dispatcher, SIZE_BYTES};
 use super::handler::produce;
 use super::quota::Meter;
-use super::reply::{Reply, Response, Service as _};
+use super::reply::{Reply, Response, Served, Service as _};
 
 /// The response to the request in a call, without its size. Empty if there is none: a client's connection would be closed.
 pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
     let own = broker.clone();
     let work = move |core| async move {
         let call = RelayCall::decode(&body)?;
+        let is_metered = call
+            .frame
+            .starts_with(&ApiKey::Produce.code().to_be_bytes())
+            && !principal::is_node(&call.principal);
         let connection =
             ConnectionContext::new(call.listener.into(), call.client, call.principal.into());
-        if let Some(refusal) = refusal_over_quota(&own, &connection, call.frame) {
+        if is_metered && let Some(refusal) = refusal_over_quota(&own, &connection, call.frame) {
             return in_memory(&refusal);
         }
         let dispatcher = Dispatcher::new(own, core, connection);
-        match dispatcher.start(call.frame.into()).settled().await {
+        let reply = if is_metered {
+            metered_produce(&dispatcher, call.frame).await
+        } else {
+            dispatcher.start(call.frame.into()).settled().await
+        };
+        match reply {
             Reply::Ready(response) if response.files.is_empty() => in_memory(&response),
             Reply::Ready(response) => tokio::task::spawn_blocking(move || in_memory(&response))
                 .await
@@ -44,6 +58,31 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
     broker.aside.run(work).await.flatten().unwrap_or_default()
 }
 
+/// Reports the request as a connection would, so that it counts in the metrics and against `request_percentage`.
+async fn metered_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
+    let began = clock::uptime();
+    let mut local = Duration::ZERO;
+    let mut handling = pin!(async { dispatcher.start(frame.into()).settled().await });
+    let reply = poll_fn(|task| {
+        let resumed = clock::uptime();
+        let polled = handling.as_mut().poll(task);
+        local += clock::uptime().saturating_sub(resumed);
+        polled
+    })
+    .await;
+    if let Reply::Ready(response) = &reply {
+        dispatcher.finished(&Served {
+            api_key: ApiKey::Produce.code(),
+            request_bytes: frame.len() as u64,
+            response_bytes: response.segments.len,
+            local,
+            remote: clock::uptime().saturating_sub(began + local),
+            ..Served::default()
+        });
+    }
+    reply
+}
+
 /// There is no connection that could be made to wait, so a Produce is refused while its user is over quota. The response tells the caller
 /// that nothing was written, and how long to wait.
 fn refusal_over_quota(
@@ -52,14 +91,14 @@ fn refusal_over_quota(
     frame: &[u8],
 ) -> Option<Response> {
     let mut reader = Reader::new(frame);
-    let header = RequestHeader::decode(&mut reader).ok();
-    let header = header.filter(|it| it.api == ApiKey::Produce)?;
+    let header = RequestHeader::decode(&mut reader).ok()?;
     let meter = Meter {
         broker,
         connection,
         client_id: header.client_id.as_deref(),
     };
-    let wait = meter.record(QuotaKey::ProducerByteRate, 0.0);
+    let wait_for = |key| meter.record(key, 0.0);
+    let wait = wait_for(QuotaKey::ProducerByteRate).max(wait_for(QuotaKey::RequestPercentage));
     if wait.is_zero() {
         return None;
     }

@@ -107,7 +107,8 @@ fn over_quota(wait: Duration, elapsed: Duration) -> Verdict {
     Verdict::Failed(Refusal {
         retry_after: Some(wait),
         ..Code::OverQuota.because(format!(
-            "The record was not written, because the quota producer_byte_rate is used up: send it again in {} ms.",
+            "The record was not written, because the quota producer_byte_rate or request_percentage is used up: \
+             send it again in {} ms.",
             wait.as_millis()
         ))
     })
