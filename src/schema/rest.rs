@@ -14,6 +14,7 @@ pub fn encode(
     message: &Message,
     json: &[u8],
 ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
+    check_tree_size(json)?;
     let Parsed::Avro(avro) = &schema.parsed else {
         return exact::encode(schema, message, json);
     };
@@ -21,6 +22,25 @@ pub fn encode(
         .map_err(|error| RecordError::new(format!("invalid JSON: {error}")))?;
     limits::check_value(&value, 0, &mut limits::Budget::default())?;
     Ok((Vec::new(), avro.encode_standard(&value)?))
+}
+
+/// Estimates the size of the tree of `json` without building it, because it can take a hundred times as much memory as the text.
+fn check_tree_size(json: &[u8]) -> Result<(), RecordError> {
+    /// An array or object starts with room for this many values.
+    const CAPACITY_MIN: usize = 4;
+    let mut values = 0;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    for &byte in json {
+        is_in_string ^= byte == b'"' && !is_escaped;
+        is_escaped = !is_escaped && byte == b'\\';
+        match byte {
+            b',' if !is_in_string => values += 1,
+            b'[' | b'{' if !is_in_string => values += CAPACITY_MIN,
+            _ => {}
+        }
+    }
+    limits::Budget::default().spend(limits::Budget::VALUE_BYTES.saturating_mul(values))
 }
 
 #[cfg(test)]

@@ -72,7 +72,7 @@ pub(super) struct Fields<'a>(Vec<(String, Raw<'a>)>);
 impl<'a> Fields<'a> {
     /// Returns `None` if `raw` is not an object.
     pub(super) fn of(raw: Raw<'a>) -> Option<Self> {
-        raw.members().map(Self)
+        Some(Self(raw.members()?.collect()))
     }
 
     pub(super) fn likeness(&self) -> Likeness {
@@ -217,9 +217,9 @@ impl<'a> Fields<'a> {
         };
         if let Some(members) = raw.members() {
             let header = |(name, raw): (String, _)| Ok((name.into_bytes(), nullable(raw)?));
-            return members.into_iter().map(header).collect();
+            return members.map(header).collect();
         }
-        let elements = raw.elements().context(HEADER_FORMS)?;
+        let elements: Vec<_> = raw.elements().context(HEADER_FORMS)?.collect();
         // kcat prints names and values in turn. In a list that a person wrote, two strings may as well be two headers.
         if let (pairs, []) = elements.as_chunks::<2>()
             && self.is_consumed()

@@ -50,16 +50,17 @@ impl<'a> Raw<'a> {
     }
 
     /// The names and values of an object in their order, or `None` for another kind of value.
-    pub fn members(self) -> Option<Vec<(String, Self)>> {
-        let parts = split(self.0.strip_prefix('{')?);
-        let (pairs, _) = parts.as_chunks::<2>();
+    pub fn members(self) -> Option<impl Iterator<Item = (String, Self)>> {
+        let mut parts = split(self.0.strip_prefix('{')?);
         // A name that cannot be decoded is no name that we know, so its raw text will do.
         let name = |raw: Self| raw.text().unwrap_or_else(|_| raw.0.to_owned());
-        Some(pairs.iter().map(|[key, raw]| (name(*key), *raw)).collect())
+        Some(std::iter::from_fn(move || {
+            Some((name(parts.next()?), parts.next()?))
+        }))
     }
 
     /// The elements of an array, or `None` for another kind of value.
-    pub fn elements(self) -> Option<Vec<Self>> {
+    pub fn elements(self) -> Option<impl Iterator<Item = Self>> {
         self.0.strip_prefix('[').map(split)
     }
 
@@ -99,19 +100,16 @@ impl<'a> Raw<'a> {
 }
 
 /// The values that precede the closing bracket in valid JSON. The names of an object count as values.
-fn split(mut rest: &str) -> Vec<Raw<'_>> {
-    let mut parts = Vec::new();
-    loop {
+fn split(mut rest: &str) -> impl Iterator<Item = Raw<'_>> {
+    std::iter::from_fn(move || {
         rest = rest.trim_start_matches([' ', '\t', '\r', '\n', ',', ':']);
         if rest.starts_with(['}', ']']) {
-            return parts;
+            return None;
         }
-        let Some((part, after)) = first_value(rest) else {
-            return parts;
-        };
-        parts.push(part);
+        let (part, after) = first_value(rest)?;
         rest = after;
-    }
+        Some(part)
+    })
 }
 
 /// The value with which `text` starts, and what follows it.
@@ -131,9 +129,9 @@ mod tests {
         let text = br#"{ "b" : {"n": 12345678901234567890123, "s": "a \" b\\", "x": 1.10},
             "a":1e3, "a": [ true , null ], "\u0063": "\u00fc" }"#;
         let members = Raw::parse(text, 1).unwrap().members().unwrap();
-        let shown = |(name, raw): &(String, Raw<'_>)| format!("{name}={}", raw.text().unwrap());
+        let shown = |(name, raw): (String, Raw<'_>)| format!("{name}={}", raw.text().unwrap());
         assert_eq!(
-            members.iter().map(shown).collect::<Vec<_>>(),
+            members.map(shown).collect::<Vec<_>>(),
             [
                 r#"b={"n":12345678901234567890123,"s":"a \" b\\","x":1.10}"#,
                 "a=1e3",

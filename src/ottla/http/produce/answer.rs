@@ -10,6 +10,8 @@ use super::refusal::{Code, Refusal};
 /// The codes that Confluent's REST Proxy gives a record.
 const NOT_RETRIABLE: u16 = 50002;
 const RETRIABLE: u16 = 50003;
+/// The reasons in one answer. Beyond this, a record that has failed gets only its code.
+const REASONS_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Answer {
@@ -42,7 +44,8 @@ impl Answer {
         key_schema: Option<i32>,
         value_schema: Option<i32>,
     ) -> Self {
-        let offsets: Vec<_> = outcomes.iter().map(entry).collect();
+        let mut room = REASONS_BYTES_MAX;
+        let offsets: Vec<_> = outcomes.iter().map(|it| entry(it, &mut room)).collect();
         let members = format!(
             r#""offsets":[{}],"key_schema_id":{},"value_schema_id":{}"#,
             offsets.join(","),
@@ -79,7 +82,8 @@ impl Answer {
     }
 }
 
-fn entry(outcome: &Outcome) -> String {
+/// `room` is the number of bytes that are left for reasons.
+fn entry(outcome: &Outcome, room: &mut usize) -> String {
     let refusal = match outcome {
         Ok((partition, offset)) => {
             return format!(
@@ -93,7 +97,12 @@ fn entry(outcome: &Outcome) -> String {
         Code::Unknown | Code::Denied => refusal.code as u16,
         _ => NOT_RETRIABLE,
     };
-    let error = Value::from(refusal.message.as_str());
+    let error = Value::from(if *room > 0 {
+        refusal.message.as_str()
+    } else {
+        "The reason is omitted."
+    });
+    *room = room.saturating_sub(refusal.message.len());
     format!(r#"{{"partition":null,"offset":null,"error_code":{code},"error":{error}}}"#)
 }
 

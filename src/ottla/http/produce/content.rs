@@ -40,21 +40,20 @@ struct Members<'a>(Vec<(String, Raw<'a>)>);
 
 impl<'a> Members<'a> {
     fn of(raw: Raw<'a>, what: &str, known: &[&str]) -> Result<Self, Refusal> {
-        let members = raw.members();
-        let members = members.ok_or_else(|| invalid(format!("{what} must be a JSON object.")))?;
-        for (position, (name, _)) in members.iter().enumerate() {
+        let given = raw.members();
+        let given = given.ok_or_else(|| invalid(format!("{what} must be a JSON object.")))?;
+        let mut members: Vec<(String, _)> = Vec::new();
+        for (name, value) in given {
             if !known.contains(&name.as_str()) {
                 return Err(invalid(format!(
                     "{what} has the unknown member `{name:.100}`: use only {}.",
                     known.join(", ")
                 )));
             }
-            if members[..position]
-                .iter()
-                .any(|(earlier, _)| earlier == name)
-            {
+            if members.iter().any(|(earlier, _)| *earlier == name) {
                 return Err(invalid(format!("{what} has the member `{name}` twice.")));
             }
+            members.push((name, value));
         }
         Ok(Self(members))
     }
@@ -130,22 +129,21 @@ impl Content {
         ];
         let members = Members::of(raw, "The body", &known)?;
         let elements = members.get("records").and_then(Raw::elements);
-        let elements = elements.filter(|it| !it.is_empty()).ok_or_else(|| {
-            Code::Invalid.because(
-                r#"The body needs at least one record, as in {"records":[{"value":...}]}."#,
-            )
-        })?;
-        if elements.len() > RECORDS_MAX {
-            return Err(Code::TooLarge.because(format!(
-                "The request has {} records: send at most {RECORDS_MAX} at a time.",
-                elements.len()
-            )));
-        }
         let mut content = Self::default();
-        for (index, raw) in elements.into_iter().enumerate() {
+        for (index, raw) in elements.into_iter().flatten().enumerate() {
+            if index == RECORDS_MAX {
+                return Err(Code::TooLarge.because(format!(
+                    "The request has too many records: send at most {RECORDS_MAX} at a time."
+                )));
+            }
             let mut record = parse_record(embedded, index, raw)?;
             record.partition = record.partition.or(partition);
             content.records.push(record);
+        }
+        if content.records.is_empty() {
+            return Err(Code::Invalid.because(
+                r#"The body needs at least one record, as in {"records":[{"value":...}]}."#,
+            ));
         }
         if matches!(embedded, Embedded::Schema(_)) {
             content.key_schema = members.schema("key")?;
