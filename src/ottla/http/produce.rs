@@ -298,6 +298,7 @@ fn head(request: &Parts) -> Head<'_> {
         query: request.uri.query().unwrap_or_default(),
         content_type: header(CONTENT_TYPE),
         content_encoding: header(CONTENT_ENCODING),
+        fetch_site: header(HeaderName::from_static("sec-fetch-site")),
     }
 }
 

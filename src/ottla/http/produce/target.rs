@@ -44,6 +44,8 @@ pub(super) struct Head<'a> {
     pub(super) query: &'a str,
     pub(super) content_type: &'a str,
     pub(super) content_encoding: &'a str,
+    /// `Sec-Fetch-Site`, which only browsers send.
+    pub(super) fetch_site: &'a str,
 }
 
 /// Whether a path is one of the REST Proxy's, including those that are only refused.
@@ -63,6 +65,10 @@ impl Head<'_> {
     }
 
     pub(super) fn target(&self) -> Result<Target, Refusal> {
+        // The listener has checked `Origin`, but some proxies are set up to remove that header.
+        if matches!(self.fetch_site, "same-site" | "cross-site") {
+            return Err(Code::Denied.because("A web page of another origin may not produce."));
+        }
         let segments: Vec<_> = self.path.trim_end_matches('/').split('/').skip(1).collect();
         let (topic, partition) = match (self.method, segments.as_slice()) {
             ("POST", ["topics", topic]) => (*topic, None),
@@ -185,6 +191,7 @@ mod tests {
         query: "",
         content_type: "",
         content_encoding: "",
+        fetch_site: "",
     };
 
     fn body(head: Head<'_>) -> Result<Body, Code> {
