@@ -27,7 +27,7 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use ottla_cli::records::NamedSchema;
-use ottla_client::{ClientError, Said, Topics};
+use ottla_client::{ClientError, RETRY_BACKOFF, Said, Topics};
 use ottla_platform::sync::Mutex;
 
 use super::admission::Lane;
@@ -40,8 +40,9 @@ use crate::clock;
 use crate::config::http_produce::Mode;
 use crate::config::registry::AnonymousAccess;
 use crate::console::Console;
-use crate::metadata::TopicImage;
 use crate::metadata::acl::Operation;
+use crate::metadata::schemas::TOPIC as REGISTRY_TOPIC;
+use crate::metadata::{TopicImage, is_internal};
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::relay::{Relay, User};
@@ -333,7 +334,7 @@ fn authorize(guard: &Guard, user: &User, topic: &str) -> Result<(), Refusal> {
     )))
 }
 
-/// A missing topic is created if a Kafka producer of this user would create it.
+/// A missing topic is created if a Kafka producer of this user would create it. The caller limits the wait for that.
 async fn find_topic(
     broker: &Broker,
     client: &ottla_client::Client,
@@ -347,25 +348,31 @@ async fn find_topic(
     if let Some(topic) = find() {
         return Ok(topic);
     }
-    let asked = Topics::Named {
-        names: std::slice::from_ref(name),
-        may_create: true,
-    };
-    let metadata = client.clone().metadata(asked).await;
-    if let Some(topic) = find() {
-        return Ok(topic);
-    }
-    Err(match metadata.and_then(|it| it.existing(name).map(drop)) {
-        Err(ClientError::Topic { code, .. }) if code == ErrorCode::UnknownTopicOrPartition || !code.is_retriable() => {
-            Code::UnknownTopic.because(format!(
-                "The topic {name} does not exist, and was not created: {}. Run `ottla topic create {name}`.",
-                Said(code)
-            ))
+    // A broker also calls a topic unknown while it is being created, and until the broker has applied the creation.
+    let may_appear =
+        broker.config.broker.auto_create_topics && !is_internal(name) && name != REGISTRY_TOPIC;
+    loop {
+        let asked = Topics::Named {
+            names: std::slice::from_ref(name),
+            may_create: true,
+        };
+        let metadata = client.clone().metadata(asked).await;
+        if let Some(topic) = find() {
+            return Ok(topic);
         }
-        _ => Code::Unavailable.because(format!(
-            "Nothing was written, because the topic {name} has not been created yet: try again."
-        )),
-    })
+        if let Err(ClientError::Topic { code, .. }) =
+            metadata.and_then(|it| it.existing(name).map(drop))
+        {
+            let stays_unknown = code == ErrorCode::UnknownTopicOrPartition && !may_appear;
+            if stays_unknown || !code.is_retriable() {
+                return Err(Code::UnknownTopic.because(format!(
+                    "The topic {name} does not exist, and was not created: {}. Run `ottla topic create {name}`.",
+                    Said(code)
+                )));
+            }
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
 }
 
 impl From<Rejection> for Refusal {
