@@ -38,7 +38,6 @@ use crate::broker::Broker;
 use crate::broker::apply::topic_config;
 use crate::clock;
 use crate::config::http_produce::Mode;
-use crate::config::registry::AnonymousAccess;
 use crate::console::Console;
 use crate::metadata::acl::Operation;
 use crate::metadata::schemas::TOPIC as REGISTRY_TOPIC;
@@ -143,7 +142,10 @@ impl ProduceRoutes {
             return Err(Code::Disabled
                 .because("This node is only a controller: send the records to a broker."));
         }
-        check_is_open(broker, guard, client)?;
+        let facts = access_facts(broker, guard, client);
+        facts.judge()?;
+        let has_schemas = matches!(target.body, Body::Rest(Embedded::Schema(_)));
+        let may_register = has_schemas && facts.may_register(broker.config.registry.anonymous)?;
         intake.enter(Lane::Produce)?;
         let identity = guard
             .identify(&request.headers, &guard.for_data(client))
@@ -158,12 +160,11 @@ impl ProduceRoutes {
             address: client.address,
         };
         authorize(guard, &user, &target.topic)?;
-        let is_trusted = guard.has_logins() || client.is_local;
         Ok(Admitted {
             broker,
             user,
             target,
-            may_register: is_trusted || broker.config.registry.anonymous == AnonymousAccess::Write,
+            may_register,
         })
     }
 
@@ -303,15 +304,14 @@ fn head(request: &Parts) -> Head<'_> {
     }
 }
 
-fn check_is_open(broker: &Broker, guard: &Guard, client: &Client) -> Result<(), Refusal> {
+fn access_facts(broker: &Broker, guard: &Guard, client: &Client) -> access::Facts {
     let image = broker.metadata.load();
-    let facts = access::Facts {
+    access::Facts {
         level: image.feature_level(),
         mode: Mode::of(&broker.config_layers(&image, None)),
         has_logins: guard.has_logins(),
         is_local: client.is_local,
-    };
-    facts.judge()
+    }
 }
 
 /// The leader checks this again. Checking it here keeps others from having a body read, a topic created or a schema registered.

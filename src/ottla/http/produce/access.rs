@@ -2,6 +2,7 @@
 
 use super::refusal::{Code, Refusal};
 use crate::config::http_produce::Mode;
+use crate::config::registry::AnonymousAccess;
 use crate::metadata::feature::Feature;
 
 #[derive(Clone, Copy, Debug)]
@@ -26,17 +27,32 @@ impl Facts {
                 "Producing over HTTP starts once all of the cluster's first nodes have started.",
             ));
         }
-        let is_stranger = !self.has_logins && !self.is_local;
         match self.mode {
             Mode::Off => Err(Code::Disabled.because(
                 "Producing over HTTP is turned off: run `ottla broker config set http.produce=auto`.",
             )),
-            Mode::Auto if is_stranger => Err(Code::Disabled.because(
+            Mode::Auto if self.is_stranger() => Err(Code::Disabled.because(
                 "This cluster has no logins, so only the node's own machine may produce over HTTP: set \
                  http.produce=on to open it to everyone who can reach it.",
             )),
             Mode::Auto | Mode::On => Ok(()),
         }
+    }
+
+    /// Whether a request with schemas may register them. It is refused if the registry's own API would not show them to the client.
+    pub(super) fn may_register(self, anonymous: AnonymousAccess) -> Result<bool, Refusal> {
+        match anonymous {
+            AnonymousAccess::None if self.is_stranger() => Err(Code::Denied.because(
+                "This cluster has no logins, so only the node's own machine may use its schemas over HTTP: set \
+                 schema.registry.anonymous=read or write.",
+            )),
+            AnonymousAccess::Read if self.is_stranger() => Ok(false),
+            _ => Ok(true),
+        }
+    }
+
+    fn is_stranger(self) -> bool {
+        !self.has_logins && !self.is_local
     }
 }
 
@@ -63,6 +79,26 @@ mod tests {
                 is_local,
             };
             assert_eq!(facts.judge().err().map(|it| it.code), expected, "{facts:?}");
+        }
+    }
+
+    #[test]
+    fn a_stranger_gets_no_more_from_the_registry_than_by_its_own_api() {
+        for (has_logins, is_local, anonymous, expected) in [
+            (false, false, AnonymousAccess::None, Err(Code::Denied)),
+            (false, false, AnonymousAccess::Read, Ok(false)),
+            (false, false, AnonymousAccess::Write, Ok(true)),
+            (false, true, AnonymousAccess::None, Ok(true)),
+            (true, false, AnonymousAccess::Read, Ok(true)),
+        ] {
+            let facts = Facts {
+                level: 22,
+                mode: Mode::On,
+                has_logins,
+                is_local,
+            };
+            let judged = facts.may_register(anonymous).map_err(|it| it.code);
+            assert_eq!(judged, expected, "{facts:?} {anonymous:?}");
         }
     }
 }
