@@ -9,6 +9,7 @@ mod answer;
 mod batches;
 mod content;
 mod delivery;
+mod pool;
 mod progress;
 mod refusal;
 mod schemas;
@@ -51,6 +52,7 @@ use answer::Answer;
 use batches::{Batch, Layout, keyless_partition};
 use content::Content;
 use delivery::Delivery;
+use pool::{Destination, Load};
 use refusal::{Code, Refusal};
 use schemas::{Question, Schemas};
 use target::{Body, Embedded, Head, Target};
@@ -62,8 +64,6 @@ pub(super) use target::is_own_path;
 const BODY_BYTES_MAX: usize = 8 << 20;
 /// Parsing and packing a body of this size takes about as long as handing it to another thread.
 const QUICK_BYTES_MAX: usize = 16 << 10;
-/// The connections to each other node. Answers on one of them come in order, so a partition that waits delays the requests behind it.
-const CARRIERS_MAX: usize = 8;
 /// What a broker may take beyond the time that a request gives it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const REST_TYPE: &str = "application/vnd.kafka.v2+json";
@@ -73,7 +73,7 @@ pub(super) struct ProduceRoutes {
     monitor: Arc<Monitor>,
     console: Arc<Console>,
     /// Each request in progress holds a reference to one of these.
-    carriers: Mutex<Vec<Arc<Carriers>>>,
+    carriers: Mutex<Vec<(Arc<Carriers>, Destination)>>,
     schemas: Schemas,
     workers: Workers,
     /// Counts requests, which take turns at the partitions.
@@ -170,13 +170,9 @@ impl ProduceRoutes {
 
     async fn write(&self, admitted: &Admitted<'_>, body: Bytes) -> Result<Answer, Refusal> {
         let arrival = clock::mono();
-        let carriers = self.least_used_carriers();
-        let relay = Arc::new(Relay::new(
-            admitted.broker.clone(),
-            Carriers::clone(&carriers),
-            admitted.user.clone(),
-        ));
-        let client = ottla_client::Client::relayed(relay.clone(), ANSWER_WITHIN);
+        // This client asks only its own broker, so it opens no connection.
+        let own = admitted.relay(self.console.new_carriers());
+        let client = ottla_client::Client::relayed(own, ANSWER_WITHIN);
         let prepared = tokio::time::timeout(PATIENCE, self.prepare(admitted, &client, body)).await;
         let prepared = prepared.map_err(|_| {
             Code::Unavailable.because(
@@ -184,10 +180,12 @@ impl ProduceRoutes {
                  `ottla cluster health`, and try again.",
             )
         })??;
+        let carriers = self.carriers_for(&prepared);
+        let relay = admitted.relay(Carriers::clone(&carriers));
         let delivery = Delivery {
             broker: admitted.broker,
             relay: &relay,
-            client: &client,
+            client: &ottla_client::Client::relayed(relay.clone(), ANSWER_WITHIN),
             topic: &prepared.topic,
             arrival,
         };
@@ -258,20 +256,32 @@ impl ProduceRoutes {
         }
     }
 
-    fn least_used_carriers(&self) -> Arc<Carriers> {
+    fn carriers_for(&self, prepared: &Prepared) -> Arc<Carriers> {
+        let partitions = prepared.batches.iter().map(|it| it.partition);
+        let destination = (prepared.topic.id(), partitions.collect());
         let mut all = self.carriers.lock();
-        let least_used = all.iter().min_by_key(|it| Arc::strong_count(it));
-        let will_do = |it: &&Arc<Carriers>| Arc::strong_count(it) == 1 || all.len() == CARRIERS_MAX;
-        if let Some(carriers) = least_used.filter(will_do) {
-            return carriers.clone();
+        let load = |(carriers, last): &(Arc<Carriers>, Destination)| Load {
+            requests: Arc::strong_count(carriers) - 1,
+            has_same_destination: *last == destination,
+        };
+        let loads: Vec<_> = all.iter().map(load).collect();
+        let Some(index) = pool::choose(&loads) else {
+            let carriers = Arc::new(self.console.new_carriers());
+            all.push((carriers.clone(), destination));
+            return carriers;
+        };
+        if loads[index].requests == 0 {
+            all[index].1 = destination;
         }
-        let carriers = Arc::new(self.console.new_carriers());
-        all.push(carriers.clone());
-        carriers
+        all[index].0.clone()
     }
 }
 
 impl Admitted<'_> {
+    fn relay(&self, carriers: Carriers) -> Arc<Relay> {
+        Arc::new(Relay::new(self.broker.clone(), carriers, self.user.clone()))
+    }
+
     /// What to ask the registry for the `key` or the `value`. `None` if the format has no schemas.
     fn question(&self, side: &str, named: NamedSchema) -> Option<Question> {
         let Body::Rest(Embedded::Schema(format)) = self.target.body else {
