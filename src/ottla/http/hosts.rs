@@ -158,6 +158,7 @@ mod tests {
         for word in sign.split_whitespace() {
             match word {
                 "console" => headers.insert(OWN_ORIGIN, origin.parse().unwrap()),
+                "guess" => headers.insert(OWN_ORIGIN, origin.parse().unwrap()),
                 "file" => continue,
                 site => headers.insert(FETCH_SITE, site.parse().unwrap()),
             };
@@ -200,6 +201,7 @@ mod tests {
             ("ui.test", "null", "console same-origin", OWN),
             ("ui.test", "http://ui.test:3000", "", PORT),
             ("ui.test", "http://ui.test:3000", "none", PORT),
+            ("ui.test", "http://ui.test:3000", "guess", PORT),
             ("127.0.0.1:9644", "http://ui.test", "", PORT),
             ("127.0.0.1:9644", "http://192.0.2.1", "console", LIST),
             ("bad.test", "https://bad.test", "same-origin", LIST),

@@ -182,3 +182,48 @@ impl Drop for Seat {
         seats.vacated.notify_one();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::pin::pin;
+
+    use super::*;
+
+    async fn idle() -> Seat {
+        let seats = Seats::new(1, Arc::default());
+        let seat = seats.take([10, 0, 0, 1].into()).await;
+        seat.begin(Stage::Idle);
+        seat
+    }
+
+    /// Each idle connection woke the listener's thread every five seconds.
+    #[tokio::test]
+    async fn an_idle_connection_wakes_nobody() {
+        let seat = idle().await;
+        let mut lost = pin!(seat.lost());
+        let mut polls = 0;
+        let counting = poll_fn(|cx| {
+            polls += 1;
+            lost.as_mut().poll(cx)
+        });
+        let pause = Stage::Arriving.limit() + Duration::from_millis(200);
+        assert!(tokio::time::timeout(pause, counting).await.is_err());
+        assert_eq!(polls, 2, "one at the start, and one when the pause ends");
+    }
+
+    #[tokio::test]
+    async fn an_unfinished_head_does_not_get_the_time_of_an_idle_connection() {
+        let seat = idle().await;
+        let serving = async {
+            tokio::task::yield_now().await;
+            seat.begin(Stage::Arriving);
+            tokio::time::sleep(Stage::Idle.limit() / 2).await;
+        };
+        tokio::select! {
+            biased;
+            () = serving => panic!("the connection is still open"),
+            reason = seat.lost() => assert_eq!(reason, "it timed out"),
+        }
+    }
+}

@@ -44,10 +44,20 @@ fn neither_one_address_nor_one_lane_fills_the_queue() {
             fill(&mut all, max, host, CALL);
         }
         assert_eq!(all.len(), of_lane);
-        for lane in [Lane::Monitoring, Lane::Console, Lane::Produce, Lane::Probes] {
+        for lane in [Lane::Monitoring, Lane::Console, Lane::Produce] {
             fill(&mut all, max, 1, place(lane, 0));
         }
         assert_eq!(all.len(), of_all);
+    }
+}
+
+/// With a full queue, a health check that needs a login got status 503, which makes Kubernetes restart the node.
+#[test]
+fn a_full_queue_has_room_for_probes() {
+    for (max, of_probes) in [(256, 26), (16, 2)] {
+        let mut all = vec![connection(1, Working(CALL), 0); share(max)];
+        let probe = place(Lane::Probes, 0);
+        assert_eq!(fill(&mut all, max, 1, probe), (of_probes, Full::Requests));
     }
 }
 
