@@ -285,21 +285,14 @@ fn a1_logins_acls_and_quotas_apply_on_every_node() {
     until_answer(|| parsed(&ask(1, "busy", "", "v")), |it| it.0 == 429);
 }
 
-/// A node answered 404 if another request had created the topic, and its own metadata did not have it yet.
+/// The answer was 404, which no client sends again.
 #[test]
-fn a_topic_that_is_being_created_is_not_called_missing() {
-    let lab = Lab::start_three();
-    for topic in ["a", "b", "c"] {
-        let path = &format!("/topics/{topic}");
-        let nodes = IDS.into_iter().cycle().take(12);
-        let sockets: Vec<_> = nodes.map(|node| http_socket(lab.node(node))).collect();
-        std::thread::scope(|scope| {
-            for socket in sockets {
-                scope.spawn(move || {
-                    let (status, answer) = parsed(&send(socket, path, "", "v"));
-                    assert!(matches!(status, 200 | 503 | 504), "{status} {answer}");
-                });
-            }
-        });
-    }
+fn a_topic_whose_creation_is_delayed_is_not_called_missing() {
+    let lab = Lab::start();
+    lab.run(
+        "quota set default-user --controller-mutation-rate 0.001",
+        "",
+    );
+    until_answer(|| post(&lab, "/topics/first", "", "v"), |it| it.0 == 200);
+    assert_refused(&post(&lab, "/topics/second", "", "v"), 50302, "not ready");
 }
