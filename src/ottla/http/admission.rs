@@ -31,7 +31,7 @@ const ADDRESS_FACTOR: usize = 4;
 /// The requests that wait for the same thing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Health checks whose login has to be checked. Others wait for nothing, and need no place.
+    /// Health checks whose login has to be checked. They have some places beyond the queue. Other health checks need no place.
     Probes,
     Monitoring,
     Console,
@@ -138,7 +138,11 @@ pub(super) fn admit(
         let free = max.saturating_sub(of_all);
         size(wanted) <= free && of_lane < LANE_FACTOR * free && of_address < ADDRESS_FACTOR * free
     };
-    if !fits(share(connections_max), |_| 1) {
+    let reserve = match wanted.lane {
+        Lane::Probes => connections_max / 8,
+        _ => 0,
+    };
+    if !fits(share(connections_max) + reserve, |_| 1) {
         return Err(Full::Requests);
     }
     if wanted.body_bytes > 0 && !fits(BODY_BYTES_MAX, |place| place.body_bytes) {
