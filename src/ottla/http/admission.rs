@@ -56,13 +56,10 @@ pub(super) enum Stage {
 }
 
 impl Stage {
-    /// The shortest of the time limits.
-    pub(super) const LIMIT_MIN: Duration = Duration::from_secs(5);
-
     /// How long a connection may stay in this stage before it is closed.
     pub(super) fn limit(self) -> Duration {
         match self {
-            Self::Arriving | Self::Closing => Self::LIMIT_MIN,
+            Self::Arriving | Self::Closing => Duration::from_secs(5),
             Self::Sending(_) | Self::Lagging => Duration::from_secs(30),
             // The routes have shorter limits of their own, after which they answer.
             Self::Working(_) => Duration::from_mins(2),

@@ -1,12 +1,15 @@
 //! The open connections of one listener. It tracks the stage of each, and carries out what [`admission`] decides.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::admission::{self, Connection, Flood, Full, Place, Stage};
 use crate::clock;
@@ -134,21 +137,37 @@ impl Seat {
         }
     }
 
-    /// Returns the reason when the connection has to be closed.
+    /// Returns the reason when the connection has to be closed. Poll it after the future that changes the stage, in the same task.
     pub(super) async fn lost(&self) -> &'static str {
-        loop {
+        tokio::select! {
+            biased;
+            () = self.timed_out() => "it timed out",
+            () = self.displaced() => "a new connection needed its room",
+        }
+    }
+
+    /// Moves its timer when it is polled, so neither an idle connection nor a change of stage wakes the thread.
+    async fn timed_out(&self) {
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
+        let mut deadline = None;
+        let waiting = poll_fn(|cx| {
             let Connection { stage, since, .. } = self.entry.connection.get();
-            let left = stage.limit().saturating_sub(clock::mono().since(since));
-            if left.is_zero() {
-                return "it timed out";
+            let end = since.saturating_add(stage.limit());
+            if deadline.replace(end) != Some(end) {
+                let left = end.since(clock::mono());
+                timer.as_mut().reset(Instant::now() + left);
             }
-            // A stage that begins meanwhile lasts for at least this long.
-            let pause = left.min(Stage::LIMIT_MIN);
-            let displaced = tokio::time::timeout(pause, self.entry.displaced.notified()).await;
+            timer.as_mut().poll(cx)
+        });
+        waiting.await;
+    }
+
+    async fn displaced(&self) {
+        loop {
+            self.entry.displaced.notified().await;
             // A request may have arrived since the connection was chosen.
-            if displaced.is_ok() && self.stage().place().is_none() {
-                self.count_displacement();
-                return "a new connection needed its room";
+            if self.stage().place().is_none() {
+                return self.count_displacement();
             }
         }
     }
@@ -185,9 +204,6 @@ impl Drop for Seat {
 
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
-    use std::pin::pin;
-
     use super::*;
 
     async fn idle() -> Seat {
