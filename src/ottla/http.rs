@@ -36,7 +36,6 @@ use crate::net::{Descriptors, Listener};
 use crate::security::Security;
 use crate::task;
 use guard::Guard;
-use hosts::Hosts;
 use routes::Routes;
 use seats::Seats;
 
@@ -87,7 +86,7 @@ impl HttpServer {
         }
         let counts = monitor.http_counts();
         let routes = Arc::new(Routes::new(
-            Hosts::new(hosts),
+            hosts,
             Guard { security, config },
             monitor,
             console,

@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 use super::admission::Lane;
 use super::guard::{Client, Guard, TOO_EARLY};
 use super::intake::{Intake, Rejection};
-use super::routes::{Page, Response, header_contains, response};
+use super::routes::{Page, Response, TEXT, header_contains, response};
 use super::sessions::Sessions;
-use crate::config::ConsoleMode;
+use crate::config::{ConsoleMode, Secret};
 use crate::console::commands::Request;
 use crate::console::{Console, Outcome, User, files};
 
@@ -49,13 +49,16 @@ impl From<Rejection> for Refusal {
 pub(super) struct ConsoleRoutes {
     console: Arc<Console>,
     sessions: Sessions,
+    /// Only pages of the listener's own origin can read it. See [`super::hosts`].
+    secret: Secret,
 }
 
 impl ConsoleRoutes {
-    pub(super) fn new(console: Arc<Console>) -> Self {
+    pub(super) fn new(console: Arc<Console>, secret: Secret) -> Self {
         Self {
             console,
             sessions: Sessions::default(),
+            secret,
         }
     }
 
@@ -84,6 +87,8 @@ impl ConsoleRoutes {
             };
             answer
                 .unwrap_or_else(|(status, error)| json_response(status, &json!({ "error": error })))
+        } else if name == "secret" && request.method == Method::GET {
+            response(StatusCode::OK, TEXT, self.secret.expose().to_owned().into())
         } else {
             let (content_type, bytes) = files::find(name)
                 .filter(|_| matches!(request.method, Method::GET | Method::HEAD))?;

@@ -5,9 +5,9 @@
 //! request stays within its origin. A rebound page can send both, so they count only if the origin has an allowed name.
 //!
 //! - `Sec-Fetch-Site`, which no script can set. Browsers send it only to HTTPS and loopback addresses.
-//! - [`OWN_ORIGIN`], which the console sends. A browser sends it to another origin only if that approves a preflight request, and
-//!   the listener approves none. The browser's own requests for the console's scripts have an `Origin` but cannot have this header,
-//!   so they pass without it. Those files hold no data, and a browser withholds them from other origins.
+//! - [`SECRET`], whose value the console reads with a GET. Another origin cannot read it, even if a proxy allows CORS: a GET whose
+//!   answer it could read has an `Origin`, and is refused here. The browser's own requests for the console's scripts have an `Origin`
+//!   but cannot have this header, so they pass without it. Those files hold no data.
 
 use std::net::IpAddr;
 
@@ -15,18 +15,27 @@ use hyper::HeaderMap;
 use hyper::header::{HOST, ORIGIN};
 use hyper::http::uri::Authority;
 
-const FETCH_SITE: &str = "sec-fetch-site";
-/// The origin of the console's page, from `web/api.js`.
-const OWN_ORIGIN: &str = "x-ottla-origin";
+use super::remembered::is_same_secret;
+use crate::config::Secret;
 
-/// The names under which the listener answers, in lower case.
+const FETCH_SITE: &str = "sec-fetch-site";
+/// Sent by `web/api.js`.
+const SECRET: &str = "x-ottla-secret";
+
 #[derive(Debug)]
-pub(super) struct Hosts(Vec<String>);
+pub(super) struct Hosts {
+    /// The names under which the listener answers, in lower case.
+    names: Vec<String>,
+    secret: Secret,
+}
 
 impl Hosts {
-    pub(super) fn new(mut names: Vec<String>) -> Self {
+    pub(super) fn new(mut names: Vec<String>, secret: Secret) -> Self {
         names.push("localhost".to_owned());
-        Self(names.iter().map(|name| normal(name)).collect())
+        Self {
+            names: names.iter().map(|name| normal(name)).collect(),
+            secret,
+        }
     }
 
     /// The reason if the request is refused.
@@ -64,12 +73,13 @@ impl Hosts {
         }
         let is_known = if fetch_site == "same-origin" {
             self.allows(site)
-        } else if is_console_file || text(headers, OWN_ORIGIN).as_deref() == Some(origin) {
-            // A proxy could approve the preflight request, so an arbitrary IP address is not enough here.
+        } else if is_console_file || self.has_secret(headers) {
+            // A rebound page can read the secret and pass it on, so an arbitrary IP address is not enough here.
             name_of(site).is_some_and(|name| self.lists(&name) || Some(name) == name_of(host))
         } else {
             return Err(format!(
-                "the Host header is {host:?}; if a proxy has changed it, make the proxy forward it with its port"
+                "the Host header is {host:?}; if a proxy has changed it, make the proxy forward it with its port, \
+                 or send all calls of a console to the same node"
             ));
         };
         if !is_known {
@@ -81,13 +91,18 @@ impl Hosts {
         Ok(())
     }
 
+    fn has_secret(&self, headers: &HeaderMap) -> bool {
+        let sent = headers.get(SECRET);
+        sent.is_some_and(|it| is_same_secret(it.as_bytes(), self.secret.expose().as_bytes()))
+    }
+
     fn allows(&self, host: &str) -> bool {
         let is_address = |name: &str| name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         name_of(host).is_some_and(|name| is_address(&name) || self.lists(&name))
     }
 
     fn lists(&self, name: &str) -> bool {
-        self.0
+        self.names
             .iter()
             .any(|allowed| match allowed.strip_prefix('*') {
                 Some(domain) if domain.is_empty() || domain.starts_with('.') => {
@@ -117,9 +132,14 @@ fn normal(name: &str) -> String {
 mod tests {
     use super::*;
 
+    fn hosts(names: &[&str]) -> Hosts {
+        let names = names.iter().map(ToString::to_string).collect();
+        Hosts::new(names, "Sesame".to_owned().into())
+    }
+
     #[test]
     fn addresses_and_known_names_pass_unless_another_site_asks() {
-        let hosts = Hosts::new(vec!["Kafka-1".to_owned(), "*.svc.example".to_owned()]);
+        let hosts = hosts(&["Kafka-1", "*.svc.example"]);
         for (host, origin, passes) in [
             (None, None, true),
             (Some("192.0.2.1:9644"), None, true),
@@ -150,20 +170,21 @@ mod tests {
         }
     }
 
-    /// The words of `sign` are `console` for the console's own header, `file` for one of its files, and a value of `Sec-Fetch-Site`.
+    /// The words of `sign` are `console` for the secret, `guess` for a wrong one, `file` for one of the console's files, and a value of
+    /// `Sec-Fetch-Site`.
     fn behind_proxy(host: &str, origin: &str, sign: &str) -> Result<(), String> {
         let mut headers = HeaderMap::new();
         headers.insert(HOST, host.parse().unwrap());
         headers.insert(ORIGIN, origin.parse().unwrap());
         for word in sign.split_whitespace() {
             match word {
-                "console" => headers.insert(OWN_ORIGIN, origin.parse().unwrap()),
-                "guess" => headers.insert(OWN_ORIGIN, origin.parse().unwrap()),
+                "console" => headers.insert(SECRET, "Sesame".parse().unwrap()),
+                "guess" => headers.insert(SECRET, origin.parse().unwrap()),
                 "file" => continue,
                 site => headers.insert(FETCH_SITE, site.parse().unwrap()),
             };
         }
-        Hosts::new(vec!["ui.test".to_owned()]).check(&headers, sign.contains("file"))
+        hosts(&["ui.test"]).check(&headers, sign.contains("file"))
     }
 
     /// The console's calls were refused if a proxy dropped the port from `Host`, or replaced it.

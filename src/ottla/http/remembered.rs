@@ -60,7 +60,7 @@ impl LastPassword {
 }
 
 /// Takes the same time wherever the two differ.
-fn is_same_secret(one: &[u8], other: &[u8]) -> bool {
+pub(super) fn is_same_secret(one: &[u8], other: &[u8]) -> bool {
     let pairs = one.iter().zip(other);
     let difference = pairs.fold(0, |bits, (a, b)| std::hint::black_box(bits | (a ^ b)));
     difference == 0 && one.len() == other.len()

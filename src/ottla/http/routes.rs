@@ -20,13 +20,15 @@ use super::hosts::Hosts;
 use super::intake::Intake;
 use super::produce::{self, ProduceRoutes};
 use super::registry;
+use crate::config::Secret;
 use crate::console::Console;
 use crate::monitor::dump;
 use crate::monitor::{Health, Monitor, Names, Scope};
+use crate::security::nonce;
 
 /// Pages of one kind that are being made or sent.
 const PAGES_MAX: usize = 3;
-const TEXT: &str = "text/plain; charset=utf-8";
+pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 const INDEX: &str = "\
 /                    in a browser: the console
@@ -67,17 +69,18 @@ impl AsRef<[u8]> for Page {
 
 impl Routes {
     pub(super) fn new(
-        hosts: Hosts,
+        host_names: Vec<String>,
         guard: Guard,
         monitor: Arc<Monitor>,
         console: Arc<Console>,
     ) -> Self {
+        let secret = Secret::from(nonce());
         Self {
-            hosts,
+            hosts: Hosts::new(host_names, secret.clone()),
             guard,
             produce: ProduceRoutes::new(monitor.clone(), console.clone()),
             monitor,
-            console: ConsoleRoutes::new(console),
+            console: ConsoleRoutes::new(console, secret),
             node_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             partition_pages: Arc::new(Semaphore::new(PAGES_MAX)),
             dumps: Arc::new(Semaphore::new(PAGES_MAX)),

@@ -1,7 +1,7 @@
 //! The console's calls as a proxy passes them on. The proof `console/behind-nginx` uses a real proxy and a browser.
 
 use crate::lab::Lab;
-use crate::lab::http::{exchange, http_socket, status_and_body};
+use crate::lab::http::{exchange, http_get, http_socket, status_and_body};
 
 /// Behind nginx's `Host $host`, which leaves out the port, the console's own calls were refused, and those of a page on port 443 were not.
 #[test]
@@ -20,4 +20,24 @@ fn the_console_answers_only_its_own_page_behind_a_proxy() {
         call("https://console.example", "same-site"),
     ];
     assert_eq!(statuses, [200, 403, 403]);
+}
+
+/// Over plain HTTP a browser sends no `Sec-Fetch-Site`, and a proxy may allow other origins to send any header.
+#[test]
+fn only_the_own_page_can_read_the_secret_that_passes_a_proxy() {
+    let lab = Lab::with(&["http.allowed.hosts=console.example"]);
+    let ask = |target: &str, secret: &str| {
+        let head = format!(
+            "{target} HTTP/1.1\r\nHost: console.example\r\nOrigin: http://console.example:8080\r\nX-Ottla-Secret: {secret}\r\n\
+             Content-Type: application/json\r\nContent-Length: 0"
+        );
+        status_and_body(&exchange(http_socket(lab.node(1)), &head, "")).0
+    };
+    let (_, secret) = http_get(http_socket(lab.node(1)), "/console/secret", None);
+    let statuses = [
+        ask("GET /console/secret", ""),
+        ask("POST /console/api/user", ""),
+        ask("POST /console/api/user", &secret),
+    ];
+    assert_eq!(statuses, [403, 403, 200]);
 }

@@ -16,18 +16,37 @@ export const user = { principal: "", may_change: false, version: "" };
 /** The node wants a login. */
 export class SignedOut extends Error {}
 
+/** Shows the node that this is its own page, if a proxy changes the Host header. No other origin can read it. */
+let secret = "";
+
+/** @type {(path: string, request?: RequestInit) => Promise<Response>} */
+const reach = (path, request) =>
+  fetch(path, request).catch(() => {
+    throw new Error("This node does not answer. What is shown may be out of date; every other node has a console too.");
+  });
+
+/** Returns whether the node has sent its secret. */
+async function readSecret() {
+  const response = await reach("console/secret");
+  const isFromNode = response.ok && response.headers.get("content-type")?.startsWith("text/plain");
+  if (isFromNode) secret = await response.text();
+  return isFromNode;
+}
+
 /**
  * @param {string} name
  * @param {unknown} body
  * @param {Record<string, string>} [headers]
  */
 async function call(name, body, headers = {}) {
-  // The origin shows the node that this is its own page, even if a proxy changes the Host header.
-  const own = { "x-ottla-session": sessionStorage.getItem(SESSION) ?? "", "x-ottla-origin": location.origin };
-  const request = { method: "POST", body: JSON.stringify(body), headers: { "content-type": "application/json", ...own, ...headers } };
-  const response = await fetch(`console/api/${name}`, request).catch(() => {
-    throw new Error("This node does not answer. What is shown may be out of date; every other node has a console too.");
-  });
+  const send = () => {
+    const own = { "x-ottla-session": sessionStorage.getItem(SESSION) ?? "", "x-ottla-secret": secret };
+    const request = { method: "POST", body: JSON.stringify(body), headers: { "content-type": "application/json", ...own, ...headers } };
+    return reach(`console/api/${name}`, request);
+  };
+  let response = await send();
+  // A refused call has had no effect. It may have lacked the secret, which changes when the node restarts.
+  if (response.status === 403 && (await readSecret())) response = await send();
   const type = response.headers.get("content-type") ?? "";
   if (type.startsWith("text/html")) {
     throw new Error(`A proxy answered in place of the node, with status ${response.status}. Reload the page, or check the proxy.`);
