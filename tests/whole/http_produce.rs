@@ -296,3 +296,108 @@ fn a_topic_whose_creation_is_delayed_is_not_called_missing() {
     until_answer(|| post(&lab, "/topics/first", "", "v"), |it| it.0 == 200);
     assert_refused(&post(&lab, "/topics/second", "", "v"), 50302, "not ready");
 }
+
+/// The schema of a refused request stayed in the registry, where it made the corrected one incompatible.
+#[test]
+fn a_refused_request_creates_no_topic_and_registers_no_schema() {
+    let lab = Lab::with(&["num.partitions=2"]);
+    let avro = "Content-Type: application/vnd.kafka.avro.v2+json\r\n";
+    let body = |key_schema: &str, value_schema: &str| {
+        let records = json!([{"key": 1, "value": 1}]);
+        json!({"key_schema": json!(key_schema).to_string(), "value_schema": json!(value_schema).to_string(), "records": records}).to_string()
+    };
+    lab.run("topic create old -p 1", "");
+    let only_value = json!({"value_schema": r#""string""#, "records": [{"value": "a"}]});
+    assert_eq!(rest(&lab, "old", "avro", &only_value).0, 200);
+    let listed = || [lab.run("topic list", ""), lab.run("schema list", "")];
+    let has_traces = || {
+        listed()
+            .iter()
+            .any(|it| it.contains("fresh") || it.contains("old-key"))
+    };
+    for (path, body, code, advice) in [
+        ("fresh", body("int", "string"), 42203, "records[0].value"),
+        ("fresh", body("int", "nonsense"), 42205, "fresh-value"),
+        (
+            "fresh/partitions/2",
+            body("int", "int"),
+            40401,
+            "no partition 2",
+        ),
+        (
+            "old/partitions/1",
+            body("int", "int"),
+            40402,
+            "no partition 1",
+        ),
+        ("old", body("int", "int"), 42205, "incompatible"),
+    ] {
+        assert_refused(
+            &post(&lab, &format!("/topics/{path}"), avro, &body),
+            code,
+            advice,
+        );
+        assert!(!has_traces(), "{path} {body}: {:?}", listed());
+    }
+    let accepted = post(
+        &lab,
+        "/topics/fresh/partitions/1",
+        avro,
+        &body("int", "int"),
+    );
+    assert_eq!(accepted.1["offsets"][0]["partition"], 1);
+    assert!(has_traces());
+}
+
+#[test]
+fn a_bom_is_accepted_and_a_mistaken_request_gets_advice_that_fits() {
+    let lab = Lab::start();
+    let json = "Content-Type: application/vnd.kafka.json.v2+json\r\n";
+    let foreign = "Host: localhost\r\nOrigin: http://other.example\r\n";
+    let body = "\u{feff}{\"records\":[{\"value\":1}]}";
+    let cases = [
+        ("/topics/t", json, 200, "offsets"),
+        ("/topics/t", "", 200, "offset"),
+        ("/topic/t", "", 404, "/topics/NAME"),
+        ("//topics/t", "", 404, "/topics/NAME"),
+        ("/metrics", "", 405, "GET"),
+        ("/topics/t", foreign, 403, "other.example"),
+    ];
+    let wrong = cases
+        .into_iter()
+        .filter_map(|(path, headers, expected, advice)| {
+            let (status, answer) =
+                status_and_body(&send(http_socket(lab.node(1)), path, headers, body));
+            let is_right =
+                status == expected && answer.contains(advice) && !answer.contains("console");
+            (!is_right).then(|| format!("{path}: {status} {answer}"))
+        });
+    assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(consume(&mut lab.connect(1), "t"), ["1", body]);
+}
+
+/// A long number was printed as a string, and was then stored as one.
+#[test]
+fn a_decoded_json_record_is_encoded_again_with_its_numbers_and_strings() {
+    let lab = Lab::start();
+    let value = r#"{"amount":90071992547409.93,"text":"90071992547409.93"}"#;
+    let header = "Content-Type: application/vnd.kafka.jsonschema.v2+json\r\n";
+    let body = format!(r#"{{"value_schema":"{{}}","records":[{{"value":{value}}}]}}"#);
+    assert_eq!(post(&lab, "/topics/t", header, &body).0, 200);
+    lab.run("topic create copy -p 1", "");
+    for (output, input) in [(" --json", " --input json"), ("", "")] {
+        let decoded = lab.run(
+            &format!("consume t --from-beginning --exit --decode{output}"),
+            "",
+        );
+        lab.run(
+            &format!("produce copy --value-schema t-value{input}"),
+            &decoded,
+        );
+    }
+    let stored = format!("\0\0\0\0\x01{value}");
+    assert_eq!(
+        consume(&mut lab.connect(1), "copy"),
+        [stored.clone(), stored]
+    );
+}

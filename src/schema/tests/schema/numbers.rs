@@ -177,3 +177,40 @@ fn a_floating_point_field_takes_the_nearest_double() {
         assert_eq!(written(&schema, "0.10000000000000000001").unwrap(), "0.1");
     }
 }
+
+/// The text "49.99" used to be stored as 2242976300.09.
+#[test]
+fn a_decimal_of_the_rest_proxy_is_a_number_or_bytes_that_fit() {
+    for (precision, json, expected) in [
+        (6, "49.99", Ok("49.99")),
+        (6, "-3", Ok("-3.00")),
+        (18, "90071992547409.93", Ok("90071992547409.93")),
+        (6, "49.999", Err("scale 2")),
+        (6, "10000", Err("precision 6")),
+        (6, r#""\u0013\u0087""#, Ok("49.99")),
+        (6, r#""\u000fB?""#, Ok("9999.99")),
+        (6, r#""\u000fB@""#, Err("precision 6")),
+        (6, r#""\u00f0\u00bd\u00c1""#, Ok("-9999.99")),
+        (6, r#""49.99""#, Err("without quotes")),
+        (18, r#""49.99""#, Err("without quotes")),
+        (18, r#""9.99""#, Err("without quotes")),
+        (18, r#""-1200""#, Err("without quotes")),
+        (18, r#""\u000049.99""#, Ok("2242976300.09")),
+        (18, r#""12""#, Ok("125.94")),
+        (18, r#""1.5""#, Ok("32230.93")),
+        (18, r#""1234""#, Ok("8253734.92")),
+    ] {
+        let decimal =
+            json!({"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": 2});
+        for schema in [avro(&decimal), avro(&json!(["null", decimal]))] {
+            let encoded = ottla_schema::rest::encode(&schema, &First, json.as_bytes());
+            match expected {
+                Ok(shown) => assert_eq!(
+                    schema.decode(&First, &encoded.expect(json).1).unwrap(),
+                    shown
+                ),
+                Err(reason) => fails(encoded, reason),
+            }
+        }
+    }
+}
