@@ -1,11 +1,12 @@
 //! Records in the JSON form of Confluent's REST Proxy. This module exists for ottla's own parts.
 
+use crate::digits::Digits;
 use crate::{Message, Parsed, RecordError, Schema, exact, limits};
 
 /// Like [`exact::encode`], but an Avro value is in the JSON encoding of Avro's specification.
 ///
 /// That encoding writes bytes as one character each, also those of a decimal. Many such strings are valid base64 as well, so the value
-/// alone cannot tell which form is meant.
+/// alone cannot tell which form is meant. A decimal may also be a JSON number.
 ///
 /// # Errors
 /// The text is not JSON, does not match the schema, or exceeds one of the [`limits`].
@@ -18,10 +19,13 @@ pub fn encode(
     let Parsed::Avro(avro) = &schema.parsed else {
         return exact::encode(schema, message, json);
     };
-    let value = serde_json::from_slice(json)
-        .map_err(|error| RecordError::new(format!("invalid JSON: {error}")))?;
+    let invalid = |error: serde_json::Error| RecordError::new(format!("invalid JSON: {error}"));
+    let text = str::from_utf8(json).map_err(|_| RecordError::new("the JSON is not UTF-8 text"))?;
+    let value = serde_json::from_str(text).map_err(invalid)?;
     limits::check_value(&value, 0, &mut limits::Budget::default())?;
-    Ok((Vec::new(), avro.encode_standard(&value)?))
+    let mut digits = Digits::default();
+    digits.add(text, &value).map_err(invalid)?;
+    Ok((Vec::new(), avro.encode_standard(&value, &digits)?))
 }
 
 /// Estimates the size of the tree of `json` without building it, because it can take a hundred times as much memory as the text.
@@ -62,12 +66,12 @@ mod tests {
 
     #[test]
     fn avro_values_are_read_as_the_specification_encodes_them() {
-        let decimal = r#"{"type":"fixed","name":"d","size":2,"logicalType":"decimal","precision":4,"scale":2}"#;
+        let decimal = r#"{"type":"fixed","name":"d","size":3,"logicalType":"decimal","precision":6,"scale":2}"#;
         let cases: [(&str, &str, Option<&[u8]>); 8] = [
             (r#""bytes""#, r#""abcd""#, Some(b"abcd")),
             (r#""bytes""#, r#""\u00ff""#, Some(b"\xff")),
             (r#""bytes""#, r#""\u0100""#, None),
-            (decimal, r#""12""#, Some(b"12")),
+            (decimal, r#""\u000012""#, Some(b"\x0012")),
             (
                 r#"["string","bytes"]"#,
                 r#"{"bytes":"abcd"}"#,

@@ -17,8 +17,12 @@ impl Avro {
     }
 
     /// Encodes a value that is in the JSON encoding of Avro's specification, which rounds floating-point numbers.
-    pub(crate) fn encode_standard(&self, value: &Value) -> Result<Vec<u8>, RecordError> {
-        self.encode_as(value, &Digits::default(), true)
+    pub(crate) fn encode_standard(
+        &self,
+        value: &Value,
+        digits: &Digits,
+    ) -> Result<Vec<u8>, RecordError> {
+        self.encode_as(value, digits, true)
     }
 
     fn encode_as(
@@ -166,10 +170,15 @@ impl Encoder<'_> {
 
     fn bytes(&mut self, item: &Type, value: &Value) -> Result<Vec<u8>, RecordError> {
         match item.logical {
-            _ if self.in_default || self.is_standard => value
-                .as_str()
-                .and_then(|text| text.chars().map(|c| u8::try_from(c).ok()).collect())
-                .ok_or_else(|| RecordError::expected("bytes", value)),
+            _ if self.in_default => character_bytes(value),
+            Some(Logical::Decimal {
+                precision,
+                is_valid,
+                ..
+            }) if self.is_standard && !value.is_number() => {
+                decimal_bytes(value, is_valid.then_some(precision))
+            }
+            None | Some(Logical::Uuid) if self.is_standard => character_bytes(value),
             Some(Logical::Uuid) => value
                 .as_str()
                 .and_then(|text| uuid::Uuid::try_parse(text).ok())
@@ -282,6 +291,45 @@ impl Encoder<'_> {
         }
         Err(deepest.unwrap_or_else(|| RecordError::expected("a branch of the union", value)))
     }
+}
+
+/// Reads a string that has one character for each byte.
+fn character_bytes(value: &Value) -> Result<Vec<u8>, RecordError> {
+    value
+        .as_str()
+        .and_then(|text| text.chars().map(|c| u8::try_from(c).ok()).collect())
+        .ok_or_else(|| RecordError::expected("bytes", value))
+}
+
+/// Reads the bytes of a decimal, unless they are more likely an amount in quotes, or have more digits than `precision`.
+fn decimal_bytes(value: &Value, precision: Option<usize>) -> Result<Vec<u8>, RecordError> {
+    const ADVICE: &str =
+        "a string is read as the decimal's bytes, so write an amount without quotes";
+    let bytes = character_bytes(value)?;
+    if value.as_str().is_some_and(is_quoted_amount) {
+        return Err(RecordError::new(format!(
+            "this string looks like an amount: {ADVICE}"
+        )));
+    }
+    let Some(precision) = precision else {
+        return Ok(bytes);
+    };
+    let unscaled = scalar::show_decimal(&bytes, 0);
+    let digits = unscaled.as_ref().and_then(Value::as_str);
+    if digits.is_none_or(|it| it.trim_start_matches('-').len() > precision) {
+        return Err(RecordError::new(format!(
+            "the value exceeds the precision {precision}: {ADVICE}"
+        )));
+    }
+    Ok(bytes)
+}
+
+/// Whether the text is a number, and so long that fewer than one in a million byte strings of its length are like it.
+fn is_quoted_amount(text: &str) -> bool {
+    let length_min = if text.contains('.') { 4 } else { 5 };
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    text.len() >= length_min && unsigned.splitn(2, '.').all(is_digits)
 }
 
 fn takes_base64(item: &Type) -> bool {
