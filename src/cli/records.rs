@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Error};
 use ottla_client::{Client, ClientError};
+use ottla_schema::Schema;
 use ottla_schema::id::SchemaId;
 use reqwest::Method;
 use serde_json::json;
@@ -115,11 +116,7 @@ async fn id_of(
     let body = json!({ "schema": text, "schemaType": format.to_string() });
     let path = format!("/subjects/{}", segment(subject)?);
     let mut answer = registry.call(Method::POST, &path, Some(body.clone())).await;
-    let refusal = answer
-        .as_ref()
-        .err()
-        .and_then(Error::downcast_ref::<Refusal>);
-    if refusal.is_some_and(|it| it.status == 404) {
+    if answer.as_ref().is_err_and(is_not_found) {
         let versions = format!("{path}/versions");
         answer = if may_register {
             registry.call(Method::POST, &versions, Some(body)).await
@@ -131,7 +128,57 @@ async fn id_of(
     id.context(UNEXPECTED)
 }
 
+fn is_not_found(error: &Error) -> bool {
+    error
+        .downcast_ref()
+        .is_some_and(|it: &Refusal| it.status == 404)
+}
+
+/// Whether `subject` lacks a schema, so that using it would register it. Changes nothing.
+///
+/// # Errors
+/// [`SchemaFailure`], also if the registry calls the new schema incompatible.
+pub async fn is_new_schema(
+    client: Client,
+    subject: &str,
+    format: Format,
+    text: &str,
+) -> Result<bool, SchemaFailure> {
+    let mut registry = Registry::Own(client);
+    let body = json!({ "schema": text, "schemaType": format.to_string() });
+    let path = format!("/subjects/{}", segment(subject)?);
+    match registry.call(Method::POST, &path, Some(body.clone())).await {
+        Ok(_) => return Ok(false),
+        Err(error) if is_not_found(&error) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let check = format!("/compatibility{path}/versions?verbose=true");
+    // Without a verdict, as for a new subject, the registration decides.
+    match registry.call(Method::POST, &check, Some(body)).await {
+        Ok(verdict) if verdict["is_compatible"] == false => {
+            let reasons = verdict["messages"].as_array().into_iter().flatten();
+            let reasons: Vec<_> = reasons.filter_map(serde_json::Value::as_str).collect();
+            Err(SchemaFailure::Unusable(format!(
+                "it is invalid, or incompatible with an earlier version: {:.4000}",
+                reasons.join("; ")
+            )))
+        }
+        _ => Ok(true),
+    }
+}
+
 impl RestEncoder {
+    /// For checking values against a text that has no id yet. Its output must not be stored. Takes long for a large schema.
+    ///
+    /// # Errors
+    /// [`SchemaFailure::Unusable`].
+    pub fn unregistered(format: Format, text: &str) -> Result<Self, SchemaFailure> {
+        let schema = Schema::parse(format, text, &[]);
+        let schema =
+            schema.map_err(|error| SchemaFailure::Unusable(format!("it is invalid: {error}")))?;
+        Ok(Self(Encoder::for_rest(0, schema)))
+    }
+
     pub fn id(&self) -> i32 {
         self.0.id
     }

@@ -49,7 +49,7 @@ use crate::relay::{Relay, User};
 use crate::security::authorizer::{Caller, Resource};
 use crate::wire::error_code::ErrorCode;
 use answer::Answer;
-use batches::{Batch, Layout, keyless_partition};
+use batches::{Batch, Layout, keyless_partition, no_partition};
 use content::Content;
 use delivery::Delivery;
 use pool::{Destination, Load};
@@ -196,7 +196,7 @@ impl ProduceRoutes {
         })
     }
 
-    /// A malformed body creates no topic, and no schema is registered for a topic that does not exist.
+    /// Checks come first, then the creation of the topic, and then the registration of schemas.
     async fn prepare(
         &self,
         admitted: &Admitted<'_>,
@@ -208,6 +208,10 @@ impl ProduceRoutes {
         let target = admitted.target.clone();
         let parse = move || Content::parse(&target, &body);
         let content = self.workers.run(is_small, parse).await?;
+        let existing = existing_topic(admitted.broker, &admitted.target.topic);
+        admitted.check_partitions(&content, existing.as_deref())?;
+        self.rehearse(admitted, client, &content, body_size, existing.is_none())
+            .await?;
         let topic = find_topic(admitted.broker, client, &admitted.target.topic).await?;
         let mut encoders = [None, None];
         let sides = [("key", content.key_schema), ("value", content.value_schema)];
@@ -241,6 +245,54 @@ impl ProduceRoutes {
             key_schema,
             value_schema,
         })
+    }
+
+    /// Encodes a copy of the records if the request would create its topic or register a schema, so that a mismatch leaves neither behind.
+    async fn rehearse(
+        &self,
+        admitted: &Admitted<'_>,
+        client: &ottla_client::Client,
+        content: &Content,
+        body_size: usize,
+        is_topic_missing: bool,
+    ) -> Result<(), Refusal> {
+        let mut has_effects = is_topic_missing;
+        let mut encoders = [None, None];
+        let sides = [
+            ("key", &content.key_schema),
+            ("value", &content.value_schema),
+        ];
+        for (encoder, (side, named)) in encoders.iter_mut().zip(sides) {
+            let Some(question) = named
+                .clone()
+                .and_then(|named| admitted.question(side, named))
+            else {
+                continue;
+            };
+            *encoder = self.schemas.draft(&question, client, &self.workers).await?;
+            has_effects |= encoder.is_some();
+            if encoder.is_none() {
+                *encoder = Some(
+                    self.schemas
+                        .encoder(question, client, &self.workers)
+                        .await?,
+                );
+            }
+        }
+        if !has_effects || encoders.iter().all(Option::is_none) {
+            return Ok(());
+        }
+        let [of_keys, of_values] = encoders;
+        let mut records = content.records.clone();
+        let encode = move || {
+            content::encode(
+                &mut records,
+                of_keys.as_deref(),
+                of_values.as_deref(),
+                body_size,
+            )
+        };
+        self.workers.run(false, encode).await
     }
 
     fn layout(&self, broker: &Broker, topic: &TopicImage) -> Layout {
@@ -280,6 +332,30 @@ impl ProduceRoutes {
 impl Admitted<'_> {
     fn relay(&self, carriers: Carriers) -> Arc<Relay> {
         Arc::new(Relay::new(self.broker.clone(), carriers, self.user.clone()))
+    }
+
+    /// A missing topic is taken to have this broker's `num.partitions`.
+    fn check_partitions(
+        &self,
+        content: &Content,
+        existing: Option<&TopicImage>,
+    ) -> Result<(), Refusal> {
+        let of_new_topic = self.broker.config.broker.partitions_default.unsigned_abs() as usize;
+        let count = existing.map_or(of_new_topic, TopicImage::partition_count);
+        let Some(number) = content
+            .partition_beyond(count)
+            .map(|it| it.get().unsigned_abs())
+        else {
+            return Ok(());
+        };
+        if existing.is_some() {
+            return Err(no_partition(number, count));
+        }
+        let name = &self.target.topic;
+        Err(Code::UnknownTopic.because(format!(
+            "The topic {name} does not exist, and was not created, because a new topic has no partition {number}. \
+             Run `ottla topic create {name}` with enough partitions."
+        )))
     }
 
     /// What to ask the registry for the `key` or the `value`. `None` if the format has no schemas.
@@ -344,17 +420,19 @@ fn authorize(guard: &Guard, user: &User, topic: &str) -> Result<(), Refusal> {
     )))
 }
 
+fn existing_topic(broker: &Broker, name: &str) -> Option<Arc<TopicImage>> {
+    let image = broker.metadata.load();
+    let topic = image.topics().by_name(name);
+    topic.filter(|it| it.partition_count() > 0).cloned()
+}
+
 /// A missing topic is created if a Kafka producer of this user would create it. The caller limits the wait for that.
 async fn find_topic(
     broker: &Broker,
     client: &ottla_client::Client,
     name: &String,
 ) -> Result<Arc<TopicImage>, Refusal> {
-    let find = || {
-        let image = broker.metadata.load();
-        let topic = image.topics().by_name(name);
-        topic.filter(|it| it.partition_count() > 0).cloned()
-    };
+    let find = || existing_topic(broker, name);
     if let Some(topic) = find() {
         return Ok(topic);
     }

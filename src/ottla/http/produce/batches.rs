@@ -38,6 +38,12 @@ pub(super) fn keyless_partition(led: &[PartitionIndex], turn: usize) -> Partitio
     position.map_or(PartitionIndex::ZERO, |position| led[position])
 }
 
+pub(super) fn no_partition(number: u32, count: usize) -> Refusal {
+    Code::UnknownPartition.because(format!(
+        "The topic has {count} partitions, numbered from 0, so there is no partition {number}."
+    ))
+}
+
 impl Layout {
     fn partition(&self, record: &Record) -> Result<PartitionIndex, Refusal> {
         let count = self.partition_count;
@@ -47,11 +53,9 @@ impl Layout {
             (None, None) => return Ok(self.keyless),
         };
         let index = PartitionIndex::from_wire(number.cast_signed());
-        index.filter(|_| number < count).ok_or_else(|| {
-            Code::UnknownPartition.because(format!(
-                "The topic has {count} partitions, numbered from 0, so there is no partition {number}."
-            ))
-        })
+        index
+            .filter(|_| number < count)
+            .ok_or_else(|| no_partition(number, count as usize))
     }
 
     /// The batches of each partition are in the order of their records. A record that is too large has a batch to itself.

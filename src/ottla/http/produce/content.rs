@@ -153,6 +153,12 @@ impl Content {
         Ok(content)
     }
 
+    /// The first partition that a record names, and that a topic with `count` partitions lacks.
+    pub(super) fn partition_beyond(&self, count: usize) -> Option<PartitionIndex> {
+        let mut named = self.records.iter().filter_map(|it| it.partition);
+        named.find(|it| it.get().unsigned_abs() as usize >= count)
+    }
+
     fn check_has_schemas(&self) -> Result<(), Refusal> {
         if self.key_schema.is_none() && self.records.iter().any(|it| it.key.is_some()) {
             return Err(Code::NoKeySchema.because(
@@ -211,8 +217,7 @@ pub(super) fn encode(
             };
             *bytes = encoder.encode(bytes).map_err(|reason| {
                 Code::Mismatch.because(format!(
-                    "records[{index}].{side} does not match schema {}: {reason:.4000}",
-                    encoder.id()
+                    "records[{index}].{side} does not match its schema: {reason:.4000}"
                 ))
             })?;
             size += bytes.len();

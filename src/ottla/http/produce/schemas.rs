@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_cli::records::{FetchedSchema, Format, NamedSchema, RestEncoder, SchemaFailure};
+use ottla_cli::records::{
+    FetchedSchema, Format, NamedSchema, RestEncoder, SchemaFailure, is_new_schema,
+};
 use ottla_client::Client;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
@@ -43,6 +45,40 @@ struct Remembered {
 }
 
 impl Schemas {
+    /// An encoder for checking records, if [`Self::encoder`] would register the schema. Registers nothing.
+    pub(super) async fn draft(
+        &self,
+        question: &Question,
+        client: &Client,
+        workers: &Workers,
+    ) -> Result<Option<Arc<RestEncoder>>, Refusal> {
+        let NamedSchema::Text(text) = &question.named else {
+            return Ok(None);
+        };
+        if !question.may_register || self.recall(question).is_some() {
+            return Ok(None);
+        }
+        let subject = question.subject.clone();
+        let refusal = move |failure: SchemaFailure| refusal(&subject, failure);
+        let format = question.format;
+        let asking = is_new_schema(client.clone(), &question.subject, format, text);
+        if !Box::pin(asking).await.map_err(&refusal)? {
+            return Ok(None);
+        }
+        let text = text.clone();
+        let parse = move || {
+            RestEncoder::unregistered(format, &text)
+                .map(Arc::new)
+                .map_err(refusal)
+        };
+        workers.run(false, parse).await.map(Some)
+    }
+
+    fn recall(&self, question: &Question) -> Option<Arc<RestEncoder>> {
+        let (asked, encoder) = self.0.lock().encoders.get(question).cloned()?;
+        (clock::mono().since(asked) < FRESH_FOR).then_some(encoder)
+    }
+
     pub(super) async fn encoder(
         &self,
         question: Question,
@@ -50,8 +86,7 @@ impl Schemas {
         workers: &Workers,
     ) -> Result<Arc<RestEncoder>, Refusal> {
         let now = clock::mono();
-        let known = self.0.lock().encoders.get(&question).cloned();
-        if let Some((_, encoder)) = known.filter(|(asked, _)| now.since(*asked) < FRESH_FOR) {
+        if let Some(encoder) = self.recall(&question) {
             return Ok(encoder);
         }
         let subject = question.subject.clone();
