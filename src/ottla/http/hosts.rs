@@ -77,9 +77,14 @@ impl Hosts {
             // A rebound page can read the secret and pass it on, so an arbitrary IP address is not enough here.
             name_of(site).is_some_and(|name| self.lists(&name) || Some(name) == name_of(host))
         } else {
+            // Only a console sends a secret, and each node has its own.
+            let for_console = if headers.contains_key(SECRET) {
+                ", or send all calls of a console to the same node"
+            } else {
+                ""
+            };
             return Err(format!(
-                "the Host header is {host:?}; if a proxy has changed it, make the proxy forward it with its port, \
-                 or send all calls of a console to the same node"
+                "the Host header is {host:?}; if a proxy has changed it, make the proxy forward it with its port{for_console}"
             ));
         };
         if !is_known {

@@ -466,7 +466,11 @@ async fn find_topic(
 impl From<Rejection> for Refusal {
     fn from(rejection: Rejection) -> Self {
         let code = match rejection {
-            Rejection::Busy(_) => Code::Unavailable,
+            Rejection::Busy(full) => {
+                return Code::Unavailable.because(format!(
+                    "Nothing was written: the node is busy, because {full}. Send the request again in a second."
+                ));
+            }
             Rejection::TooLarge(_) => Code::TooLarge,
             Rejection::TooSlow | Rejection::Broken(_) => Code::BadRequest,
         };

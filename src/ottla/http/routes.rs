@@ -125,13 +125,6 @@ impl Routes {
         {
             return answer;
         }
-        if ![Method::GET, Method::HEAD].contains(&request.method) {
-            let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "use GET or HEAD");
-            refusal
-                .headers_mut()
-                .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-            return refusal;
-        }
         let query = request.uri.query().unwrap_or_default();
         let path = request.uri.path().trim_end_matches('/');
         let kind = match path {
@@ -139,6 +132,9 @@ impl Routes {
             "/metrics" | "/metrics/partitions" => Kind::Metrics,
             _ => Kind::Other,
         };
+        if ![Method::GET, Method::HEAD].contains(&request.method) {
+            return refuse_method(path, kind);
+        }
         let entered = match kind {
             Kind::Health if request.headers.contains_key(AUTHORIZATION) => {
                 intake.enter(Lane::Probes)
@@ -246,6 +242,23 @@ impl Routes {
             Bytes::from_owner(page.await.ok()?),
         ))
     }
+}
+
+/// The answer to a method other than GET and HEAD, outside the paths that take one.
+fn refuse_method(path: &str, kind: Kind) -> Response {
+    let is_page =
+        kind != Kind::Other || path.starts_with("/debug/") || path.starts_with("/console/");
+    if !is_page {
+        return text(
+            StatusCode::NOT_FOUND,
+            "no such path; to write a record, POST to /topics/NAME",
+        );
+    }
+    let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "use GET or HEAD");
+    refusal
+        .headers_mut()
+        .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+    refusal
 }
 
 fn probe(health: &Health, has_reasons: bool) -> Response {

@@ -119,6 +119,7 @@ impl Content {
         let not_json =
             |reason: String| Code::BadRequest.because(format!("The body is not JSON: {reason}."));
         let text = str::from_utf8(body).map_err(|error| not_json(error.to_string()))?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let raw = Raw::checked(text).map_err(|error| not_json(error.to_string()))?;
         let known = [
             "records",
