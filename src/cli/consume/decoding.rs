@@ -14,6 +14,7 @@ pub(super) use self::cache::{Cache, fetch};
 pub(super) use self::pasted::Pasted;
 pub(super) use self::waiting::Waiting;
 use super::format::Shown;
+use crate::produce::Raw;
 use crate::registry::{Location, Registry};
 use crate::{embedded, say, top};
 
@@ -138,6 +139,8 @@ pub(super) struct Reading {
     id: Option<SchemaId>,
     format: Option<Format>,
     pub(super) json: Option<Value>,
+    /// The text of a JSON record, if `json` holds some of its numbers as strings to keep their digits.
+    exact: Option<String>,
     /// Why there is no JSON. In the console there may be both, and this then says why the JSON is doubtful.
     pub(super) problem: Option<String>,
 }
@@ -149,11 +152,30 @@ impl Reading {
             format: Some(format),
             problem: decoded.as_ref().err().map(ToString::to_string),
             json: decoded.ok(),
+            exact: None,
         }
     }
 
+    /// Keeps the long numbers of a JSON record as numbers, because `ottla produce` would store a string as a string.
+    fn with_numbers_of(mut self, payload: &[u8]) -> Self {
+        let is_json_record = self.format == Some(Format::Json) && self.json.is_some();
+        if is_json_record && serde_json::from_slice::<Value>(payload).ok() != self.json {
+            let text = str::from_utf8(payload).ok();
+            self.exact = text.and_then(|it| Raw::checked(it).ok()).map(Raw::compact);
+        }
+        self
+    }
+
+    /// The name of the field that [`Self::add_to`] adds for the decoded form, and the text to print for it, if that is not its value's.
+    pub(super) fn exact_field(&self, side: Side) -> Option<(String, String)> {
+        let text = self.exact.clone()?;
+        Some((format!("{}_decoded", side.name()), text))
+    }
+
     pub(super) fn text(&self) -> Option<String> {
-        self.json.as_ref().map(Value::to_string)
+        self.exact
+            .clone()
+            .or_else(|| self.json.as_ref().map(Value::to_string))
     }
 
     /// Adds fields to a record's JSON. The stored bytes stay in it, so that `ottla produce` makes an exact copy.

@@ -52,10 +52,20 @@ pub(super) fn write_decoded_json(
     if let Some(count) = delivery_count {
         json["delivery_count"] = count.into();
     }
+    let mut exact_fields = Vec::new();
     for (reading, side) in readings.into_iter().zip(Side::BOTH) {
+        exact_fields.extend(reading.exact_field(side));
         reading.add_to(&mut json, side);
     }
-    writeln!(out, "{json}")
+    let mut separator = '{';
+    for (name, value) in json.as_object().into_iter().flatten() {
+        match exact_fields.iter().find(|(exact, _)| exact == name) {
+            Some((_, text)) => write!(out, "{separator}\"{name}\":{text}")?,
+            None => write!(out, "{separator}\"{name}\":{value}")?,
+        }
+        separator = ',';
+    }
+    writeln!(out, "}}")
 }
 
 /// What that line is made of.

@@ -101,7 +101,8 @@ impl Cache {
         let mut known = self.entries.get(&id).into_iter().chain(&self.outage);
         Ok(
             match &known.find(|entry| entry.is_fresh()).ok_or(id)?.schema {
-                Ok(schema) => Reading::new(Some(id), schema.format(), framed.decode(schema)),
+                Ok(schema) => Reading::new(Some(id), schema.format(), framed.decode(schema))
+                    .with_numbers_of(framed.payload),
                 Err(reason) => Reading {
                     id: Some(id),
                     problem: Some(format!("schema {id} is not available: {reason}")),
