@@ -210,6 +210,7 @@ fn key_after(old: &str, new: &str) -> String {
 fn the_avro_key_ignores_what_java_loses() {
     for (old, new) in [
         ("'items'", "'name':'note','items'"),
+        ("'items'", "'doc':'note','items'"),
         ("'type':'E'", "'type':{'type':'E','doc':'d'}"),
         ("'default':1", "'default':'1.0'"),
         ("'default':1", "'default':' +1f'"),
