@@ -410,6 +410,8 @@ impl Reader {
             return self.failed(wanted, &why);
         }
         cursor.position = to;
+        // The records up to the old end may never come again.
+        cursor.until = cursor.until.map(|until| until.min(span.end));
         say_moved(&wanted.key(), from, to);
         progress.push((wanted.part(), Step::Moved(to)));
         Ok(())
@@ -427,7 +429,14 @@ impl Reader {
         };
         for name in &self.names {
             // A topic that is gone will not come back under its id.
-            metadata.existing(name)?;
+            let id = metadata.existing(name)?.id;
+            // Its group decides what a member reads. Other readers have only their positions in the old topic.
+            let is_member = self.start_over.is_some();
+            if !is_member && self.id_of(name).is_some_and(|old| old != id) {
+                bail!(
+                    "the topic {name} was deleted while it was being read, and another one has its name; run the command again"
+                );
+            }
         }
         self.unlisted.over();
         self.client = client;
@@ -496,6 +505,8 @@ pub(super) async fn pause(until: MonoMillis) {
 mod tests {
     use std::time::Duration;
 
+    use ottla_client::Topic;
+
     use super::*;
 
     const ID: Uuid = Uuid::from_u128(7);
@@ -547,6 +558,44 @@ mod tests {
         }
         let asked = [wanted(1, 5)];
         assert!(reader.advance(&asked, &response).is_err());
+    }
+
+    fn metadata(id: Uuid) -> Metadata {
+        let topic = Topic {
+            error: ErrorCode::None,
+            id,
+            is_internal: false,
+            partitions: BTreeMap::new(),
+        };
+        Metadata {
+            brokers: BTreeMap::new(),
+            topics: [("t".to_owned(), topic)].into(),
+        }
+    }
+
+    /// `consume --exit` read the new topic from the old position, and waited for ever for the old end.
+    #[test]
+    fn a_topic_that_is_replaced_ends_the_reading() {
+        let client = reader(0, 0).client;
+        let level = Isolation::ReadUncommitted;
+        let mut reader = Reader::new(client.clone(), level, metadata(ID), BTreeMap::new());
+        reader.listed(Ok((client.clone(), metadata(ID)))).unwrap();
+        let replaced = reader.listed(Ok((client, metadata(Uuid::from_u128(8)))));
+        assert!(replaced.unwrap_err().to_string().contains("was deleted"));
+    }
+
+    #[test]
+    fn a_bounded_read_ends_where_its_log_was_cut() {
+        let mut reader = reader(0, 0);
+        let mut cursor = Cursor::new(100, Some(200));
+        cursor.is_proven = true;
+        reader.read(("t".into(), 0), cursor);
+        let span = Span { start: 0, end: 50 };
+        reader
+            .located(&wanted(0, 100), Ok(span), &mut Progress::new())
+            .unwrap();
+        reader.go_on();
+        assert!(reader.is_idle());
     }
 
     #[test]
