@@ -304,7 +304,9 @@ fn a_refused_request_creates_no_topic_and_registers_no_schema() {
     let avro = "Content-Type: application/vnd.kafka.avro.v2+json\r\n";
     let body = |key_schema: &str, value_schema: &str| {
         let records = json!([{"key": 1, "value": 1}]);
-        json!({"key_schema": json!(key_schema).to_string(), "value_schema": json!(value_schema).to_string(), "records": records}).to_string()
+        let keys = json!(key_schema).to_string();
+        let values = json!(value_schema).to_string();
+        json!({"key_schema": keys, "value_schema": values, "records": records}).to_string()
     };
     lab.run("topic create old -p 1", "");
     let only_value = json!({"value_schema": r#""string""#, "records": [{"value": "a"}]});
