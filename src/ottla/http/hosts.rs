@@ -14,8 +14,8 @@ use std::net::IpAddr;
 use hyper::HeaderMap;
 use hyper::header::{HOST, ORIGIN};
 use hyper::http::uri::Authority;
+use subtle::ConstantTimeEq as _;
 
-use super::remembered::is_same_secret;
 use crate::config::Secret;
 
 const FETCH_SITE: &str = "sec-fetch-site";
@@ -97,8 +97,9 @@ impl Hosts {
     }
 
     fn has_secret(&self, headers: &HeaderMap) -> bool {
+        let secret = self.secret.expose().as_bytes();
         let sent = headers.get(SECRET);
-        sent.is_some_and(|it| is_same_secret(it.as_bytes(), self.secret.expose().as_bytes()))
+        sent.is_some_and(|it| it.as_bytes().ct_eq(secret).into())
     }
 
     fn allows(&self, host: &str) -> bool {

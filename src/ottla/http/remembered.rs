@@ -9,6 +9,7 @@ use hyper::header::HeaderValue;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 use rustls::ServerConfig;
+use subtle::ConstantTimeEq as _;
 
 use super::guard::{Client, Guard};
 use crate::clock;
@@ -53,17 +54,10 @@ impl LastPassword {
     ) -> Option<Identity> {
         let last = self.0.lock();
         let login = last.as_ref()?;
-        let is_same = is_same_secret(login.header.as_bytes(), header.as_bytes());
+        let is_same = bool::from(login.header.as_bytes().ct_eq(header.as_bytes()));
         let is_unchanged = login.passwords == passwords_of(&login.identity.principal);
         (is_same && is_unchanged).then(|| login.identity.clone())
     }
-}
-
-/// Takes the same time wherever the two differ.
-pub(super) fn is_same_secret(one: &[u8], other: &[u8]) -> bool {
-    let pairs = one.iter().zip(other);
-    let difference = pairs.fold(0, |bits, (a, b)| std::hint::black_box(bits | (a ^ b)));
-    difference == 0 && one.len() == other.len()
 }
 
 /// When the certificates of a connection were last checked, and against which stores.
