@@ -2,7 +2,7 @@
 //!
 //! - Connections are kept alive. Their number is bounded, and so are the requests in progress and the bytes of their bodies. A request
 //!   beyond these bounds gets status 503. See [`admission`].
-//! - At the bound of connections, a new one displaces one without a request in progress, so slow clients hold up no probe.
+//! - When all connections are taken, a new one replaces one that has been idle or silent for a while. Until then it waits, even for a probe.
 //! - Probes are answered on this thread. Pages are made on others, so a large page or a slow disk holds up no probe.
 
 mod admission;

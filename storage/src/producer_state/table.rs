@@ -109,7 +109,7 @@ impl Page {
 pub(super) struct Table {
     pages: Vec<Page>,
     len: usize,
-    /// Dates the changes that follow.
+    /// When the batch that is being applied was received. Set it before calling [`Self::update`].
     pub(super) received: Received,
 }
 

@@ -1,7 +1,7 @@
 //! Static members that come back without their ids (KIP-345). Their former selves are fenced.
 //!
 //! Each return to a stable group rewrites the record of the whole group, so a fleet that restarts would write it once for each member.
-//! In a large group the next returns therefore wait for a pause, as if their requests had come later, and then share one record.
+//! In a large group, the joins that follow a return are therefore held back for a short time, and are then stored in one record.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::group::request::{AskId, Join, Joined, Response};
 /// Writing so many bytes is about as much work as assigning a partition.
 const BYTES_PER_WORK: usize = 200;
 
-/// The returns that wait. There are none unless the group is stable.
+/// The joins that are held back. Only a stable group has any.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Returns {
     waiting: BTreeMap<InstanceId, (AskId, Join)>,

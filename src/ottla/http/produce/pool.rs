@@ -16,7 +16,7 @@ pub(super) type Destination = (TopicId, Vec<PartitionIndex>);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) requests: usize,
-    /// The request that last found it idle had the same destination as the new one.
+    /// Whether the new request writes the same partitions as the one that took this connection when it was last idle.
     pub(super) has_same_destination: bool,
 }
 
