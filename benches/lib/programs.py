@@ -1,5 +1,6 @@
 """Builds and installs the programs that only the benchmarks need."""
 
+import argparse
 import os
 from collections.abc import Callable
 from functools import cache, partial
@@ -22,6 +23,13 @@ def tool(name: str) -> str:
         return str(beside)
     # With ottla selected too, the dependencies have the features of its build and are not compiled again.
     return built(name, "-p", "ottla", "-p", "ottla-bench")
+
+
+def executable(path: str) -> str:
+    """The type of an option that names another build."""
+    if not (os.path.isfile(path) and os.access(path, os.X_OK)):
+        raise argparse.ArgumentTypeError(f"{path} is not an executable file")
+    return os.path.abspath(path)
 
 
 def plots() -> None:
