@@ -108,6 +108,8 @@ features! {
     CheapRolls: 21, "rolling segments at a constant cost", blocked by [], loses [];
     /// Clients can produce over HTTP, and every node knows the setting for it.
     HttpProduce: 22, "producing over HTTP", blocked by [], loses [HttpProduce];
+    /// A data directory makes small appends durable in a write-ahead log.
+    WriteAheadLog: 23, "the write-ahead log", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several stand in the way of a downgrade, the first in this order is reported.
@@ -271,7 +273,8 @@ mod tests {
             [
                 (Feature::Standby, 20),
                 (Feature::CheapRolls, 21),
-                (Feature::HttpProduce, 22)
+                (Feature::HttpProduce, 22),
+                (Feature::WriteAheadLog, 23)
             ]
         );
         for (feature, constant, level) in released {

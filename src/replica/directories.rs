@@ -135,6 +135,7 @@ impl Directories {
         }
         for dir in self.all() {
             dir.allow_cheap_rolls(Feature::CheapRolls.exists_at(level));
+            dir.allow_write_ahead_log(Feature::WriteAheadLog.exists_at(level));
         }
     }
 

@@ -23,6 +23,7 @@ use crate::journal::{Journal, LogKey};
 use crate::log::LogShared;
 use crate::segment::open_files::OpenFiles;
 use crate::time::MonoMillis;
+use crate::write_ahead::{self, WriteAhead};
 
 pub(crate) mod ballast;
 pub(crate) mod cheap_rolls;
@@ -96,7 +97,7 @@ impl Fault {
     }
 }
 
-fn is_full(error: &io::Error) -> bool {
+pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -125,6 +126,7 @@ pub(crate) struct Directory {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) events: Arc<dyn LogEvents>,
     pub(crate) journal: Journal,
+    pub(crate) write_ahead: WriteAhead,
     pub(crate) queue: Queue,
     pub(crate) watch: Arc<Watch>,
     pub(crate) ballast_bytes: u64,
@@ -154,6 +156,7 @@ pub(crate) struct Parts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) events: Arc<dyn LogEvents>,
     pub(crate) journal: Journal,
+    pub(crate) write_ahead: WriteAhead,
     pub(crate) watch: Arc<Watch>,
     pub(crate) health: Arc<Health>,
     pub(crate) queue_capacity: usize,
@@ -175,6 +178,7 @@ impl Directory {
             clock: parts.clock,
             events: parts.events,
             journal: parts.journal,
+            write_ahead: parts.write_ahead,
             queue: Queue::new(parts.queue_capacity),
             watch: parts.watch,
             ballast_bytes: parts.ballast_bytes,
@@ -229,6 +233,7 @@ impl Directory {
                 free some space, enlarge the disk, or lower the retention of the largest topics");
             self.events.directory(self.id, DirectoryEvent::DiskFull);
             self.queue.post(Box::new(ballast::heal));
+            write_ahead::upkeep::wake(self);
         }
     }
 

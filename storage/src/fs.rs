@@ -138,6 +138,18 @@ pub trait Fs: Debug + Send + Sync {
     }
 }
 
+/// Opens a file, or returns `None` if there is none.
+pub(crate) fn open_if_there(
+    fs: &dyn Fs,
+    path: &Path,
+    mode: OpenMode,
+) -> io::Result<Option<Arc<dyn File>>> {
+    match fs.open(path, mode) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
 /// Fills `buf` from `position`, or fails with `UnexpectedEof`.
 pub fn read_exact_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<()> {
     if file.read_at(buf, position)? == buf.len() {

@@ -21,12 +21,13 @@ use crate::directory::Fault;
 use crate::fs::{File, Fs, OpenMode, write_all_at};
 use crate::ids::{LeaderEpoch, LogId, Offset};
 
-mod format;
+pub(crate) mod format;
 mod replay;
 #[cfg(test)]
 mod tests;
 
 pub use format::{DecodeError, Entry, Records, decode_header, header};
+use format::{FileFormat, PLAIN, WITH_WRITE_AHEAD};
 pub(crate) use replay::{Replayed, replay};
 
 /// The file's name in the log directory.
@@ -76,7 +77,7 @@ pub struct LogState {
     pub is_dirty: bool,
 }
 
-/// Why a journal could not be opened.
+/// Why the journal could not be opened, or the write-ahead log could not be replayed.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
     /// The file starts with something else.
@@ -108,7 +109,7 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    fn of_header(path: PathBuf, error: DecodeError) -> Self {
+    pub(crate) fn of_header(path: PathBuf, error: DecodeError) -> Self {
         match error {
             DecodeError::Newer { found, known } => Self::Newer { path, found, known },
             DecodeError::NotAJournal => Self::NotAJournal { path },
@@ -131,6 +132,7 @@ pub struct Journal {
 
 #[derive(Debug)]
 struct Inner {
+    format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
     /// The rewritten journal while it takes the old one's place: records go to both.
@@ -148,6 +150,7 @@ struct Inner {
 
 #[derive(Debug)]
 struct Successor {
+    format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
     /// The last record that was on stable storage when it was complete.
@@ -218,13 +221,14 @@ impl Journal {
             }
         };
         let Replayed {
+            format,
             logs,
             end,
             outdated,
         } = replay(&*file, &path, stop)?;
         Ok(Self {
             outdated,
-            ..Self::over(fs, dir, file, end, logs, true)
+            ..Self::over(fs, dir, file, format, end, logs, true)
         })
     }
 
@@ -257,13 +261,22 @@ impl Journal {
         crate::fs::replace(&**fs, &path, &header())?;
         let file = fs.open(&path, OpenMode::Existing)?;
         let len = format::HEADER_BYTES as u64;
-        Ok(Self::over(fs, dir, file, len, BTreeMap::new(), false))
+        Ok(Self::over(
+            fs,
+            dir,
+            file,
+            PLAIN,
+            len,
+            BTreeMap::new(),
+            false,
+        ))
     }
 
     fn over(
         fs: &Arc<dyn Fs>,
         dir: &Path,
         file: Arc<dyn File>,
+        format: FileFormat,
         len: u64,
         logs: BTreeMap<LogKey, LogState>,
         was_there: bool,
@@ -271,6 +284,7 @@ impl Journal {
         // What a process wrote that was killed is in the page cache, and no further: it counts as written just now.
         let inherited = u64::from(was_there);
         let inner = Inner {
+            format,
             file,
             len,
             successor: None,
@@ -436,10 +450,35 @@ impl Journal {
     /// # Errors
     /// After one that passes the next call goes on; meanwhile nothing is lost.
     pub(crate) fn compact(&self) -> Result<(), Fault> {
+        let format = self.lock().format;
+        self.rewrite(format)
+    }
+
+    /// Whether the journal may have the version that keeps releases without a write-ahead log out of the directory.
+    pub(crate) fn announces_write_ahead(&self) -> bool {
+        !self.has_format(PLAIN)
+    }
+
+    /// Gives the journal that version or takes it away, durably. On the I/O thread only.
+    pub(crate) fn announce_write_ahead(&self, may_exist: bool) -> Result<(), Fault> {
+        let format = if may_exist { WITH_WRITE_AHEAD } else { PLAIN };
+        // The first rewrite may only finish an earlier one.
+        while !self.has_format(format) {
+            self.rewrite(format)?;
+        }
+        Ok(())
+    }
+
+    fn has_format(&self, format: FileFormat) -> bool {
+        let inner = self.lock();
+        inner.format == format && inner.successor.iter().all(|it| it.format == format)
+    }
+
+    fn rewrite(&self, format: FileFormat) -> Result<(), Fault> {
         let path = self.dir.join(FILE_NAME);
         let aside = path.with_added_extension("tmp");
         if self.lock().successor.is_none() {
-            let written = self.write_successor(&aside).and_then(|()| {
+            let written = self.write_successor(&aside, format).and_then(|()| {
                 let renamed = self.fs.rename(&aside, &path);
                 renamed.map_err(Fault::of_call)
             });
@@ -452,6 +491,7 @@ impl Journal {
         self.fs.sync_dir(&self.dir).map_err(Fault::of_sync_dir)?;
         let mut inner = self.lock();
         if let Some(successor) = inner.successor.take() {
+            inner.format = successor.format;
             inner.file = successor.file;
             inner.len = successor.len;
             inner.synced = inner.synced.max(successor.synced);
@@ -460,8 +500,8 @@ impl Journal {
     }
 
     /// Writes and syncs what the journal says; from then on records go there, too.
-    fn write_successor(&self, aside: &Path) -> Result<(), Fault> {
-        let mut bytes = header().to_vec();
+    fn write_successor(&self, aside: &Path, format: FileFormat) -> Result<(), Fault> {
+        let mut bytes = format.header().to_vec();
         {
             let mut inner = self.lock();
             for (key, state) in &inner.logs {
@@ -481,6 +521,7 @@ impl Journal {
             let late = inner.tee.take().unwrap_or_default();
             write_all_at(&*file, &late, bytes.len() as u64).map_err(Fault::of_call)?;
             inner.successor = Some(Successor {
+                format,
                 file: Arc::clone(&file),
                 len: (bytes.len() + late.len()) as u64,
                 synced: 0,

@@ -32,6 +32,7 @@ pub mod time;
 pub mod validate;
 pub mod verify;
 mod view;
+mod write_ahead;
 
 pub use ids::{DirectoryId, LeaderEpoch, LogId, Offset, ProducerEpoch, ProducerId, Sequence};
 

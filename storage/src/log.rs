@@ -62,7 +62,7 @@ pub use config::{
 pub use follower::{FollowerAppend, FollowerAppendError};
 pub use retention::Removed;
 pub(crate) use retention::{expires_at, postdated, removable, tell};
-pub(crate) use shared::{LogShared, Opened};
+pub(crate) use shared::{Extension, LogShared, Opened};
 pub(crate) use transactions::{Doubt, Transactions, VisibleTransactions};
 pub use truncate::TruncateError;
 pub(crate) use truncate::{TruncationSlot, observe};
@@ -392,11 +392,13 @@ impl PartitionLog {
         self.unflushed.messages = self.unflushed.messages.saturating_add(messages);
         self.unflushed.bytes = self.unflushed.bytes.saturating_add(bytes);
         let flush = &self.config.flush;
-        let is_due = flush.on_ack
-            || self.unflushed.messages >= flush.messages
-            || self.unflushed.bytes >= flush.dirty_bytes;
-        if is_due {
+        let is_sync_due =
+            self.unflushed.messages >= flush.messages || self.unflushed.bytes >= flush.dirty_bytes;
+        if flush.on_ack {
             self.request_flush();
+        } else if is_sync_due {
+            self.unflushed = Unflushed::default();
+            self.shared.request_sync();
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! - A second process, another cluster, another node or a newer format is refused before anything is changed.
 //! - Starting reads the journal and opens no log: a clean directory of any size starts at once. After an unclean stop
-//!   exactly the dirty logs are scanned, and none of them can be opened before.
+//!   it replays the write-ahead log. Then exactly the dirty logs are scanned, and none of them can be opened before.
 //! - A log whose directory is gone is a hole from its start to its end, never empty.
 //! - The marker of a clean stop is written last and taken away first, durably both times.
 //! - S7: a failed sync takes the directory offline for good.
@@ -31,6 +31,7 @@ use crate::journal::{LogKey, LogState};
 use crate::log::{LogConfig, PartitionLog};
 use crate::recovery::OpenError;
 use crate::segment::FileKind;
+use crate::write_ahead;
 
 mod future;
 mod identity;
@@ -102,6 +103,8 @@ pub struct Tuning {
     /// From this number of logs on, closing or recovering a small log writes no index and no snapshot. Reading such a log again
     /// takes less time than the syncs of those files.
     pub crowded_from: usize,
+    /// The size of one file of the write-ahead log, which has at most two. The default of 32 MiB is also the maximum.
+    pub write_ahead_file_bytes: u64,
 }
 
 impl Default for Tuning {
@@ -115,6 +118,7 @@ impl Default for Tuning {
             checkpoint_every: Duration::from_mins(10),
             open_files: descriptors.unwrap_or(u32::MAX) as usize / 4 * 3,
             crowded_from: 1000,
+            write_ahead_file_bytes: write_ahead::FILE_BYTES_MAX,
         }
     }
 }
@@ -353,6 +357,16 @@ impl LogDir {
     /// Says whether logs may append to their checksums and leave out large producer snapshots, which needs feature level 21.
     pub fn allow_cheap_rolls(&self, is_allowed: bool) {
         self.directory.cheap_rolls.allow(is_allowed);
+    }
+
+    /// Says whether small flushes may share a write-ahead log, which needs feature level 23. Once they may not, it is drained and removed.
+    pub fn allow_write_ahead_log(&self, is_allowed: bool) {
+        write_ahead::allow(&self.directory, is_allowed);
+    }
+
+    /// False once the write-ahead log is forbidden and removed, so that a release without one may have the directory.
+    pub fn uses_write_ahead_log(&self) -> bool {
+        self.directory.write_ahead.is_allowed() || self.directory.journal.announces_write_ahead()
     }
 
     /// Extends cheap rolls to small files. Only simulations need this, because their logs have few segments and producers.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::checkpoint::{CLEANER_FILE, LEADER_EPOCH_FILE};
 use crate::checksums::{self, Checksums};
 use crate::clean_shutdown::CleanStop;
-use crate::fs::{Fs, OpenMode};
+use crate::fs::{Fs, OpenMode, open_if_there};
 use crate::ids::{LogId, Offset};
 use crate::index::INDEX_BYTES_MAX;
 use crate::journal::{self, JournalError, LogKey, LogState};
@@ -22,6 +22,7 @@ use crate::recovery::{epochs, read_metadata};
 use crate::segment::{FileKind, Home, Segment};
 use crate::time::WallMillis;
 use crate::view::LogView;
+use crate::write_ahead::replay::Leftovers;
 use crate::{meta_properties, partition_metadata};
 
 /// Something that is wrong with a file.
@@ -66,6 +67,12 @@ pub enum VerifyError {
         /// The system's reason.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// Its segments are incomplete until the write-ahead log is replayed.
+    #[error(
+        "{0} has acknowledged records that are only in its write-ahead log, as is normal after a power failure: start the node, \
+         which writes them to their segments, and then verify again"
+    )]
+    NeedsReplay(PathBuf),
 }
 
 fn unreadable<E: std::error::Error + Send + Sync + 'static>(
@@ -116,6 +123,9 @@ pub fn directory(
         summary: Summary::default(),
     };
     let (mut states, is_journal_intact) = read_journal(&**fs, &data)?;
+    if is_data || !states.is_empty() {
+        checker.write_ahead_log(&data, &states)?;
+    }
     if !is_data {
         let name = path.file_name().and_then(|name| name.to_str());
         checker.log(path, name.and_then(|name| states.get(name)))?;
@@ -185,6 +195,21 @@ impl Checker<'_> {
             lost,
             problem: problem.to_owned(),
         });
+    }
+
+    fn write_ahead_log(&mut self, data: &Path, states: &States) -> Result<(), VerifyError> {
+        let entries = self.fs.list(data).map_err(unreadable(data))?;
+        let leftovers = Leftovers::among(&**self.fs, data, &entries);
+        let comparison = leftovers.compare(&states.values().cloned().collect())?;
+        if comparison.needs_replay {
+            return Err(VerifyError::NeedsReplay(data.to_owned()));
+        }
+        for path in comparison.damaged {
+            let problem =
+                "is incomplete or missing; after a power failure, logs may lack their last records";
+            self.report(path, None, problem);
+        }
+        Ok(())
     }
 
     /// Checks a file against its entry in `checksums`, if it has one.
@@ -278,10 +303,8 @@ impl Checker<'_> {
             .unwrap_or_default();
         for (at, base) in bases.iter().copied().enumerate() {
             let path = home.path(base, FileKind::Log);
-            let file = match home.fs.open(&path, OpenMode::Read) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-                file => Some(file.map_err(unreadable(&path))?),
-            };
+            let file =
+                open_if_there(&*home.fs, &path, OpenMode::Read).map_err(unreadable(&path))?;
             let size = file
                 .as_ref()
                 .map(|file| file.stat())

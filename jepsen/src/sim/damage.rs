@@ -213,7 +213,7 @@ fn files(disk: &SimDisk, target: Target) -> Vec<PathBuf> {
         let is_kind = match (target, name.rsplit('.').next().unwrap_or_default()) {
             (Target::Segment | Target::LogDirectory, suffix) => suffix == "log",
             (Target::Index, suffix) => matches!(suffix, "index" | "timeindex"),
-            (Target::Journal, _) => name == "partition-journal",
+            (Target::Journal, suffix) => name == "partition-journal" || suffix == "wal",
             (Target::Checkpoint, suffix) => {
                 matches!(
                     suffix,

@@ -208,6 +208,8 @@ impl Node {
                 // Some processes have to close the files of idle logs, and some take their few logs for many.
                 open_files: if rng.chance(25) { 6 } else { 1000 },
                 crowded_from: if rng.chance(25) { 0 } else { 1000 },
+                // A history then fills several files.
+                write_ahead_file_bytes: 4 << 10,
                 ..Tuning::default()
             },
         };

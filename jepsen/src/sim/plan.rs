@@ -143,6 +143,7 @@ pub(super) enum Target {
     Index,
     /// One of the small files: checkpoints, producer snapshots, checksums, a log's topic id, the marker of a clean stop.
     Checkpoint,
+    /// The partition journal, or a file of the write-ahead log.
     Journal,
     LogDirectory,
 }

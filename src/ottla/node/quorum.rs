@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ottla_raft::members::Leaving;
 use ottla_raft::{LogIndex, NodeId, Raft};
+use ottla_storage::log_dir::LogDir;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
@@ -35,6 +36,7 @@ use crate::controller::command::RegisterBroker;
 use crate::controller::{
     ControllerHandle, Driver, MetadataMachine, QuorumView, RaftQuorum, Settings, queues,
 };
+use crate::metadata::feature::Feature;
 use crate::metadata::image::FeatureRange;
 use crate::metadata::record::{EndpointRecord, FEATURE_MAX, FEATURE_MIN};
 use crate::metadata::{Incarnation, MetadataImage, Publisher};
@@ -52,7 +54,7 @@ use crate::telemetry::steps;
 /// Where the quorum's log lies in the metadata directory.
 pub(crate) const DIRECTORY: &str = "raft";
 
-/// Between two looks whether a snapshot is there.
+/// Between two looks whether a snapshot is there, or a write-ahead log is gone.
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 
 /// What the rest of the node asks.
@@ -85,6 +87,7 @@ struct Setup {
     listener: Option<Listener>,
     settings: Settings,
     snapshot_interval: Duration,
+    dirs: Vec<Arc<LogDir>>,
     roster: Roster,
     joining: Joining,
     replace_after: Duration,
@@ -131,6 +134,7 @@ impl QuorumThread {
             listener,
             settings: Settings::new(config),
             snapshot_interval: config.snapshot_interval,
+            dirs: directories.all(),
             roster,
             joining: Joining::new(config, address),
             replace_after: config.membership.replace_after,
@@ -380,6 +384,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
         listener,
         settings,
         snapshot_interval,
+        dirs,
         roster,
         joining,
         replace_after,
@@ -423,7 +428,12 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     if !snapshot_interval.is_zero() {
         task::spawn_local(take_snapshots(member.raft.clone(), snapshot_interval));
     }
-    task::spawn_local(write_anew(member.raft.clone(), publisher.clone(), lowered));
+    task::spawn_local(write_anew(
+        member.raft.clone(),
+        publisher.clone(),
+        dirs,
+        lowered,
+    ));
     task::spawn_local(old_secrets.run(member.raft.clone(), mirror_writes));
     let quorum = RaftQuorum::new(member.raft.clone());
     let (measured, sizes) = watch::channel(None);
@@ -498,6 +508,7 @@ async fn take_snapshots(raft: Raft, interval: Duration) {
 async fn write_anew(
     raft: Raft,
     publisher: Publisher,
+    dirs: Vec<Arc<LogDir>>,
     mut lowered: watch::Receiver<Option<LogIndex>>,
 ) {
     // A node that ended between the snapshot and the purge does not see the lowering entry again.
@@ -511,6 +522,7 @@ async fn write_anew(
     loop {
         let at = *lowered.borrow_and_update();
         if let Some(at) = at {
+            wait_for_drains(&publisher, &dirs).await;
             while raft.metrics().purged < Some(at) {
                 // A snapshot that was under way does not cover it, and keeps another from beginning.
                 let asked = if raft.metrics().snapshot < Some(at) {
@@ -529,6 +541,21 @@ async fn write_anew(
         }
         if lowered.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+/// Waits until the directories have removed their write-ahead logs, if the feature level has none.
+async fn wait_for_drains(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
+    for dir in dirs {
+        while dir.uses_write_ahead_log() && !publisher.load().supports(Feature::WriteAheadLog) {
+            if dir.failure().is_some() {
+                tracing::warn!(path = %dir.path().display(), "an offline data directory cannot \
+                    remove its write-ahead log, so an older release will refuse it; repair the \
+                    disk and start this release once more before you roll back");
+                break;
+            }
+            tokio::time::sleep(SNAPSHOT_PAUSE).await;
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::index::SegmentIndex;
 use crate::log::files::{self, RemovedSegment, ignore_missing};
 use crate::log::{LogShared, aborted_files};
 use crate::segment::{FileKind, Segment, write_index_files};
+use crate::write_ahead;
 
 /// The suffix of a copy that is being written.
 pub(crate) const CLEANED: &str = "cleaned";
@@ -114,6 +115,7 @@ impl Swap {
         let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
         let path = self.copy.path(FileKind::Log);
         let swap = path.with_added_extension(SWAP);
+        write_ahead::release(directory, log.key)?;
         // The recovery point beyond the copy: no scan compares it with anything.
         directory.journal.sync().map_err(Fault::Sync)?;
         let cleaned = path.with_added_extension(CLEANED);

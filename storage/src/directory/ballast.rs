@@ -89,7 +89,7 @@ pub(super) fn heal(directory: &Arc<Directory>) {
     directory.after(LOOK_EVERY, heal);
 }
 
-fn give_up(directory: &Directory) {
+pub(crate) fn give_up(directory: &Directory) {
     match directory.fs.remove(&directory.path.join(FILE_NAME)) {
         Ok(()) => {
             tracing::warn!(path = %directory.path.display(), "deleted the reserve file .ballast, \

@@ -1,5 +1,7 @@
 //! Group flush: many logs, one sync of the journal.
 //!
+//! Logs with few new bytes go first, and share one sync of the write-ahead log. The others sync their own files.
+//!
 //! Order: data, epochs and names of every log; then the journal, if it holds a dirty mark that is not yet durable;
 //! only then is anything announced. So whatever was announced is found again by recovery (S6).
 //!
@@ -18,18 +20,55 @@ use super::{Directory, Fault, RETRY_AFTER};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
 use crate::view::LogView;
+use crate::write_ahead::{self, WRITE_BYTES_MAX, Waiting};
 
 /// Starting a thread costs about as much CPU time as four syncs.
-const LOGS_PER_THREAD: usize = 8;
+pub(crate) const LOGS_PER_THREAD: usize = 8;
 
 /// Flushes the logs, one group after the other, and announces what is durable.
 pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threads: Threads) {
-    let mut logs = logs.into_iter().peekable();
+    let mut logs = flush_small(directory, logs).into_iter().peekable();
     while logs.peek().is_some() {
         let mut load = Load::default();
         let group = std::iter::from_fn(|| logs.next_if(|log| load.admit(log.unsynced_bytes())));
         run(directory, group.collect(), false, threads);
     }
+}
+
+/// Flushes the logs that can use the write-ahead log, and returns the others.
+fn flush_small(directory: &Directory, logs: Vec<Arc<LogShared>>) -> Vec<Arc<LogShared>> {
+    let is_allowed = directory.write_ahead.is_allowed();
+    let mut others = Vec::new();
+    let mut group = Vec::new();
+    let mut bytes = 0;
+    for log in logs.into_iter().filter(|log| !log.is_closed()) {
+        let is_sync_due = log.take_for_flush();
+        if is_allowed
+            && !is_sync_due
+            && let Some(extension) = log.extension(&log.view.load())
+        {
+            bytes += extension.bytes.len() as u64;
+            group.push((log, extension));
+        } else {
+            others.push(log);
+        }
+        if bytes >= WRITE_BYTES_MAX {
+            others.extend(flush_extensions(directory, std::mem::take(&mut group)));
+            bytes = 0;
+        }
+    }
+    others.extend(flush_extensions(directory, group));
+    others
+}
+
+/// Flushes the logs with one sync of the write-ahead log, and returns those that it did not take.
+fn flush_extensions(directory: &Directory, group: Vec<Waiting>) -> Vec<Arc<LogShared>> {
+    let (taken, refused) = write_ahead::append(directory, group);
+    sync_marks(directory, taken.iter().map(|(log, _)| &**log));
+    for (log, extension) in taken {
+        announce(directory, &log, || log.finish_extension(&extension));
+    }
+    refused.into_iter().map(|(log, _)| log).collect()
 }
 
 /// Flushes a log whose timer went off, in one group with others that are due, and marks those clean that are quiet.
@@ -60,12 +99,8 @@ fn start_syncs(directory: &Directory, logs: &[Arc<LogShared>]) {
 }
 
 /// Syncs a log and returns what it held. The error says whether another try may succeed.
-fn sync(directory: &Directory, log: &LogShared, is_settling: bool) -> Result<Arc<LogView>, Failed> {
-    let view = if is_settling {
-        log.view.load_full()
-    } else {
-        log.take_for_flush()
-    };
+fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, Failed> {
+    let view = log.view.load_full();
     if directory.is_offline() {
         return Err(Failed::Finally);
     }
@@ -98,7 +133,7 @@ fn run(
         start_syncs(directory, &logs);
     }
     let mut synced: Vec<(Arc<LogShared>, Arc<LogView>)> = Vec::with_capacity(logs.len());
-    let work = |log: Arc<LogShared>| (sync(directory, &log, is_settling), log);
+    let work = |log: Arc<LogShared>| (sync(directory, &log), log);
     for (result, log) in threads.map(logs, LOGS_PER_THREAD, work) {
         match result {
             Ok(view) => synced.push((log, view)),
@@ -111,34 +146,35 @@ fn run(
             Err(Failed::Finally) => directory.events.partition(log.key, LogEvent::FlushFailed),
         }
     }
-    if synced.iter().any(|(log, _)| log.is_mark_unsynced())
+    sync_marks(directory, synced.iter().map(|(log, _)| &**log));
+    for (log, view) in synced {
+        announce(directory, &log, || {
+            // The data is safe; only the journal did not hear of it, so recovery will look at more than it must.
+            if let Err(error) = log.finish_flush(&view, is_settling) {
+                directory.handle(Fault::of_call(error));
+            }
+        });
+    }
+}
+
+/// Makes the dirty marks of the logs durable, so that recovery looks at them.
+fn sync_marks<'a>(directory: &Directory, mut logs: impl Iterator<Item = &'a LogShared>) {
+    if logs.any(LogShared::is_mark_unsynced)
         && let Err(source) = directory.journal.sync()
     {
         directory.handle(Fault::Sync(source));
     }
-    for (log, view) in synced {
-        announce(directory, &log, &view, is_settling);
-    }
 }
 
-fn announce(directory: &Arc<Directory>, log: &Arc<LogShared>, view: &LogView, is_settling: bool) {
+/// Tells the log's owner the outcome of a flush. `finish` raises the flushed end, unless the directory has failed meanwhile.
+fn announce(directory: &Directory, log: &LogShared, finish: impl FnOnce()) {
     if directory.is_offline() {
         directory.events.partition(log.key, LogEvent::FlushFailed);
         return;
     }
-    match log.finish_flush(view, is_settling) {
-        Ok(up_to) => directory
-            .events
-            .partition(log.key, LogEvent::Flushed { up_to }),
-        // The data is safe; only the journal did not hear of it, so recovery will look at more than it must.
-        Err(error) => {
-            directory.handle(Fault::of_call(error));
-            directory.events.partition(
-                log.key,
-                LogEvent::Flushed {
-                    up_to: log.flushed(),
-                },
-            );
-        }
-    }
+    finish();
+    let up_to = log.flushed();
+    directory
+        .events
+        .partition(log.key, LogEvent::Flushed { up_to });
 }

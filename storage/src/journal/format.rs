@@ -12,9 +12,16 @@ use uuid::Uuid;
 use super::{LogKey, LogState};
 use crate::ids::{LeaderEpoch, LogId, Offset};
 
-const MAGIC: [u8; 8] = *b"ottlaPJ\n";
-const VERSION: u32 = 1;
-pub(super) const HEADER_BYTES: usize = 16;
+pub(super) const PLAIN: FileFormat = FileFormat {
+    magic: *b"ottlaPJ\n",
+    version: 1,
+};
+/// Has the same records. A release that would ignore the directory's write-ahead log refuses this version.
+pub(super) const WITH_WRITE_AHEAD: FileFormat = FileFormat {
+    version: 2,
+    ..PLAIN
+};
+pub(crate) const HEADER_BYTES: usize = 16;
 const PREFIX_BYTES: usize = 8;
 /// A record holds one topic name of at most 249 bytes; anything longer is not a record.
 const PAYLOAD_BYTES_MAX: usize = 4096;
@@ -66,20 +73,7 @@ struct StoredLog {
 
 /// The first bytes of a journal.
 pub fn header() -> [u8; HEADER_BYTES] {
-    let mut bytes = [0; HEADER_BYTES];
-    let (magic, rest) = bytes.split_at_mut(MAGIC.len());
-    magic.copy_from_slice(&MAGIC);
-    let (version, crc) = rest.split_at_mut(4);
-    version.copy_from_slice(&VERSION.to_le_bytes());
-    crc.copy_from_slice(&header_crc(VERSION).to_le_bytes());
-    bytes
-}
-
-fn header_crc(version: u32) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&MAGIC);
-    hasher.update(&version.to_le_bytes());
-    hasher.finalize()
+    PLAIN.header()
 }
 
 /// Checks the header and returns the bytes of the records.
@@ -87,20 +81,40 @@ fn header_crc(version: u32) -> u32 {
 /// # Errors
 /// [`DecodeError`] if the bytes are not a journal that can be read here.
 pub fn decode_header(bytes: &[u8]) -> Result<&[u8], DecodeError> {
-    let (head, body) = bytes
-        .split_at_checked(HEADER_BYTES)
-        .ok_or(DecodeError::NotAJournal)?;
-    let version = u32_at(head, 8).ok_or(DecodeError::NotAJournal)?;
-    if !head.starts_with(&MAGIC) || u32_at(head, 12) != Some(header_crc(version)) {
-        return Err(DecodeError::NotAJournal);
+    WITH_WRITE_AHEAD.decode_header(bytes)
+}
+
+/// What a header says. The write-ahead log has the same header with another magic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FileFormat {
+    pub(crate) magic: [u8; 8],
+    pub(crate) version: u32,
+}
+
+impl FileFormat {
+    pub(crate) fn header(self) -> [u8; HEADER_BYTES] {
+        let mut bytes = [0; HEADER_BYTES];
+        bytes[..8].copy_from_slice(&self.magic);
+        bytes[8..12].copy_from_slice(&self.version.to_le_bytes());
+        let crc = crc32fast::hash(&bytes[..12]);
+        bytes[12..].copy_from_slice(&crc.to_le_bytes());
+        bytes
     }
-    if version == VERSION {
+
+    /// Checks a header of this or an earlier version, and returns the bytes after it.
+    pub(crate) fn decode_header(self, bytes: &[u8]) -> Result<&[u8], DecodeError> {
+        let version = u32_at(bytes, 8).ok_or(DecodeError::NotAJournal)?;
+        let claimed = Self { version, ..self };
+        let body = bytes
+            .strip_prefix(&claimed.header())
+            .ok_or(DecodeError::NotAJournal)?;
+        if !(1..=self.version).contains(&version) {
+            return Err(DecodeError::Newer {
+                found: version,
+                known: self.version,
+            });
+        }
         Ok(body)
-    } else {
-        Err(DecodeError::Newer {
-            found: version,
-            known: VERSION,
-        })
     }
 }
 

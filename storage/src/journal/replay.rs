@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::format::{HEADER_BYTES, RECORD_BYTES_MAX};
+use super::format::{FileFormat, HEADER_BYTES, PLAIN, RECORD_BYTES_MAX, WITH_WRITE_AHEAD};
 use super::{DecodeError, Entry, JournalError, LogKey, LogState, Records, decode_header};
 use crate::clean_shutdown::CleanStop;
 use crate::fs::File;
@@ -14,6 +14,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// What a journal says.
 #[derive(Debug)]
 pub(crate) struct Replayed {
+    pub(super) format: FileFormat,
     pub(crate) logs: BTreeMap<LogKey, LogState>,
     /// Where the last intact record ends.
     pub(crate) end: u64,
@@ -32,6 +33,7 @@ pub(crate) fn replay(
         source,
     };
     let mut replayed = Replayed {
+        format: PLAIN,
         logs: BTreeMap::new(),
         end: HEADER_BYTES as u64,
         outdated: None,
@@ -39,7 +41,8 @@ pub(crate) fn replay(
     let mut bytes = vec![0; CHUNK_BYTES];
     let count = file.read_at(&mut bytes[..HEADER_BYTES], 0).map_err(io)?;
     match decode_header(&bytes[..count]) {
-        Ok(_) => {}
+        Ok(_) if bytes.starts_with(&PLAIN.header()) => {}
+        Ok(_) => replayed.format = WITH_WRITE_AHEAD,
         Err(DecodeError::NotAJournal) => replayed.note_damage(),
         Err(error) => return Err(JournalError::of_header(path.to_owned(), error)),
     }

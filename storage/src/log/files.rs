@@ -21,6 +21,7 @@ use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Home, Segment, write_file, write_index_files};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
+use crate::write_ahead;
 
 /// The suffix of a file that is to be removed.
 pub(crate) const DELETED: &str = "deleted";
@@ -354,7 +355,9 @@ impl PartitionLog {
     /// Brings everything to stable storage, with what makes the next opening quick, and marks the log clean. On the
     /// I/O thread, by the log's last owner.
     pub(crate) fn close(mut self) -> Result<(), Fault> {
-        let result = Arc::clone(&self.shared).in_directory(|| self.write_last_state());
+        let shared = Arc::clone(&self.shared);
+        let result = write_ahead::release(&shared.directory, shared.key)
+            .and_then(|()| shared.in_directory(|| self.write_last_state()));
         // Even after a failure, no job that is still posted may touch the files: the log may be opened again.
         self.abandon();
         result
@@ -362,6 +365,10 @@ impl PartitionLog {
 
     /// Gives up a log that is being removed. No flush will follow, so its files must not wait for one before they are closed.
     pub(crate) fn discard(self) {
+        // A log that is set aside keeps its flushed records, and so does one whose removal a crash interrupts.
+        if let Err(fault) = write_ahead::release(&self.shared.directory, self.shared.key) {
+            self.shared.directory.handle(fault);
+        }
         for segment in self.segments.iter() {
             segment.forgo_sync();
             segment.give_up_name(Name::Lost);

@@ -140,7 +140,7 @@ impl Sealed {
             Ok(()) => {
                 self.segment.drop_index();
                 // Then the recovery point can move to the next segment's base.
-                log.request_flush();
+                log.request_sync();
             }
             // Without its files the segment keeps its index in memory, and recovery makes new ones (S8).
             Err(fault) => {

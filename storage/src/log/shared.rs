@@ -1,6 +1,7 @@
 //! The part of an open log that its I/O thread may touch: the view, and what is known to be on stable storage.
 //!
-//! - S1: `flushed` never passes the view's log end, and rises only after a sync of everything below it.
+//! - S1: `synced <= flushed <= log_end`. Everything below `synced` is durable in the log's own files, and the rest below `flushed` is
+//!   durable in the write-ahead log.
 //! - The journal says dirty before the first unsynced write ([`LogShared::begin_write`]), and clean only when every
 //!   write begun has been covered by a sync ([`LogShared::finish_flush`]). Both happen under one short lock, so no
 //!   write can slip in between.
@@ -19,12 +20,16 @@ use crate::compact::desk::Desk;
 use crate::directory::queue::Later;
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::epoch_cache::EpochCache;
-use crate::fs::OpenMode;
+use crate::fs::{File as _, OpenMode};
 use crate::ids::Offset;
 use crate::journal::{self, LogKey, LogState};
 use crate::segment::file::SegmentFile;
 use crate::segment::{Home, Segment};
 use crate::view::LogView;
+
+mod extension;
+
+pub(crate) use extension::Extension;
 
 #[derive(Debug)]
 pub(crate) struct LogShared {
@@ -38,6 +43,8 @@ pub(crate) struct LogShared {
     config: ArcSwap<LogConfig>,
     durable: Mutex<Durable>,
     is_flush_queued: AtomicBool,
+    /// Whether the next flush must sync the log's own files, instead of using the write-ahead log.
+    is_sync_due: AtomicBool,
     is_unhurried_flush_queued: AtomicBool,
     /// Whether a timer will repeat a flush that met a shortage.
     is_flush_postponed: AtomicBool,
@@ -79,14 +86,15 @@ impl Tail {
 /// What is on stable storage, and what the journal says of it.
 #[derive(Debug)]
 struct Durable {
-    flushed: Offset,
-    /// The base offset and the size of the active segment at the last flush.
-    flushed_position: (Offset, u64),
+    /// What acknowledgements wait for.
+    flushed: Reach,
+    /// What the recovery point may say.
+    synced: Reach,
     generation: u64,
     /// Writes begun since the log was opened.
     writes: u64,
     is_dirty: bool,
-    /// The journal record that says so.
+    /// A journal record that says so. It is synced before a flush is announced.
     dirty_mark: u64,
     /// The recovery point in the journal.
     journaled: Offset,
@@ -110,9 +118,34 @@ pub(crate) struct Opened {
     pub(crate) config: Arc<LogConfig>,
 }
 
-/// The base offset and the size of the active segment.
-fn end_position(view: &LogView) -> (Offset, u64) {
-    (view.active_base(), view.active.size)
+/// How far a flush has reached: the log end, and the base offset and size of the active segment.
+#[derive(Clone, Copy, Debug)]
+struct Reach {
+    end: Offset,
+    base: Offset,
+    size: u64,
+}
+
+impl Reach {
+    fn of(view: &LogView) -> Self {
+        Self {
+            end: view.log_end,
+            base: view.active_base(),
+            size: view.active.size,
+        }
+    }
+
+    /// Whether it covers some bytes of the view's active segment.
+    fn is_inside_active(self, view: &LogView) -> bool {
+        self.base == view.active_base() && self.size > 0
+    }
+
+    /// What is left after the truncation that `view` shows.
+    fn within(self, view: &LogView) -> Self {
+        let (base, size) = (self.base, self.size).min((view.active_base(), view.active.size));
+        let end = self.end.min(view.log_end);
+        Self { end, base, size }
+    }
 }
 
 impl Drop for LogShared {
@@ -129,9 +162,13 @@ impl LogShared {
         directory: Arc<Directory>,
         opened: Opened,
     ) -> Self {
+        let synced = Reach {
+            end: opened.flushed,
+            ..Reach::of(&opened.view)
+        };
         let durable = Durable {
-            flushed: opened.flushed,
-            flushed_position: end_position(&opened.view),
+            flushed: synced,
+            synced,
             generation: opened.view.generation,
             writes: opened.view.writes,
             is_dirty: opened.is_dirty,
@@ -155,6 +192,7 @@ impl LogShared {
             config: ArcSwap::new(opened.config),
             durable: Mutex::new(durable),
             is_flush_queued: AtomicBool::new(false),
+            is_sync_due: AtomicBool::new(false),
             is_unhurried_flush_queued: AtomicBool::new(false),
             is_flush_postponed: AtomicBool::new(false),
             are_names_unsynced: AtomicBool::new(false),
@@ -213,7 +251,7 @@ impl LogShared {
 
     /// Everything below is on stable storage.
     pub(crate) fn flushed(&self) -> Offset {
-        self.lock().flushed
+        self.lock().flushed.end
     }
 
     pub(crate) fn note_high_watermark(&self, high_watermark: Offset, stable_end: Offset) {
@@ -251,7 +289,7 @@ impl LogShared {
     fn state(&self, durable: &Durable, view: &LogView, is_dirty: bool) -> LogState {
         LogState {
             topic: Arc::clone(&self.topic),
-            recovery_point: durable.flushed,
+            recovery_point: durable.synced.end,
             log_end: view.log_end,
             log_start: view.log_start,
             high_watermark: durable.high_watermark,
@@ -292,20 +330,20 @@ impl LogShared {
     /// it; otherwise [`LogShared::post_counted`] must follow.
     pub(crate) fn begin_truncation(self: &Arc<Self>, view: &LogView) -> io::Result<()> {
         let mut durable = self.lock();
-        let before = durable.flushed;
-        durable.flushed = before.min(view.log_end);
+        let before = durable.synced;
+        durable.synced = before.within(view);
         let state = self.state(&durable, view, true);
         match self.directory.journal.put(self.key, state) {
             Ok(mark) => durable.dirty_mark = mark,
             Err(error) => {
-                durable.flushed = before;
+                durable.synced = before;
                 return Err(error);
             }
         }
         durable.stable_end = durable.stable_end.min(view.log_end);
-        durable.flushed_position = durable.flushed_position.min(end_position(view));
+        durable.flushed = durable.flushed.within(view);
         durable.generation = view.generation;
-        durable.journaled = durable.flushed;
+        durable.journaled = durable.synced.end;
         durable.is_dirty = true;
         self.arm(&mut durable);
         // Counted before the view is shown: a timer must not mark the log clean while its job is not posted yet.
@@ -321,7 +359,13 @@ impl LogShared {
         Ok(())
     }
 
-    /// Asks the I/O thread to sync everything the view holds.
+    /// Asks the I/O thread for a flush that syncs the log's own files.
+    pub(crate) fn request_sync(self: &Arc<Self>) {
+        self.is_sync_due.store(true, Ordering::Release);
+        self.request_flush();
+    }
+
+    /// Asks the I/O thread to make everything that the view holds durable, in the quickest way.
     pub(crate) fn request_flush(self: &Arc<Self>) {
         if !self.is_flush_queued.swap(true, Ordering::AcqRel) {
             self.directory.queue.flush(Arc::clone(self));
@@ -339,6 +383,7 @@ impl LogShared {
     pub(crate) fn promote_unhurried_flush(&self) -> bool {
         self.is_unhurried_flush_queued
             .store(false, Ordering::Release);
+        self.is_sync_due.store(true, Ordering::Release);
         !self.is_flush_queued.swap(true, Ordering::AcqRel)
     }
 
@@ -348,24 +393,25 @@ impl LogShared {
             let log = Arc::clone(&self);
             self.directory.after(RETRY_AFTER, move |_| {
                 log.is_flush_postponed.store(false, Ordering::Release);
-                log.request_flush();
+                log.request_sync();
             });
         }
     }
 
-    /// The view that a flush is about to sync. Requests that come later queue another flush, so the log must have left the queue.
-    pub(crate) fn take_for_flush(&self) -> Arc<LogView> {
+    /// Begins a flush, and returns whether it must sync the log's own files. Requests that come later queue another flush, so the
+    /// log must have left the queue, and the flush must load its view afterwards.
+    pub(crate) fn take_for_flush(&self) -> bool {
         // A swap, so that the view of every request that found this flush queued is seen.
         self.is_flush_queued.swap(false, Ordering::AcqRel);
-        self.view.load_full()
+        self.is_sync_due.swap(false, Ordering::AcqRel)
     }
 
-    /// About how many bytes a flush would have to write. After a roll, that includes all of every segment that is not synced.
+    /// About how many bytes a sync would have to write. After a roll, that includes all of every segment that is not synced.
     pub(crate) fn unsynced_bytes(&self) -> u64 {
-        let (flushed_base, flushed_size) = self.lock().flushed_position;
+        let synced = self.lock().synced;
         let view = self.view.load();
-        if view.active_base() == flushed_base {
-            return view.active.size.saturating_sub(flushed_size);
+        if view.active_base() == synced.base {
+            return view.active.size.saturating_sub(synced.size);
         }
         let unsynced = view.segments.iter().filter(|segment| segment.is_unsynced());
         let sealed: u64 = unsynced.filter_map(|segment| segment.sealed_size()).sum();
@@ -375,9 +421,8 @@ impl LogShared {
     /// Starts the write-back of the active segment. [`LogShared::sync`] must still follow.
     pub(crate) fn start_sync(&self) -> io::Result<()> {
         let view = self.view.load_full();
-        let unsynced = view.segments.last().filter(|segment| segment.is_unsynced());
-        let file = unsynced.and_then(|segment| segment.opened_file());
-        file.map_or(Ok(()), |file| file.start_sync())
+        let active = view.active_segment();
+        active.map_or(Ok(()), |segment| segment.lasting_file().start_sync())
     }
 
     /// Brings everything in `view` to stable storage: segments, names, epochs. On the I/O thread, or a thread of its group.
@@ -452,35 +497,39 @@ impl LogShared {
         durable.is_dirty && !self.directory.journal.is_synced(durable.dirty_mark)
     }
 
-    /// Takes note that everything in `view` is on stable storage, and returns the flushed end.
+    /// Takes note that everything in `view` is synced.
     ///
     /// With `is_settling`, marks the log clean in the journal if nothing was written meanwhile.
     pub(crate) fn finish_flush(
         self: &Arc<Self>,
         view: &LogView,
         is_settling: bool,
-    ) -> io::Result<Offset> {
+    ) -> io::Result<()> {
         let mut durable = self.lock();
+        let is_first_of_segment = !durable.synced.is_inside_active(view);
         if durable.generation == view.generation {
-            durable.flushed = durable.flushed.max(view.log_end);
-            durable.flushed_position = end_position(view);
+            durable.synced = Reach::of(view);
+            durable.flushed = durable.synced;
         }
         let now = self.view.load();
         let is_quiet = durable.writes == view.writes && durable.generation == view.generation;
         let is_clean = is_settling && durable.is_dirty && is_quiet && self.has_no_file_work();
         let active_base = now.active_base();
-        let is_segment_done = active_base <= durable.flushed
+        let is_segment_done = active_base <= durable.synced.end
             && (durable.journaled < active_base || self.is_behind(&durable, active_base));
         let mut noted = Ok(());
         // Recovery must know of every sync to tell damage from a torn tail, because an acknowledgement may rest on it.
-        if is_clean || is_segment_done || durable.journaled < durable.flushed {
+        if is_clean || is_segment_done || durable.journaled < durable.synced.end {
             let is_dirty = durable.is_dirty && !is_clean;
             let state = self.state(&durable, &now, is_dirty);
-            noted = self.directory.journal.put(self.key, state).map(drop);
-            if noted.is_ok() {
-                durable.journaled = durable.flushed;
+            noted = self.directory.journal.put(self.key, state).map(|record| {
+                durable.journaled = durable.synced.end;
                 durable.is_dirty = is_dirty;
-            }
+                // A replay needs this record to tell that the segment's entries do not precede a truncation.
+                if is_first_of_segment && self.directory.write_ahead.is_allowed() {
+                    durable.dirty_mark = record;
+                }
+            });
         }
         if is_settling {
             durable.is_settling = false;
@@ -488,7 +537,7 @@ impl LogShared {
                 self.arm(&mut durable);
             }
         }
-        noted.map(|()| durable.flushed)
+        noted
     }
 
     /// Whether the journal names an earlier segment as the active one, although it has heard of all below `active_base`: an
@@ -517,7 +566,8 @@ impl LogShared {
     /// The writer's last word: everything is on stable storage. Not clean if file work is left undone.
     pub(crate) fn finish_close(&self, view: &LogView, is_ready: bool) -> io::Result<()> {
         let mut durable = self.lock();
-        durable.flushed = view.log_end;
+        durable.synced = Reach::of(view);
+        durable.flushed = durable.synced;
         durable.is_dirty = !is_ready || !self.has_no_file_work();
         let state = self.state(&durable, view, durable.is_dirty);
         self.directory.journal.put(self.key, state)?;

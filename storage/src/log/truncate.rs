@@ -28,6 +28,7 @@ use crate::segment::scan::{HeaderScan, ScanError};
 use crate::segment::{Home, Segment, write_index_files};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
+use crate::write_ahead;
 
 /// Where the I/O thread leaves what a truncation needs to be finished.
 #[derive(Debug, Default)]
@@ -434,7 +435,7 @@ impl Truncation {
                 before: cut.before,
             });
         }
-        log.request_flush();
+        log.request_sync();
         self.finish(directory, log);
     }
 
@@ -506,6 +507,7 @@ impl Truncation {
         log: &Arc<LogShared>,
         cut: Option<&CutSegment>,
     ) -> Result<(), Fault> {
+        write_ahead::release(directory, log.key)?;
         if self.view.log_start == self.view.log_end {
             // The log begins anew, and a snapshot at this offset may describe another history.
             files::remove_snapshot(&log.home, self.view.log_end);

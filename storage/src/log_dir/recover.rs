@@ -19,6 +19,7 @@ use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::recovery::{self, OpenError, Recovered, Site};
 use crate::segment::FileKind;
+use crate::write_ahead;
 
 /// The logs that are still to be scanned.
 type Pending = Mutex<VecDeque<LogKey>>;
@@ -158,6 +159,8 @@ pub(super) fn recover(
     (key, config): (LogKey, &Config),
     suspects: &[Offset],
 ) -> Result<LogState, OpenError> {
+    // The log still has entries if a shortage kept it from being closed in order.
+    write_ahead::release(directory, key)?;
     let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);
     let site = Site::new(directory, key, &name, Arc::clone(config));

@@ -17,6 +17,7 @@ use crate::journal::{LogKey, LogState};
 use crate::log::{PartitionLog, files::ignore_missing};
 use crate::recovery::{self, OpenError};
 use crate::segment::FileKind;
+use crate::write_ahead;
 
 /// Why a log was not removed.
 #[derive(Debug, thiserror::Error)]
@@ -178,6 +179,7 @@ impl Removal {
         let Some(state) = directory.journal.state(self.key) else {
             return Ok(());
         };
+        write_ahead::release(directory, self.key)?;
         // While the name is taken: a log that is made under it would take the line for its own.
         directory.cleaned.forget(self.key);
         directory.cleaned.write(directory)?;

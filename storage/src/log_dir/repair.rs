@@ -21,6 +21,7 @@ use crate::recovery::{OpenError, Patch, Site};
 use crate::segment::file::Name;
 use crate::verify::stored_view;
 use crate::view::Scrubbed;
+use crate::write_ahead;
 
 /// How often a log is opened again after a shortage of space or descriptors before it is given up.
 const OPEN_ATTEMPTS: u32 = 10;
@@ -68,7 +69,13 @@ impl LogDir {
     pub fn repair(&self, log: PartitionLog, repair: Repair, done: Done<Repaired>) {
         let (catalog, has_threads) = (Arc::clone(&self.catalog), self.tuning.threads > 0);
         self.directory.queue.post(Box::new(move |directory| {
-            let Some(patches) = plan(directory, &log, &repair) else {
+            // The repair goes on even if closing the log fails, so it cannot leave this to that step.
+            let is_released = || {
+                write_ahead::release(directory, log.key())
+                    .map_err(|fault| directory.handle(fault))
+                    .is_ok()
+            };
+            let Some(patches) = plan(directory, &log, &repair).filter(|_| is_released()) else {
                 return done(Repaired {
                     log: Ok(log),
                     is_done: false,

@@ -1,4 +1,4 @@
-//! Starting a directory: refuse what is not ours, take the marker away, read the journal, look for strangers.
+//! Starting a directory: refuse what is not ours, take the marker away, read the journal, replay the write-ahead log, look for strangers.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,12 +13,14 @@ use super::reconcile::reconcile;
 use super::{Catalog, LogDir, LogDirOptions, LogStatus, names, remove, worker};
 use crate::clean_shutdown::{self, CleanStop};
 use crate::directory::events::Clock;
+use crate::directory::group::Threads;
 use crate::directory::health::Health;
 use crate::directory::watch::Watch;
 use crate::directory::watched_fs::WatchedFs;
-use crate::directory::{Directory, Fault, Parts, ballast};
+use crate::directory::{Directory, Fault, Parts, ballast, is_full};
 use crate::fs::{DirEntry, File, Fs};
 use crate::journal::{Journal, JournalError};
+use crate::write_ahead::{WriteAhead, replay, upkeep};
 
 /// How often the journal is looked at for old records.
 const TIDY_EVERY: Duration = Duration::from_mins(1);
@@ -91,6 +93,17 @@ pub enum StartError {
         /// What it said.
         source: io::Error,
     },
+    /// The file system failed while the write-ahead log was replayed.
+    #[error(
+        "cannot replay the write-ahead log at {path}; free some space or repair the disk, and start the node again. \
+         Keep the files write-ahead-*, because they hold acknowledged records"
+    )]
+    Replay {
+        /// The file that could not be read or written, or its directory.
+        path: PathBuf,
+        /// The system's reason.
+        source: io::Error,
+    },
 }
 
 impl LogDir {
@@ -122,6 +135,10 @@ impl LogDir {
             ballast::take_at_start(&*fs, &path, tuning.ballast_bytes, is_used).map_err(at)?;
         let stop = CleanStop::read(&*fs, &path).map_err(at)?;
         let journal = Journal::read(&fs, &path, stop)?;
+        let sync_threads = match tuning.threads {
+            0 => Threads::Caller,
+            _ => Threads::OnDemand,
+        };
         let directory = Arc::new(Directory::new(Parts {
             path: path.clone(),
             id: identity.id,
@@ -129,6 +146,7 @@ impl LogDir {
             clock: Arc::<dyn Clock>::clone(&clock),
             events,
             journal,
+            write_ahead: WriteAhead::new(tuning.write_ahead_file_bytes, sync_threads),
             watch,
             health,
             queue_capacity: tuning.queue_capacity,
@@ -144,9 +162,13 @@ impl LogDir {
             directory
                 .fs
                 .remove(&path.join(clean_shutdown::FILE))
-                .and_then(|()| directory.fs.sync_dir(&path))
                 .map_err(at)?;
         }
+        if is_used || stop.is_some() {
+            // A killed process may also have removed a file of the write-ahead log, which must not return with a power failure.
+            directory.fs.sync_dir(&path).map_err(at)?;
+        }
+        replay_write_ahead_log(&directory, &entries)?;
         let is_complete = judge(&directory, &catalog, &entries);
         // A directory that may have lost records cannot prove to the controller that it has lost none.
         let clean_epoch = stop
@@ -161,6 +183,9 @@ impl LogDir {
             directory.note_stray(&entry.name);
         }
         tidy(&directory);
+        if directory.journal.announces_write_ahead() {
+            upkeep::wake(&directory);
+        }
         let mut threads = Vec::new();
         if tuning.threads > 0 {
             threads.push(worker::spawn(&directory).map_err(at)?);
@@ -179,6 +204,20 @@ impl LogDir {
         started.write_checkpoints_from_time_to_time();
         Ok(started)
     }
+}
+
+/// A power failure frees the space of unsynced records, so the replay may need that of the ballast.
+fn replay_write_ahead_log(directory: &Directory, entries: &[DirEntry]) -> Result<(), StartError> {
+    let mut replayed = replay::at_start(directory, entries);
+    if matches!(&replayed, Err(JournalError::Io { source, .. }) if is_full(source)) {
+        directory.met_full_disk();
+        ballast::give_up(directory);
+        replayed = replay::at_start(directory, entries);
+    }
+    replayed.map_err(|error| match error {
+        JournalError::Io { path, source } => StartError::Replay { path, source },
+        other => other.into(),
+    })
 }
 
 pub(super) fn fault(path: &Path, ballast_bytes: u64, source: io::Error) -> StartError {

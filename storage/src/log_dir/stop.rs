@@ -1,6 +1,6 @@
 //! Closing logs in order, and the clean stop of the whole directory.
 //!
-//! Order of a stop: every log flushed and closed, checkpoints written, journal synced, and the marker last. A marker
+//! Order of a stop: every log flushed and closed, the write-ahead log removed, checkpoints written, journal synced, and the marker last. A marker
 //! is a promise that nothing needs to be scanned; it is not written if any log is still dirty.
 
 use std::collections::BTreeMap;
@@ -19,6 +19,7 @@ use crate::directory::{Directory, Fault, replace_file};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::log::PartitionLog;
+use crate::write_ahead;
 
 /// Why a log was not closed in order. It is scanned when the shortage has passed, or else at the next start.
 #[derive(Debug, thiserror::Error)]
@@ -114,7 +115,8 @@ impl LogDir {
         if self.directory.is_offline() {
             return Err(StopError::Offline);
         }
-        let written = write_checkpoints(&self.directory).and_then(|()| {
+        let written = write_ahead::remove(&self.directory).and_then(|()| {
+            write_checkpoints(&self.directory)?;
             self.directory.journal.sync().map_err(Fault::Sync)?;
             if count == 0 {
                 write_marker(&self.directory, broker_epoch)

@@ -16,6 +16,7 @@ use crate::recovery::{OpenError, epochs, read_metadata};
 use crate::segment::scan::HeaderScan;
 use crate::segment::{FileKind, Home};
 use crate::time::WallMillis;
+use crate::write_ahead::replay::Leftovers;
 
 /// A locked data directory.
 #[derive(Debug)]
@@ -76,6 +77,20 @@ impl StoppedDir {
     /// The file system failed.
     pub fn write_properties(&self, properties: &MetaProperties) -> Result<(), StartError> {
         guard::write(&*self.fs, &self.path, properties).map_err(at(&self.path))
+    }
+
+    /// Gives the segments the records that a power failure has left only in the write-ahead log.
+    ///
+    /// # Errors
+    /// The file system failed, or a later release wrote the files.
+    pub fn replay_write_ahead_log(&self) -> Result<(), StartError> {
+        let entries = self.fs.list(&self.path).map_err(at(&self.path))?;
+        let states = self.journal_states()?;
+        let leftovers = Leftovers::among(&*self.fs, &self.path, &entries);
+        if leftovers.compare(&states)?.needs_replay {
+            leftovers.copy_to_segments(&states)?;
+        }
+        Ok(())
     }
 
     /// Every log, including those that were set aside. One without a readable `partition.metadata` has the nil topic id.

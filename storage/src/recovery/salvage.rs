@@ -4,7 +4,6 @@
 //! - S5: the damaged file is not changed. Its intact pieces are copied into new files, and it is set aside.
 //! - The later pieces get their names first. After a crash the damaged file then merely overlaps them, and is salvaged again.
 
-use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -16,7 +15,7 @@ use super::{
 use crate::batch::{HEADER_SIZE, SPAN_MAX, placeholder};
 use crate::compact::swap::SWAP;
 use crate::epoch_cache::EpochCache;
-use crate::fs::{File, OpenMode, bypass_cache, write_all_at};
+use crate::fs::{File, OpenMode, bypass_cache, open_if_there, write_all_at};
 use crate::log::files::ignore_missing;
 use crate::log::{aborted_files, aside};
 use crate::segment::reader::BatchReader;
@@ -141,13 +140,8 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
 }
 
 fn open(home: &Home, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
-    match home
-        .fs
-        .open(&home.path(base, FileKind::Log), OpenMode::Read)
-    {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        file => file.map(Some).map_err(Fault::of_call),
-    }
+    open_if_there(&*home.fs, &home.path(base, FileKind::Log), OpenMode::Read)
+        .map_err(Fault::of_call)
 }
 
 /// When a segment was last written. Retention removes a hole by the time of its file.

@@ -310,6 +310,12 @@ impl File for SegmentFile {
         file.map_or(Ok(()), |file| file.sync())
     }
 
+    /// Does nothing unless there were writes since the last sync.
+    fn start_sync(&self) -> io::Result<()> {
+        let file = self.if_open().filter(|_| self.is_unsynced());
+        file.map_or(Ok(()), |file| file.start_sync())
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.change(|file| file.set_len(len))
     }

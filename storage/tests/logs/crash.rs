@@ -172,6 +172,7 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
     // Every other history closes idle files, and leaves small logs without an index and a snapshot.
     let is_frugal = seed % 2 == 1;
     let tune = |options: &mut LogDirOptions| {
+        options.tuning.write_ahead_file_bytes = 2000;
         if is_frugal {
             (options.tuning.open_files, options.tuning.crowded_from) = (6, 0);
         }
@@ -180,6 +181,7 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
     if seed % 4 >= 2 {
         // Some lives run at a lower feature level.
         bench.dir.allow_cheap_rolls(leader != 3);
+        bench.dir.allow_write_ahead_log(leader != 3);
         bench.dir.treat_files_as_large();
     }
     let config = config(rng);

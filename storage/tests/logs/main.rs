@@ -33,3 +33,4 @@ mod retention;
 mod retries;
 mod support;
 mod transactions;
+mod write_ahead;

@@ -45,6 +45,7 @@ impl StoppedNode {
         let (mut dirs, mut logs) = (Vec::new(), Vec::new());
         for (position, path) in paths.iter().enumerate() {
             let dir = StoppedDir::open(disks.storage.clone(), path, config.node_id.get())?;
+            dir.replay_write_ahead_log()?;
             logs.extend(dir.logs()?.into_iter().map(|log| (position, log)));
             dirs.push(dir);
         }

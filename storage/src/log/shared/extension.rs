@@ -1,0 +1,79 @@
+//! A log's side of the [write-ahead log](crate::write_ahead): which flushes may use it, and what they make durable.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::{LogShared, Reach};
+use crate::ids::Offset;
+use crate::segment::file::SegmentFile;
+use crate::view::LogView;
+use crate::write_ahead::EXTENSION_BYTES_MAX;
+
+/// The batches that were appended to a durable segment since the last flush.
+#[derive(Debug)]
+pub(crate) struct Extension {
+    pub(crate) file: Arc<SegmentFile>,
+    /// The segment's base offset.
+    pub(crate) base: Offset,
+    pub(crate) bytes: Range<u32>,
+    /// The offset after the last batch.
+    pub(crate) end: Offset,
+    pub(crate) high_watermark: Offset,
+    generation: u64,
+}
+
+impl LogShared {
+    /// The bytes that keep `view` from being durable. `None` if they are many, or if the log's own files need a sync.
+    pub(crate) fn extension(&self, view: &LogView) -> Option<Extension> {
+        let durable = self.lock();
+        let Reach { base, size, .. } = durable.flushed;
+        // The first flush of a segment syncs its name and the segments before it. A truncation always begins a new segment.
+        let is_segment_durable =
+            durable.generation == view.generation && durable.synced.is_inside_active(view);
+        let are_epochs_durable = durable.written_epochs == view.epochs
+            && !self.are_names_unsynced.load(Ordering::Acquire);
+        let is_small = view.active.size.checked_sub(size)? <= EXTENSION_BYTES_MAX;
+        if !(is_segment_durable && are_epochs_durable && is_small) {
+            return None;
+        }
+        Some(Extension {
+            file: view.active_segment()?.lasting_file(),
+            base,
+            bytes: size.try_into().ok()?..view.active.size.try_into().ok()?,
+            end: view.log_end,
+            high_watermark: durable.high_watermark.min(view.log_end),
+            generation: view.generation,
+        })
+    }
+
+    /// Notes that the write-ahead log has made the extension durable.
+    pub(crate) fn finish_extension(&self, extension: &Extension) {
+        let mut durable = self.lock();
+        if durable.generation == extension.generation {
+            durable.flushed = Reach {
+                end: extension.end,
+                base: extension.base,
+                size: extension.bytes.end.into(),
+            };
+        }
+    }
+
+    /// Raises the recovery point after a sync of the segment at `base`, during which the log was not flushed.
+    pub(crate) fn note_segment_synced(&self, base: Offset) -> io::Result<()> {
+        let mut durable = self.lock();
+        let view = self.view.load();
+        // A truncation writes its record before it publishes its view, and that record must stay the last one.
+        let is_view_current = durable.generation == view.generation;
+        let has_advanced = durable.flushed.base == base && durable.synced.end < durable.flushed.end;
+        if self.is_closed() || !is_view_current || !has_advanced {
+            return Ok(());
+        }
+        durable.synced = durable.flushed;
+        let state = self.state(&durable, &view, durable.is_dirty);
+        self.directory.journal.put(self.key, state)?;
+        durable.journaled = durable.synced.end;
+        Ok(())
+    }
+}

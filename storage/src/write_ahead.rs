@@ -1,0 +1,203 @@
+//! The write-ahead log of a directory, which makes small appends to many logs durable with one sync (decision 0055).
+//!
+//! Appends always go to their segments. A flush copies the new bytes into an *entry* of the current file and syncs that file instead
+//! of the segment. [`upkeep`] later syncs the segments and removes the file. After a crash, [`replay`] writes the entries back.
+//!
+//! - An entry only extends a segment whose name, earlier bytes and leader epochs are durable ([`LogShared::extension`]).
+//! - A file is removed only after the segments of all its entries are synced.
+//! - While a file may exist, the journal has a version that earlier releases refuse.
+//! - S12: whoever cuts, replaces or hands over a log's segments calls [`release`] first, so a replay brings nothing back.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ottla_platform::sync::Mutex;
+
+use crate::directory::group::Threads;
+use crate::directory::{Directory, Fault};
+use crate::journal::LogKey;
+use crate::log::{Extension, LogShared};
+use crate::time::MonoMillis;
+
+mod coverage;
+mod file;
+mod format;
+pub(crate) mod replay;
+pub(crate) mod upkeep;
+
+use coverage::Coverage;
+use file::Writer;
+pub(crate) use format::FILE_BYTES_MAX;
+
+/// A larger flush syncs its segment. Writing the bytes twice would cost more than the shared sync saves.
+pub(crate) const EXTENSION_BYTES_MAX: u64 = 64 << 10;
+/// One sync covers about this many bytes at most, which bounds the buffer and the wait of the first log.
+pub(crate) const WRITE_BYTES_MAX: u64 = 2 << 20;
+
+#[derive(Debug)]
+pub(crate) struct WriteAhead {
+    file_bytes_max: u64,
+    threads: Threads,
+    /// Follows the cluster's feature level.
+    is_allowed: AtomicBool,
+    is_upkeep_posted: AtomicBool,
+    /// Held during syncs, so a data core must never wait for it.
+    files: Mutex<Files>,
+}
+
+#[derive(Debug, Default)]
+struct Files {
+    current: Option<Current>,
+    /// The files that take no more entries and are still to be removed.
+    old: Vec<Coverage>,
+    /// Whether a flush has found no file, or too little room in it.
+    is_new_wanted: bool,
+    created: u64,
+}
+
+/// The file that takes new entries.
+#[derive(Debug)]
+struct Current {
+    writer: Writer,
+    coverage: Coverage,
+    first_entry_at: Option<MonoMillis>,
+}
+
+/// A log that waits for a flush, and the bytes that are not yet durable.
+pub(crate) type Waiting = (Arc<LogShared>, Extension);
+
+impl WriteAhead {
+    pub(crate) fn new(file_bytes_max: u64, threads: Threads) -> Self {
+        Self {
+            file_bytes_max: file_bytes_max.min(FILE_BYTES_MAX),
+            threads,
+            is_allowed: AtomicBool::new(false),
+            is_upkeep_posted: AtomicBool::new(false),
+            files: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn is_allowed(&self) -> bool {
+        self.is_allowed.load(Ordering::Acquire)
+    }
+}
+
+impl Files {
+    fn all(&self) -> impl Iterator<Item = &Coverage> {
+        let current = self.current.iter().map(|current| &current.coverage);
+        self.old.iter().chain(current)
+    }
+
+    fn close_current(&mut self) {
+        self.old.extend(self.current.take().map(|it| it.coverage));
+    }
+
+    /// Syncs a few segments of an old file, and removes the file once none is left.
+    fn retire_some(&mut self, directory: &Directory) -> Result<(), Fault> {
+        let Some(old) = self.old.last_mut() else {
+            return Ok(());
+        };
+        old.sync_some(directory);
+        // After a failed sync anywhere, a segment may look synced although its bytes are lost (S7).
+        if let Some(failure) = directory.failure() {
+            return Err(Fault::Call(failure.source.kind().into()));
+        }
+        if old.is_synced() {
+            // From here on, only the recovery points show that these records were durable.
+            directory.journal.sync().map_err(Fault::Sync)?;
+            file::remove(&*directory.fs, &directory.path, old.name)?;
+            self.old.pop();
+        }
+        Ok(())
+    }
+
+    fn drain(&mut self, directory: &Directory) -> Result<(), Fault> {
+        self.close_current();
+        // All segments come first, so that they are durable even if a shortage keeps a file from being removed.
+        for old in &mut self.old {
+            while !old.is_synced() {
+                old.sync_some(directory);
+            }
+        }
+        while !self.old.is_empty() {
+            self.retire_some(directory)?;
+        }
+        Ok(())
+    }
+}
+
+/// Starts or ends the use of the write-ahead log. Its files are created and removed in the background.
+pub(crate) fn allow(directory: &Directory, is_allowed: bool) {
+    let allowed = &directory.write_ahead.is_allowed;
+    let was_allowed = allowed.swap(is_allowed, Ordering::AcqRel);
+    if was_allowed && !is_allowed {
+        upkeep::wake(directory);
+    }
+}
+
+/// Makes the extensions durable with one sync. Returns those that are durable now, and those that need a sync of their segment instead.
+/// On the I/O thread only.
+pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiting>, Vec<Waiting>) {
+    if waiting.is_empty() || directory.is_offline() {
+        return (Vec::new(), waiting);
+    }
+    let mut files = directory.write_ahead.files.lock();
+    let Some(current) = &mut files.current else {
+        files.is_new_wanted = true;
+        upkeep::wake(directory);
+        return (Vec::new(), waiting);
+    };
+    let (mut taken, mut refused): (Vec<_>, Vec<_>) = waiting
+        .into_iter()
+        .partition(|(log, extension)| current.add(directory, log, extension));
+    if let Err(fault) = current.writer.commit() {
+        // A shortage here says nothing about the segments, whose bytes are already written.
+        if !fault.is_passing() {
+            directory.handle(fault);
+        }
+        refused.append(&mut taken);
+        files.close_current();
+        upkeep::wake(directory);
+    } else if current.writer.is_nearly_full() {
+        files.is_new_wanted = true;
+        upkeep::wake(directory);
+    }
+    (taken, refused)
+}
+
+impl Current {
+    /// Returns false if the next commit will not make the extension durable.
+    fn add(&mut self, directory: &Directory, log: &Arc<LogShared>, extension: &Extension) -> bool {
+        if extension.bytes.is_empty() {
+            return true;
+        }
+        if !self.writer.add(log.key, extension) {
+            return false;
+        }
+        // This comes before the write, because a write that fails may still leave the entry in the file.
+        self.coverage.add(log, extension);
+        if self.first_entry_at.is_none() {
+            self.first_entry_at = Some(directory.now());
+            directory.after(upkeep::AGE_MAX, |directory| upkeep::wake(directory));
+        }
+        true
+    }
+}
+
+/// Makes sure that no file has an entry of this log, also after a power failure. Even after an error that passes, the log's segments
+/// are synced as far as its entries reach.
+///
+/// While the log has entries, only the I/O thread and its groups may call this, and they must do so before they sync the log themselves.
+pub(crate) fn release(directory: &Directory, key: LogKey) -> Result<(), Fault> {
+    let mut files = directory.write_ahead.files.lock();
+    if !files.all().any(|coverage| coverage.has_entries_of(key)) {
+        return Ok(());
+    }
+    files.drain(directory)
+}
+
+/// Leaves a stopping directory as if it had never had a write-ahead log.
+pub(crate) fn remove(directory: &Directory) -> Result<(), Fault> {
+    directory.write_ahead.files.lock().drain(directory)?;
+    directory.journal.announce_write_ahead(false)
+}

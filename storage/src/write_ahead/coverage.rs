@@ -1,0 +1,104 @@
+//! The segments that rely on one file of the write-ahead log, and their syncs before that file is removed.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use super::format::FileName;
+use crate::directory::flush::LOGS_PER_THREAD;
+use crate::directory::{Directory, Fault};
+use crate::fs::File as _;
+use crate::ids::Offset;
+use crate::journal::LogKey;
+use crate::log::{Extension, LogShared};
+use crate::segment::file::SegmentFile;
+
+/// Acknowledgements wait while a step runs, so it syncs fewer segments and bytes than a group of flushes.
+const STEP_SEGMENTS_MAX: usize = 32;
+const STEP_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Debug)]
+pub(super) struct Coverage {
+    pub(super) name: FileName,
+    logs: BTreeSet<LogKey>,
+    unsynced: BTreeMap<(LogKey, Offset), Covered>,
+}
+
+/// A segment that has entries.
+#[derive(Debug)]
+struct Covered {
+    log: Weak<LogShared>,
+    base: Offset,
+    /// The segment may leave its log, and a crash may still undo that.
+    file: Arc<SegmentFile>,
+}
+
+impl Coverage {
+    pub(super) fn new(name: FileName) -> Self {
+        Self {
+            name,
+            logs: BTreeSet::new(),
+            unsynced: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, log: &Arc<LogShared>, extension: &Extension) {
+        if let Entry::Vacant(place) = self.unsynced.entry((log.key, extension.base)) {
+            self.logs.insert(log.key);
+            place.insert(Covered {
+                log: Arc::downgrade(log),
+                base: extension.base,
+                file: Arc::clone(&extension.file),
+            });
+        }
+    }
+
+    pub(super) fn has_entries_of(&self, key: LogKey) -> bool {
+        self.logs.contains(&key)
+    }
+
+    /// Whether every segment has had its turn. That means nothing once the directory is offline.
+    pub(super) fn is_synced(&self) -> bool {
+        self.unsynced.is_empty()
+    }
+
+    /// Syncs the next few segments. A failure takes the directory offline.
+    pub(super) fn sync_some(&mut self, directory: &Directory) {
+        let step = self.next_step();
+        let attempt = |call: &dyn Fn() -> Result<(), Fault>| {
+            if !directory.is_offline()
+                && let Err(fault) = call()
+            {
+                directory.handle(fault);
+            }
+        };
+        for covered in &step {
+            attempt(&|| covered.file.start_sync().map_err(Fault::Sync));
+        }
+        let threads = directory.write_ahead.threads;
+        threads.map(step, LOGS_PER_THREAD, |covered| attempt(&|| covered.sync()));
+    }
+
+    fn next_step(&mut self) -> Vec<Covered> {
+        let mut step = Vec::new();
+        let mut bytes = 0;
+        while step.len() < STEP_SEGMENTS_MAX
+            && bytes < STEP_BYTES_MAX
+            && let Some((_, covered)) = self.unsynced.pop_first()
+        {
+            bytes += covered.log.upgrade().map_or(0, |log| log.unsynced_bytes());
+            step.push(covered);
+        }
+        step
+    }
+}
+
+impl Covered {
+    fn sync(&self) -> Result<(), Fault> {
+        self.file.sync().map_err(Fault::Sync)?;
+        let Some(log) = self.log.upgrade() else {
+            return Ok(());
+        };
+        log.note_segment_synced(self.base).map_err(Fault::of_call)
+    }
+}

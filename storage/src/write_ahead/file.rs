@@ -1,0 +1,135 @@
+//! Creates, writes and removes one file of the write-ahead log, together with its marker.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::format::{self, END_MARK_BYTES, ENTRY_HEAD_BYTES, Entry, FileName};
+use crate::batch::Batches;
+use crate::directory::Fault;
+use crate::fs::{File, Fs, OpenMode, read_exact_at, write_all_at};
+use crate::journal::LogKey;
+use crate::log::Extension;
+use crate::log::files::ignore_missing;
+
+/// A small write that extends the file adds this share of the file's limit in zeros. The next syncs then store no new size and allocate
+/// no blocks, which takes a disk several operations.
+const PADDING_SHARE: u64 = 128;
+/// Zeros are worth their cost if at least this many writes like the current one fit into them.
+const WRITES_PER_PADDING_MIN: u64 = 8;
+
+#[derive(Debug)]
+pub(super) struct Writer {
+    name: FileName,
+    file: Arc<dyn File>,
+    size_max: u64,
+    size: u64,
+    /// The position of the end mark.
+    end: u64,
+    /// The entries for the next commit.
+    pending: Vec<u8>,
+    /// The batches of one entry. It is kept to save allocations.
+    batches: Vec<u8>,
+}
+
+impl Writer {
+    /// Creates a durable file without entries. After an error, the caller has to [`remove`] whatever is left of it.
+    pub(super) fn create(
+        fs: &dyn Fs,
+        dir: &Path,
+        name: FileName,
+        size_max: u64,
+    ) -> Result<Self, Fault> {
+        let create = |name| {
+            fs.open(&dir.join(name), OpenMode::New)
+                .map_err(Fault::of_call)
+        };
+        let mut writer = Self {
+            name,
+            file: create(name.of_file())?,
+            size_max,
+            size: 0,
+            end: 0,
+            pending: format::header().to_vec(),
+            batches: Vec::new(),
+        };
+        writer.commit()?;
+        fs.sync_dir(dir).map_err(Fault::of_sync_dir)?;
+        create(name.of_marker())?;
+        fs.sync_dir(dir).map_err(Fault::of_sync_dir)?;
+        Ok(writer)
+    }
+
+    /// The rest of the file takes the entries that arrive until its successor is ready.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.end >= self.size_max / 8 * 7
+    }
+
+    /// Reads an extension into an entry for the next commit. Returns false if it does not fit, or cannot be read.
+    pub(super) fn add(&mut self, key: LogKey, extension: &Extension) -> bool {
+        let len = extension.bytes.len();
+        let needed = self.pending.len() + ENTRY_HEAD_BYTES + len + END_MARK_BYTES;
+        if self.end + needed as u64 > self.size_max {
+            return false;
+        }
+        let position = extension.bytes.start;
+        self.batches.resize(len, 0);
+        let read = read_exact_at(&*extension.file, &mut self.batches, position.into());
+        // After a failed write-back the kernel may return older bytes. Only a sync of the segment reports that failure.
+        if read.is_err() || !are_intact(&self.batches) {
+            return false;
+        }
+        let entry = Entry {
+            key,
+            base: extension.base,
+            position,
+            end: extension.end,
+            high_watermark: extension.high_watermark,
+            batches: &self.batches,
+        };
+        entry.encode(self.name, &mut self.pending);
+        true
+    }
+
+    /// Writes and syncs the pending entries. After an error the writer must not be used again.
+    pub(super) fn commit(&mut self) -> Result<(), Fault> {
+        if self.pending.is_empty() {
+            return Ok(());
+        }
+        let position = self.end;
+        self.end += self.pending.len() as u64;
+        format::encode_end_mark(self.name, &mut self.pending);
+        self.pad(position);
+        write_all_at(&*self.file, &self.pending, position).map_err(Fault::of_call)?;
+        self.size = self.size.max(position + self.pending.len() as u64);
+        self.pending.clear();
+        self.file.sync().map_err(Fault::Sync)
+    }
+
+    fn pad(&mut self, position: u64) {
+        let len = self.pending.len() as u64;
+        let padded_len = self.size_max / PADDING_SHARE;
+        let extends_file = position + len > self.size;
+        let is_small = len * WRITES_PER_PADDING_MIN <= padded_len;
+        let fits = position + padded_len <= self.size_max;
+        if extends_file
+            && is_small
+            && fits
+            && let Ok(padded_len) = usize::try_from(padded_len)
+        {
+            self.pending.resize(padded_len, 0);
+        }
+    }
+}
+
+fn are_intact(batches: &[u8]) -> bool {
+    Batches::new(batches).all(|batch| batch.is_ok_and(|batch| batch.is_crc_valid()))
+}
+
+/// Removes a file durably. The marker goes first, because a marker without its file means damage.
+pub(super) fn remove(fs: &dyn Fs, dir: &Path, name: FileName) -> Result<(), Fault> {
+    for name in [name.of_marker(), name.of_file()] {
+        ignore_missing(fs.remove(&dir.join(name))).map_err(Fault::of_call)?;
+        fs.sync_dir(dir).map_err(Fault::of_sync_dir)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,283 @@
+//! The names and the bytes of the write-ahead log's files (docs/formats/write-ahead-log.md).
+//!
+//! Any bytes decode without a panic, and damage costs only the entries that it touches.
+
+use uuid::Uuid;
+
+use crate::cursor::Cursor;
+use crate::ids::{LogId, Offset};
+use crate::journal::format::{FileFormat, HEADER_BYTES};
+use crate::journal::{DecodeError, LogKey};
+
+const FORMAT: FileFormat = FileFormat {
+    magic: *b"ottlaWA\n",
+    version: 1,
+};
+pub(crate) const FILE_BYTES_MAX: u64 = 32 << 20;
+/// The tag, the checksum and the length, with which every entry starts too.
+pub(super) const END_MARK_BYTES: usize = 16;
+/// The bytes of an entry before its batches.
+pub(super) const ENTRY_HEAD_BYTES: usize = 64;
+
+const NAME_PREFIX: &str = "write-ahead-";
+
+/// Names a file and its marker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FileName {
+    number: u64,
+    /// Starts each of the file's entries. Clients cannot guess it, so a search never finds an entry inside a record.
+    tag: u64,
+}
+
+impl FileName {
+    pub(super) fn new(number: u64, random: Uuid) -> Self {
+        // Each half has a few fixed bits, at different places.
+        let (high, low) = random.as_u64_pair();
+        let tag = high ^ low;
+        Self { number, tag }
+    }
+
+    /// Parses the name of a file or of a marker.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (stem, _) = text.strip_prefix(NAME_PREFIX)?.split_once('.')?;
+        let (number, tag) = stem.split_once('-')?;
+        let name = Self {
+            number: number.parse().ok()?,
+            tag: u64::from_str_radix(tag, 16).ok()?,
+        };
+        (text == name.of_file() || text == name.of_marker()).then_some(name)
+    }
+
+    pub(super) fn of_file(self) -> String {
+        self.with_extension("wal")
+    }
+
+    pub(super) fn of_marker(self) -> String {
+        self.with_extension("live")
+    }
+
+    fn with_extension(self, extension: &str) -> String {
+        let Self { number, tag } = self;
+        format!("{NAME_PREFIX}{number}-{tag:016x}.{extension}")
+    }
+}
+
+/// Batches, and where they belong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Entry<'a> {
+    pub(super) key: LogKey,
+    /// The segment's base offset.
+    pub(super) base: Offset,
+    pub(super) position: u32,
+    /// The offset after the last batch.
+    pub(super) end: Offset,
+    pub(super) high_watermark: Offset,
+    pub(super) batches: &'a [u8],
+}
+
+impl<'a> Entry<'a> {
+    /// The position in the segment after the last batch.
+    pub(super) fn end_position(&self) -> u64 {
+        u64::from(self.position) + self.batches.len() as u64
+    }
+
+    pub(super) fn encode(&self, name: FileName, out: &mut Vec<u8>) {
+        let body: [&[u8]; 7] = [
+            &self.key.log.uuid().into_bytes(),
+            &self.key.partition.to_be_bytes(),
+            &self.base.get().to_be_bytes(),
+            &self.position.to_be_bytes(),
+            &self.end.get().to_be_bytes(),
+            &self.high_watermark.get().to_be_bytes(),
+            self.batches,
+        ];
+        encode_frame(name, &body, out);
+    }
+
+    fn decode(body: &'a [u8]) -> Option<Self> {
+        let mut cursor = Cursor::new(body);
+        Some(Self {
+            key: LogKey {
+                log: LogId::new(Uuid::from_bytes(cursor.array()?)),
+                partition: cursor.u32()?,
+            },
+            base: Offset::from_wire(cursor.i64()?)?,
+            position: cursor.u32()?,
+            end: Offset::from_wire(cursor.i64()?)?,
+            high_watermark: Offset::from_wire(cursor.i64()?)?,
+            batches: cursor.rest(),
+        })
+    }
+}
+
+pub(super) fn header() -> [u8; HEADER_BYTES] {
+    FORMAT.header()
+}
+
+pub(super) fn encode_end_mark(name: FileName, out: &mut Vec<u8>) {
+    encode_frame(name, &[], out);
+}
+
+fn encode_frame(name: FileName, body: &[&[u8]], out: &mut Vec<u8>) {
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "an entry is smaller than its file"
+    )]
+    let len = body.iter().map(|part| part.len()).sum::<usize>() as u32;
+    out.extend_from_slice(&name.tag.to_be_bytes());
+    let crc_at = out.len();
+    out.extend_from_slice(&[0; 4]);
+    let checked_from = out.len();
+    out.extend_from_slice(&len.to_be_bytes());
+    for part in body {
+        out.extend_from_slice(part);
+    }
+    let crc = crc32fast::hash(&out[checked_from..]);
+    out[crc_at..checked_from].copy_from_slice(&crc.to_be_bytes());
+}
+
+/// The body of the entry or end mark at the start of `bytes`, if that is intact.
+fn decode_frame(name: FileName, bytes: &[u8]) -> Option<&[u8]> {
+    let mut cursor = Cursor::new(bytes.strip_prefix(&name.tag.to_be_bytes())?);
+    let crc = cursor.u32()?;
+    let rest = cursor.rest();
+    let len = usize::try_from(cursor.u32()?).ok()?;
+    let body = cursor.bytes(len)?;
+    let checked = rest.get(..rest.len() - cursor.remaining())?;
+    (crc32fast::hash(checked) == crc).then_some(body)
+}
+
+/// What a file holds.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Contents<'a> {
+    pub(super) entries: Vec<Entry<'a>>,
+    /// False if entries may be missing.
+    pub(super) is_intact: bool,
+}
+
+/// Finds every intact entry. It fails only for a file of a later version.
+pub(super) fn decode(name: FileName, bytes: &[u8]) -> Result<Contents<'_>, DecodeError> {
+    let mut is_intact = match FORMAT.decode_header(bytes) {
+        Ok(_) => true,
+        Err(DecodeError::NotAJournal) => false,
+        Err(newer) => return Err(newer),
+    };
+    let mut entries = Vec::new();
+    let mut has_ended = false;
+    let mut at = HEADER_BYTES;
+    // The search goes on after an end mark, because a disk that loses a write leaves an old one in the middle.
+    while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
+        let Some(body) = decode_frame(name, rest) else {
+            is_intact &= has_ended;
+            at += 1;
+            continue;
+        };
+        is_intact &= !has_ended;
+        has_ended = body.is_empty();
+        match Entry::decode(body) {
+            Some(entry) => entries.push(entry),
+            None => is_intact &= has_ended,
+        }
+        at += END_MARK_BYTES + body.len();
+    }
+    Ok(Contents {
+        entries,
+        is_intact: is_intact && has_ended,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOLDEN: &[u8] = include_bytes!("../../tests/golden/write-ahead-log.v1");
+    const NAME: FileName = FileName {
+        number: 7,
+        tag: 0x0123_4567_89ab_cdef,
+    };
+
+    fn entry(partition: u32, batches: &[u8]) -> Entry<'_> {
+        let log = LogId::new(Uuid::from_bytes([1; 16]));
+        Entry {
+            key: LogKey { log, partition },
+            base: 100.into(),
+            position: 4000,
+            end: 150.into(),
+            high_watermark: 140.into(),
+            batches,
+        }
+    }
+
+    fn file_of(name: FileName, entries: &[Entry<'_>]) -> Vec<u8> {
+        let mut bytes = header().to_vec();
+        for entry in entries {
+            entry.encode(name, &mut bytes);
+        }
+        encode_end_mark(name, &mut bytes);
+        bytes
+    }
+
+    #[test]
+    fn version_1_keeps_its_bytes_and_its_names() {
+        let entries = vec![entry(2, b"first"), entry(3, b"second")];
+        assert_eq!(file_of(NAME, &entries), GOLDEN);
+        let padded = [GOLDEN, &[0; 100]].concat();
+        let is_intact = true;
+        assert_eq!(decode(NAME, &padded), Ok(Contents { entries, is_intact }));
+        for (text, parsed) in [
+            ("write-ahead-7-0123456789abcdef.wal", Some(NAME)),
+            ("write-ahead-7-0123456789abcdef.live", Some(NAME)),
+            ("write-ahead-7-0123456789abcdef.wal.bak", None),
+            ("write-ahead-7-0123456789abcdef.wal-0", None),
+        ] {
+            assert_eq!(FileName::parse(text), parsed, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_is_noticed_and_costs_at_most_one_entry() {
+        let all = decode(NAME, GOLDEN).unwrap().entries;
+        for bit in 0..GOLDEN.len() * 8 {
+            let mut damaged = GOLDEN.to_vec();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            let found = decode(NAME, &damaged).unwrap();
+            assert!(!found.is_intact && !found.entries.is_empty(), "bit {bit}");
+            assert!(found.entries.iter().all(|entry| all.contains(entry)));
+        }
+    }
+
+    #[test]
+    fn a_shortened_file_is_noticed_at_every_length() {
+        for len in 0..GOLDEN.len() {
+            assert!(!decode(NAME, &GOLDEN[..len]).unwrap().is_intact, "{len}");
+        }
+    }
+
+    #[test]
+    fn an_old_end_mark_hides_no_later_entry() {
+        let mut bytes = GOLDEN.to_vec();
+        let empty = file_of(NAME, &[]);
+        bytes[..empty.len()].copy_from_slice(&empty);
+        let found = decode(NAME, &bytes).unwrap();
+        assert_eq!(found.entries, [entry(3, b"second")]);
+        assert!(!found.is_intact);
+    }
+
+    #[test]
+    fn a_record_that_holds_another_file_yields_no_entry() {
+        let other = FileName { tag: 5, ..NAME };
+        let mut bytes = file_of(other, &[entry(0, GOLDEN)]);
+        bytes[HEADER_BYTES] ^= 1;
+        assert_eq!(decode(other, &bytes).unwrap().entries, []);
+    }
+
+    #[test]
+    fn a_later_version_is_refused() {
+        let later = FileFormat {
+            version: 2,
+            ..FORMAT
+        };
+        let refusal = DecodeError::Newer { found: 2, known: 1 };
+        assert_eq!(decode(NAME, &later.header()), Err(refusal));
+    }
+}

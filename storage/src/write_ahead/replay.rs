@@ -1,0 +1,276 @@
+//! Writes the entries that a crash has left back into their segments.
+//!
+//! A replay only overwrites and extends segments that exist, so it can be repeated. The scan of each log comes afterwards, and finds the
+//! log's end as it does without a write-ahead log.
+//!
+//! Entries below a log's recovery point are replayed too, because that point is only an estimate if the journal was damaged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::file;
+use super::format::{self, Entry, FILE_BYTES_MAX, FileName};
+use crate::directory::flush::LOGS_PER_THREAD;
+use crate::directory::group::Threads;
+use crate::directory::{Directory, Fault};
+use crate::fs::{DirEntry, Fs, OpenMode, open_if_there, read_exact_at, write_all_at};
+use crate::journal::{JournalError, LogKey, LogState};
+use crate::log_dir::names::log_dir_name;
+use crate::segment::FileKind;
+
+/// What the journal says of each log.
+pub(crate) type States = BTreeMap<LogKey, LogState>;
+
+/// The files of the write-ahead log in a directory that is not being written to.
+#[derive(Debug)]
+pub(crate) struct Leftovers<'a> {
+    fs: &'a dyn Fs,
+    dir: &'a Path,
+    names: BTreeSet<FileName>,
+    /// The files that have a marker. The others were being created or removed, and no record relies on them.
+    marked: BTreeSet<FileName>,
+}
+
+/// The entries that one file has for one segment, in the order of their positions.
+struct Patch<'a> {
+    segment: PathBuf,
+    entries: &'a [Entry<'a>],
+}
+
+/// What a comparison of the write-ahead log with the segments has found.
+#[derive(Debug)]
+pub(crate) struct Comparison {
+    /// Whether a replay would change a segment.
+    pub(crate) needs_replay: bool,
+    /// The files that are damaged or missing.
+    pub(crate) damaged: Vec<PathBuf>,
+}
+
+/// Replays and removes the write-ahead log of a directory that is starting. `listing` has the directory's names.
+pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<(), JournalError> {
+    let leftovers = Leftovers::among(&*directory.fs, &directory.path, listing);
+    if leftovers.names.is_empty() {
+        return Ok(());
+    }
+    let states: States = directory.journal.logs().into_iter().collect();
+    let mut changed = States::new();
+    let damaged = leftovers.visit(&states, &mut |patches| {
+        for last in patches.iter().filter_map(|patch| patch.entries.last()) {
+            let state = changed.get(&last.key).or_else(|| states.get(&last.key));
+            let state = state.map(|state| after_replay(state, last));
+            changed.extend(state.map(|state| (last.key, state)));
+        }
+        leftovers.apply(patches, directory.write_ahead.threads)
+    })?;
+    tracing::info!(path = %directory.path.display(), logs = changed.len(), "replayed the write-ahead log");
+    for path in &damaged {
+        tracing::warn!(path = %path.display(), "a file of the write-ahead log is incomplete, after \
+            a power failure during a write or a fault of the disk. Its intact entries were \
+            replayed, and the logs with unsynced writes are in doubt until they are in sync again");
+    }
+    let finish = || -> Result<(), Fault> {
+        for (key, state) in changed {
+            directory.journal.put(key, state).map_err(Fault::of_call)?;
+        }
+        directory.journal.sync().map_err(Fault::Sync)?;
+        if !damaged.is_empty() {
+            let logs = directory.journal.logs().into_iter();
+            let dirty = logs.filter_map(|(key, state)| state.is_dirty.then_some(key));
+            directory.doubts.raise(dirty)?;
+        }
+        let mut names = leftovers.names.iter();
+        names.try_for_each(|name| file::remove(leftovers.fs, leftovers.dir, *name))
+    };
+    finish().map_err(|fault| failed_at(&directory.path)(fault.into_source()))
+}
+
+/// What the journal is to say once the entry is replayed. With a higher recovery point, the scan reports missing records as a hole (S10).
+fn after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
+    let dirty = LogState {
+        is_dirty: true,
+        ..state.clone()
+    };
+    // The record of a truncation always names an empty active segment, and the entry may lie beyond its cut.
+    let may_be_truncated = state.active_base != entry.base || state.active_size == 0;
+    if may_be_truncated {
+        return dirty;
+    }
+    LogState {
+        recovery_point: state.recovery_point.max(entry.end),
+        log_end: state.log_end.max(entry.end),
+        high_watermark: state.high_watermark.max(entry.high_watermark),
+        active_size: state.active_size.max(entry.end_position()),
+        ..dirty
+    }
+}
+
+impl<'a> Leftovers<'a> {
+    pub(crate) fn among(fs: &'a dyn Fs, dir: &'a Path, listing: &[DirEntry]) -> Self {
+        let mut names = BTreeSet::new();
+        let mut marked = BTreeSet::new();
+        for entry in listing {
+            let name = FileName::parse(&entry.name);
+            names.extend(name);
+            marked.extend(name.filter(|name| name.of_marker() == entry.name));
+        }
+        Self {
+            fs,
+            dir,
+            names,
+            marked,
+        }
+    }
+
+    /// Compares the entries with their segments, and changes nothing.
+    pub(crate) fn compare(&self, states: &States) -> Result<Comparison, JournalError> {
+        let mut needs_replay = false;
+        let damaged = self.visit(states, &mut |patches| {
+            for patch in patches {
+                needs_replay |= patch.differs(self.fs).map_err(failed_at(&patch.segment))?;
+            }
+            Ok(())
+        })?;
+        Ok(Comparison {
+            needs_replay,
+            damaged,
+        })
+    }
+
+    /// Writes the entries into their segments, and leaves the files and the journal to the next start.
+    pub(crate) fn copy_to_segments(&self, states: &States) -> Result<(), JournalError> {
+        self.visit(states, &mut |patches| {
+            self.apply(patches, Threads::OnDemand)
+        })?;
+        Ok(())
+    }
+
+    /// Passes the entries of each file to `each`, with one file in memory at a time. Returns the files that are damaged.
+    fn visit(
+        &self,
+        states: &States,
+        each: &mut dyn FnMut(Vec<Patch<'_>>) -> Result<(), JournalError>,
+    ) -> Result<Vec<PathBuf>, JournalError> {
+        let mut damaged = Vec::new();
+        for name in &self.names {
+            let path = self.dir.join(name.of_file());
+            let bytes = self.read(&path).map_err(failed_at(&path))?;
+            let mut contents = format::decode(*name, &bytes)
+                .map_err(|error| JournalError::of_header(path.clone(), error))?;
+            each(self.patches(states, &mut contents.entries))?;
+            if !contents.is_intact && self.marked.contains(name) {
+                damaged.push(path);
+            }
+        }
+        Ok(damaged)
+    }
+
+    /// A missing file reads as empty, which is damage like any other.
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let Some(file) = open_if_there(self.fs, path, OpenMode::Read)? else {
+            return Ok(Vec::new());
+        };
+        let len = file.stat()?.len.min(FILE_BYTES_MAX);
+        let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        read_exact_at(&*file, &mut bytes, 0)?;
+        Ok(bytes)
+    }
+
+    fn patches<'e>(&self, states: &States, entries: &'e mut [Entry<'_>]) -> Vec<Patch<'e>> {
+        entries.sort_unstable_by_key(|entry| (entry.key, entry.base, entry.position));
+        let patch = |entries: &'e [Entry<'e>]| {
+            let Entry { key, base, .. } = entries.first()?;
+            let log = log_dir_name(&states.get(key)?.topic, key.partition);
+            let segment = self.dir.join(log).join(FileKind::Log.name(*base));
+            Some(Patch { segment, entries })
+        };
+        let of_segments = entries.chunk_by(|a, b| a.key == b.key && a.base == b.base);
+        of_segments.filter_map(patch).collect()
+    }
+
+    fn apply(&self, patches: Vec<Patch<'_>>, threads: Threads) -> Result<(), JournalError> {
+        let apply = |patch: Patch<'_>| patch.apply(self.fs).map_err(failed_at(&patch.segment));
+        let results = threads.map(patches, LOGS_PER_THREAD, apply);
+        results.into_iter().collect()
+    }
+}
+
+impl Patch<'_> {
+    /// It writes even bytes that seem to be there: after a failed sync, the page cache may hold what the disk does not.
+    fn apply(&self, fs: &dyn Fs) -> io::Result<()> {
+        // Either retention has removed the segment, or the scan reports its loss.
+        let Some(file) = open_if_there(fs, &self.segment, OpenMode::Existing)? else {
+            return Ok(());
+        };
+        for entry in self.entries {
+            write_all_at(&*file, entry.batches, entry.position.into())?;
+        }
+        // A failed sync must not be taken for a full disk, which the caller would retry (S7).
+        file.sync().map_err(io::Error::other)
+    }
+
+    fn differs(&self, fs: &dyn Fs) -> io::Result<bool> {
+        let Some(file) = open_if_there(fs, &self.segment, OpenMode::Read)? else {
+            return Ok(false);
+        };
+        let mut found = Vec::new();
+        for entry in self.entries {
+            found.resize(entry.batches.len(), 0);
+            let count = file.read_at(&mut found, entry.position.into())?;
+            if found[..count] != *entry.batches {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn failed_at(path: &Path) -> impl FnOnce(io::Error) -> JournalError {
+    move |source| JournalError::Io {
+        path: path.to_owned(),
+        source,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::LogId;
+
+    #[test]
+    fn an_entry_raises_the_recovery_point_unless_a_truncation_may_have_begun() {
+        let log = LogId::new(uuid::Uuid::nil());
+        let entry = Entry {
+            key: LogKey { log, partition: 0 },
+            base: 10.into(),
+            position: 500,
+            end: 20.into(),
+            high_watermark: 18.into(),
+            batches: &[0; 100],
+        };
+        // The last column has the recovery point and the high watermark afterwards.
+        for (case, recovery_point, active_base, active_size, expected) in [
+            ("not synced", 15, 10, 500, (20, 18)),
+            ("synced", 25, 10, 900, (25, 18)),
+            ("cut within the segment", 15, 17, 0, (15, 5)),
+            ("cut at the segment's start", 10, 10, 0, (10, 5)),
+            ("the journal missed a roll", 8, 0, 900, (8, 5)),
+        ] {
+            let state = LogState {
+                topic: "t".into(),
+                recovery_point: recovery_point.into(),
+                log_end: recovery_point.into(),
+                log_start: 0.into(),
+                high_watermark: 5.into(),
+                last_epoch: None,
+                active_base: active_base.into(),
+                active_size,
+                is_dirty: false,
+            };
+            let after = after_replay(&state, &entry);
+            assert!(after.is_dirty, "{case}");
+            let found = (after.recovery_point.get(), after.high_watermark.get());
+            assert_eq!(found, expected, "{case}");
+        }
+    }
+}

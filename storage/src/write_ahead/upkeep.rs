@@ -1,0 +1,166 @@
+//! Creates the write-ahead log's next file and retires the old one, in short jobs between the flushes.
+//!
+//! No file is created while an old one is left, so there are never more than two.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::coverage::Coverage;
+use super::file::Writer;
+use super::format::FileName;
+use super::{Current, Files};
+use crate::directory::{Directory, Fault, RETRY_AFTER};
+
+/// A file is replaced this long after its first entry, so that records do not outlive their retention there.
+pub(super) const AGE_MAX: Duration = Duration::from_mins(1);
+/// A file is created only if the disk has room for this many. The last free bytes belong to the segments.
+const ROOM_IN_FILES: u64 = 4;
+
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+struct Facts {
+    is_allowed: bool,
+    is_disk_full: bool,
+    /// The journal says that files may exist.
+    is_announced: bool,
+    has_current: bool,
+    has_old: bool,
+    /// The current file is missing, nearly full or too old.
+    is_new_due: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    CloseCurrent,
+    RetireOld,
+    ReplaceCurrent,
+    WithdrawAnnouncement,
+}
+
+impl Facts {
+    fn of(directory: &Directory, files: &Files) -> Self {
+        let first_entry_at = files.current.as_ref().and_then(|it| it.first_entry_at);
+        let is_too_old = first_entry_at.is_some_and(|at| directory.now().since(at) >= AGE_MAX);
+        Self {
+            is_allowed: directory.write_ahead.is_allowed(),
+            is_disk_full: directory.is_full(),
+            is_announced: directory.journal.announces_write_ahead(),
+            has_current: files.current.is_some(),
+            has_old: !files.old.is_empty(),
+            is_new_due: files.is_new_wanted || is_too_old,
+        }
+    }
+
+    fn next_step(self) -> Option<Step> {
+        let is_usable = self.is_allowed && !self.is_disk_full;
+        if self.has_current && !is_usable {
+            return Some(Step::CloseCurrent);
+        }
+        if self.has_old {
+            return Some(Step::RetireOld);
+        }
+        if self.is_announced && !self.is_allowed {
+            return Some(Step::WithdrawAnnouncement);
+        }
+        (is_usable && self.is_new_due).then_some(Step::ReplaceCurrent)
+    }
+}
+
+/// Has the I/O thread look whether a step is due. Any thread may call this.
+pub(crate) fn wake(directory: &Directory) {
+    if claim(directory) {
+        directory.queue.post(Box::new(run));
+    }
+}
+
+/// Returns whether the caller has to post [`run`], of which at most one waits at a time.
+fn claim(directory: &Directory) -> bool {
+    let is_posted = &directory.write_ahead.is_upkeep_posted;
+    !is_posted.swap(true, Ordering::AcqRel)
+}
+
+fn run(directory: &Arc<Directory>) {
+    let write_ahead = &directory.write_ahead;
+    // A swap, so that the changes of every caller who found this job posted are seen.
+    write_ahead.is_upkeep_posted.swap(false, Ordering::AcqRel);
+    if directory.is_offline() {
+        return;
+    }
+    let mut files = write_ahead.files.lock();
+    let result = match Facts::of(directory, &files).next_step() {
+        None => return,
+        Some(Step::CloseCurrent) => {
+            files.close_current();
+            Ok(())
+        }
+        Some(Step::RetireOld) => files.retire_some(directory),
+        Some(Step::ReplaceCurrent) => replace_current(directory, &mut files),
+        Some(Step::WithdrawAnnouncement) => directory.journal.announce_write_ahead(false),
+    };
+    match result {
+        Ok(()) => wake(directory),
+        // Flushes sync their segments meanwhile, so a shortage here is no reason to refuse appends.
+        Err(fault) if fault.is_passing() => {
+            if claim(directory) {
+                directory.after(RETRY_AFTER, run);
+            }
+        }
+        Err(fault) => directory.handle(fault),
+    }
+}
+
+fn replace_current(directory: &Directory, files: &mut Files) -> Result<(), Fault> {
+    files.is_new_wanted = false;
+    files.close_current();
+    let size_max = directory.write_ahead.file_bytes_max;
+    let space = directory.fs.space(&directory.path);
+    if space.is_ok_and(|space| space.available < ROOM_IN_FILES * size_max) {
+        return Err(Fault::Full);
+    }
+    directory.journal.announce_write_ahead(true)?;
+    files.created += 1;
+    let name = FileName::new(files.created, Uuid::new_v4());
+    let writer = Writer::create(&*directory.fs, &directory.path, name, size_max)
+        .inspect_err(|_| files.old.push(Coverage::new(name)))?;
+    files.current = Some(Current {
+        writer,
+        coverage: Coverage::new(name),
+        first_entry_at: None,
+    });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_files_go_before_a_new_one_comes_and_before_the_announcement_ends() {
+        for (true_facts, step) in [
+            ("allowed", None),
+            ("allowed announced current", None),
+            ("allowed due", Some(Step::ReplaceCurrent)),
+            ("allowed announced current due", Some(Step::ReplaceCurrent)),
+            ("allowed announced current old due", Some(Step::RetireOld)),
+            ("allowed announced current full", Some(Step::CloseCurrent)),
+            ("allowed announced full due", None),
+            ("announced current old", Some(Step::CloseCurrent)),
+            ("announced old", Some(Step::RetireOld)),
+            ("announced due", Some(Step::WithdrawAnnouncement)),
+            ("due", None),
+        ] {
+            let facts = Facts {
+                is_allowed: true_facts.contains("allowed"),
+                is_disk_full: true_facts.contains("full"),
+                is_announced: true_facts.contains("announced"),
+                has_current: true_facts.contains("current"),
+                has_old: true_facts.contains("old"),
+                is_new_due: true_facts.contains("due"),
+            };
+            assert_eq!(facts.next_step(), step, "{true_facts}");
+        }
+    }
+}

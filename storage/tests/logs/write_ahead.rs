@@ -1,0 +1,350 @@
+//! The write-ahead log: one sync serves many logs, and its files stay small, go away, and survive faults.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_sim_disk::SimDisk;
+use ottla_storage::fs::Fs;
+use ottla_storage::log::{LogConfig, PartitionLog};
+use ottla_storage::log_dir::{LogDirOptions, StartError, StoppedDir};
+use ottla_storage::verify::{self, VerifyError};
+use ottla_storage::{LogEvent, journal};
+
+use crate::support::*;
+
+mod power;
+
+const DATA: &str = "/data";
+const FILE_BYTES: usize = 64 << 10;
+/// The records that each log has in its synced segment when a test begins.
+const SYNCED: u32 = 2;
+
+/// Logs whose next flushes use the write-ahead log.
+struct Site {
+    disk: SimDisk,
+    bench: Bench,
+    logs: Vec<PartitionLog>,
+    synced_segment: Vec<u8>,
+}
+
+fn tune(options: &mut LogDirOptions) {
+    options.tuning.write_ahead_file_bytes = FILE_BYTES as u64;
+}
+
+fn segment(partition: u32) -> PathBuf {
+    format!("{DATA}/{TOPIC}-{partition}/{:020}.log", 0).into()
+}
+
+/// The files of the write-ahead log, each after its marker.
+fn files(disk: &SimDisk) -> Vec<PathBuf> {
+    let names = disk.mount().list(Path::new(DATA)).unwrap().into_iter();
+    let names = names.filter(|name| name.starts_with("write-ahead-"));
+    names.map(|name| Path::new(DATA).join(name)).collect()
+}
+
+fn opens_in_earlier_releases(disk: &SimDisk) -> bool {
+    let bytes = disk.read(&Path::new(DATA).join(journal::FILE_NAME));
+    bytes.unwrap().starts_with(&journal::header())
+}
+
+fn position_of(text: &str, bytes: &[u8]) -> Option<usize> {
+    let mut windows = bytes.windows(text.len());
+    windows.position(|it| it == text.as_bytes())
+}
+
+/// Starts at a feature level without the write-ahead log, and opens log 0.
+fn restart(disk: &SimDisk) -> (Bench, PartitionLog) {
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
+    let config = Arc::new(LogConfig::default());
+    bench.recover(&config);
+    let log = bench.create(key(0), &config).unwrap();
+    (bench, log)
+}
+
+/// The values of the records after the first [`SYNCED`].
+fn later_values(log: &PartitionLog) -> Vec<String> {
+    let records = contents(log).into_iter().skip(SYNCED as usize);
+    records.map(|(_, value)| value).collect()
+}
+
+impl Site {
+    fn with_logs(count: u32) -> Self {
+        let disk = SimDisk::new();
+        let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), tune).unwrap();
+        bench.dir.allow_write_ahead_log(true);
+        let config = Arc::new(LogConfig::default());
+        let logs = (0..count).map(|partition| bench.create(key(partition), &config).unwrap());
+        let mut site = Self {
+            logs: logs.collect(),
+            disk,
+            bench,
+            synced_segment: Vec::new(),
+        };
+        for _ in 0..SYNCED {
+            site.write("synced");
+        }
+        site.synced_segment = site.disk.read(&segment(0)).unwrap();
+        site
+    }
+
+    fn append(&mut self, value: &str) {
+        for log in &mut self.logs {
+            append_values(log, epoch(1), &[value]);
+            log.request_flush();
+        }
+    }
+
+    /// Appends a record to each log, flushes them, and returns the number of synced files.
+    fn write(&mut self, value: &str) -> u64 {
+        let before = self.disk.counts().file_syncs;
+        self.append(value);
+        self.bench.dir.run_pending();
+        for log in &mut self.logs {
+            assert_eq!(log.flushed_end(), log.log_end());
+            log.note_high_watermark(log.log_end());
+        }
+        self.disk.counts().file_syncs - before
+    }
+
+    fn holds(&self, text: &str) -> bool {
+        let holds = |path: &PathBuf| position_of(text, &self.disk.read(path).unwrap()).is_some();
+        files(&self.disk).iter().any(holds)
+    }
+}
+
+/// A disk on which three acknowledged records of log 0 are only in the write-ahead log.
+fn after_power_failure() -> SimDisk {
+    let mut site = Site::with_logs(1);
+    for value in ["first", "second", "third"] {
+        site.write(value);
+    }
+    site.disk.crash(0);
+    site.disk.plant(&segment(0), site.synced_segment);
+    site.disk
+}
+
+#[test]
+fn small_appends_to_many_logs_share_one_sync_and_large_ones_are_written_once() {
+    let mut site = Site::with_logs(100);
+    assert_eq!(site.write("small"), 1);
+    assert!(site.holds("small"));
+    site.logs.truncate(3);
+    assert_eq!(site.write(&"large".repeat(20_000)), 3);
+    assert!(!site.holds("large"));
+}
+
+#[test]
+fn a_start_at_any_level_replays_the_records_and_the_high_watermark() {
+    let disk = after_power_failure();
+    assert!(!opens_in_earlier_releases(&disk));
+    let (bench, log) = restart(&disk);
+    assert_eq!(later_values(&log), ["first", "second", "third"]);
+    let state = bench.dir.log(key(0)).unwrap();
+    assert_eq!(state.high_watermark, offset(SYNCED + 2));
+    assert!(!bench.dir.is_in_doubt(key(0)));
+    assert!(files(&disk).is_empty() && opens_in_earlier_releases(&disk));
+}
+
+#[test]
+fn the_files_are_bounded_in_size_and_in_age() {
+    let mut site = Site::with_logs(10);
+    let mut syncs = 0;
+    for _ in 0..200 {
+        syncs += site.write("recent");
+        let files = files(&site.disk);
+        let sizes = files.iter().map(|path| site.disk.read(path).unwrap().len());
+        assert!(sizes.sum::<usize>() <= FILE_BYTES);
+    }
+    assert!((220..300).contains(&syncs), "{syncs}");
+    assert!(site.holds("recent"));
+    site.bench.settle();
+    assert!(!site.holds("recent"));
+}
+
+#[test]
+fn a_clean_stop_and_a_lower_level_leave_a_directory_for_earlier_releases() {
+    let stop: fn(&mut Site) = |site| {
+        site.bench.close(site.logs.remove(0));
+        site.bench.dir.stop(1).unwrap();
+    };
+    let stop_when_idle: fn(&mut Site) = |site| {
+        site.bench.settle();
+        site.bench.close(site.logs.remove(0));
+        site.bench.dir.stop(1).unwrap();
+    };
+    let lower: fn(&mut Site) = |site| {
+        site.bench.dir.allow_write_ahead_log(false);
+        assert!(site.bench.dir.uses_write_ahead_log());
+        site.bench.dir.run_pending();
+        assert!(!site.bench.dir.uses_write_ahead_log());
+    };
+    for end in [stop, stop_when_idle, lower] {
+        let mut site = Site::with_logs(1);
+        site.write("kept");
+        end(&mut site);
+        site.disk.crash(0);
+        assert!(files(&site.disk).is_empty() && opens_in_earlier_releases(&site.disk));
+        assert_eq!(later_values(&restart(&site.disk).1), ["kept"]);
+    }
+}
+
+#[test]
+fn a_purge_leaves_no_copy_even_if_a_shortage_delays_it() {
+    let mut site = Site::with_logs(1);
+    site.write("secret");
+    site.disk.spend_descriptors(true);
+    site.bench.dir.close(site.logs.remove(0), Box::new(drop));
+    site.bench.dir.run_pending();
+    site.disk.spend_descriptors(false);
+    assert!(site.holds("secret"));
+    site.bench.dir.purge(key(0));
+    site.bench.dir.run_pending();
+    assert!(site.bench.dir.log(key(0)).is_none() && !site.holds("secret"));
+}
+
+#[test]
+fn a_log_that_is_set_aside_keeps_its_flushed_records() {
+    for seed in 0..10 {
+        let mut site = Site::with_logs(1);
+        site.write("kept");
+        let dir = &site.bench.dir;
+        dir.set_aside(key(0), site.logs.pop(), Box::new(Result::unwrap));
+        dir.run_pending();
+        site.disk.crash(seed);
+        let stray = format!("{DATA}/{}/{:020}.log", dir.strays()[0].1, 0);
+        let bytes = site.disk.read(Path::new(&stray)).unwrap();
+        assert!(position_of("kept", &bytes).is_some(), "seed {seed}");
+    }
+}
+
+/// S7, for a sync of the write-ahead log and for that of a segment which relies on it.
+#[test]
+fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_is_dropped() {
+    for is_retiring in [false, true] {
+        let mut site = Site::with_logs(1);
+        site.write("kept");
+        site.disk.fail_next_syncs(1);
+        if is_retiring {
+            site.bench.dir.allow_write_ahead_log(false);
+            site.bench.dir.run_pending();
+        } else {
+            site.append("refused");
+            site.bench.dir.run_pending();
+            let events = site.bench.events.of(key(0));
+            assert_eq!(events.last(), Some(&LogEvent::FlushFailed));
+        }
+        site.bench.settle();
+        assert!(site.bench.dir.stop(1).is_err());
+        assert_eq!(site.logs[0].flushed_end(), offset(SYNCED + 1));
+        assert!(site.holds("kept"));
+    }
+}
+
+#[test]
+fn an_entry_that_finds_no_space_costs_no_acknowledgement() {
+    let mut site = Site::with_logs(1);
+    site.append(&"long".repeat(500));
+    site.disk.limit_space(Some(1000));
+    site.bench.dir.run_pending();
+    assert_eq!(site.logs[0].flushed_end(), site.logs[0].log_end());
+    assert!(files(&site.disk).is_empty());
+    site.disk.limit_space(None);
+    site.bench.clock.advance(Duration::from_secs(2));
+    site.bench.dir.run_pending();
+    site.write("asks for a file");
+    site.write("again");
+    assert!(site.holds("again"));
+}
+
+#[test]
+fn a_replay_that_finds_no_space_keeps_the_files() {
+    let disk = after_power_failure();
+    disk.limit_space(Some(0));
+    let refused = start(Arc::new(disk.mount()), Path::new(DATA));
+    assert!(matches!(refused, Err(StartError::Replay { .. })));
+    disk.limit_space(None);
+    assert_eq!(later_values(&restart(&disk).1).len(), 3);
+}
+
+/// S10.
+#[test]
+fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
+    let disk = after_power_failure();
+    disk.corrupt(&files(&disk)[1], |bytes| {
+        let at = position_of("second", bytes).unwrap();
+        bytes[at] ^= 1;
+    });
+    let (_bench, log) = restart(&disk);
+    let lost = offset(SYNCED + 1)..offset(SYNCED + 2);
+    assert_eq!(log.view().holes().collect::<Vec<_>>(), [lost]);
+    assert_eq!(log.log_end(), offset(SYNCED + 3));
+}
+
+#[test]
+fn a_lost_segment_becomes_a_hole_up_to_its_last_entry() {
+    let disk = after_power_failure();
+    disk.lose(&segment(0));
+    let holes: Vec<_> = restart(&disk).1.view().holes().collect();
+    assert_eq!(holes, [offset(0)..offset(SYNCED + 3)]);
+}
+
+#[test]
+fn no_damage_to_a_file_loses_a_record_in_silence() {
+    let original = after_power_failure();
+    let [marker, file] = files(&original).try_into().unwrap();
+    let loses_records = |harm: &dyn Fn(&SimDisk)| {
+        let disk = original.fork();
+        harm(&disk);
+        let (bench, log) = restart(&disk);
+        let is_whole = log.view().holes().next().is_none()
+            && later_values(&log) == ["first", "second", "third"];
+        assert!(is_whole || bench.dir.is_in_doubt(key(0)));
+        !is_whole
+    };
+    assert!(loses_records(&|disk| disk.lose(&file)));
+    assert!(!loses_records(&|disk| disk.lose(&marker)));
+    for at in 0..original.read(&file).unwrap().len() {
+        loses_records(&|disk| disk.corrupt(&file, |bytes| bytes[at] ^= 0x10));
+        loses_records(&|disk| disk.corrupt(&file, |bytes| bytes[at..].fill(0)));
+        loses_records(&|disk| disk.corrupt(&file, |bytes| bytes.truncate(at)));
+    }
+}
+
+/// S11. A rebuilt journal takes the log start for the recovery point, although the entries below it were never synced.
+#[test]
+fn a_damaged_journal_costs_no_entry() {
+    let mut site = Site::with_logs(1);
+    site.write("deleted");
+    site.write("kept");
+    site.logs[0].advance_log_start(offset(SYNCED + 1));
+    site.bench.create(key(1), &small_config()).unwrap();
+    site.bench.create(key(2), &small_config()).unwrap();
+    site.disk.kill();
+    site.disk.plant(&segment(0), site.synced_segment);
+    let journal = Path::new(DATA).join(journal::FILE_NAME);
+    site.disk.corrupt(&journal, |bytes| {
+        let in_last_but_one_record = bytes.len() - 100;
+        bytes[in_last_but_one_record] ^= 1;
+    });
+    let kept = (i64::from(SYNCED) + 1, "kept".to_owned());
+    assert_eq!(contents(&restart(&site.disk).1), [kept]);
+}
+
+#[test]
+fn offline_commands_refuse_or_replay() {
+    let disk = after_power_failure();
+    let fs: Arc<dyn Fs> = Arc::new(disk.mount());
+    let findings = || {
+        let mut paths = Vec::new();
+        verify::directory(&fs, Path::new(DATA), |it| paths.push(it.path)).map(|_| paths)
+    };
+    assert!(matches!(findings(), Err(VerifyError::NeedsReplay(_))));
+    let stopped = StoppedDir::open(Arc::clone(&fs), Path::new(DATA), 1).unwrap();
+    stopped.replay_write_ahead_log().unwrap();
+    assert!(findings().unwrap().is_empty());
+    let file = files(&disk).remove(1);
+    disk.lose(&file);
+    assert_eq!(findings().unwrap(), [file]);
+    assert_eq!(later_values(&restart(&disk).1).len(), 3);
+}

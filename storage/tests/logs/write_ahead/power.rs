@@ -1,0 +1,312 @@
+//! The power fails at every call of one workload, and again during the recovery. No acknowledged record is lost (S6), and no removed
+//! record returns (S12).
+//!
+//! The workload stops at the power failure: each step returns `None` from then on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_sim_disk::SimDisk;
+use ottla_storage::batch::BatchBuilder;
+use ottla_storage::journal::LogKey;
+use ottla_storage::log::PartitionLog;
+use ottla_storage::log_dir::Repair;
+use ottla_storage::{DirectoryId, LogId};
+use uuid::Uuid;
+
+use crate::compaction::support::{clean_with, config, keyed, tools};
+use crate::support::*;
+
+/// An offset and a value. No value is used twice.
+type Record = (i64, String);
+
+/// What a log must hold after a power failure, and what it may hold.
+#[derive(Default)]
+struct Promise {
+    required: BTreeSet<Record>,
+    allowed: BTreeSet<Record>,
+}
+
+struct Workload {
+    disk: SimDisk,
+    dirs: Vec<Bench>,
+    /// Each open log, and the index of its directory.
+    logs: BTreeMap<LogKey, (PartitionLog, usize)>,
+    promises: BTreeMap<LogKey, Promise>,
+    epoch: u16,
+    written: u32,
+}
+
+fn start_dirs(disk: &SimDisk) -> Option<Vec<Bench>> {
+    let start = |(path, id)| {
+        let started = start_with(Arc::new(disk.mount()), Path::new(path), |options| {
+            options.new_id = DirectoryId::new(Uuid::from_u128(id));
+            options.tuning.write_ahead_file_bytes = 3000;
+        });
+        let bench = started.ok()?;
+        bench.recover(&config());
+        bench.dir.allow_write_ahead_log(true);
+        Some(bench)
+    };
+    [("/a", 1), ("/b", 2)].into_iter().map(start).collect()
+}
+
+impl Workload {
+    fn new(disk: &SimDisk) -> Self {
+        Self {
+            dirs: start_dirs(disk).unwrap(),
+            disk: disk.clone(),
+            logs: BTreeMap::new(),
+            promises: BTreeMap::new(),
+            epoch: 1,
+            written: 0,
+        }
+    }
+
+    fn run(&mut self) -> Option<()> {
+        let recreated = LogKey {
+            log: LogId::new(Uuid::from_u128(u128::MAX / 7)),
+            ..key(1)
+        };
+        for partition in 0..3 {
+            self.open(key(partition), 0)?;
+        }
+        self.write(5)?;
+        self.truncate(key(0), 2)?;
+        self.epoch += 1;
+        self.write(4)?;
+        // This removes a whole segment, and the next one gets its name.
+        self.truncate(key(0), 4)?;
+        self.write(12)?;
+        self.delete(key(1))?;
+        self.open(recreated, 0)?;
+        self.write(4)?;
+        // The replica leaves this broker and comes back empty.
+        self.delete(recreated)?;
+        self.open(recreated, 0)?;
+        self.write(3)?;
+        self.move_to(key(2), 1)?;
+        self.truncate(key(2), 2)?;
+        self.write(3)?;
+        self.move_to(key(2), 0)?;
+        self.write_until_roll(key(0))?;
+        self.compact(key(0))?;
+        self.write_until_roll(key(2))?;
+        self.expire(key(2))?;
+        self.write(3)?;
+        self.repair(key(0))?;
+        self.write(3)?;
+        self.fill_disk()?;
+        self.write(3)?;
+        self.dirs[0].dir.allow_write_ahead_log(false);
+        self.write(1)?;
+        self.dirs[0].dir.allow_write_ahead_log(true);
+        self.write(3)?;
+        self.append()?;
+        self.disk.fail_next_syncs(1);
+        self.work()?;
+        assert!(self.dirs[0].dir.failure().is_some());
+        Some(())
+    }
+
+    /// Lets the directories work, and takes every flushed record for acknowledged.
+    fn work(&mut self) -> Option<()> {
+        let ends = |logs: &BTreeMap<LogKey, (PartitionLog, usize)>| -> Vec<i64> {
+            let logs = logs.values();
+            logs.map(|(log, _)| log.flushed_end().get()).collect()
+        };
+        let before = ends(&self.logs);
+        self.dirs.iter().for_each(|bench| bench.dir.run_pending());
+        for ((key, from), to) in self.logs.keys().zip(before).zip(ends(&self.logs)) {
+            let Promise { required, allowed } = self.promises.get_mut(key).unwrap();
+            let flushed = allowed.iter().filter(|(at, _)| (from..to).contains(at));
+            required.extend(flushed.cloned());
+        }
+        (self.disk.counts().crashes == 0).then_some(())
+    }
+
+    fn open(&mut self, key: LogKey, dir: usize) -> Option<()> {
+        self.promises.entry(key).or_default();
+        let log = self.dirs[dir].create(key, &config()).ok()?;
+        self.logs.insert(key, (log, dir));
+        self.work()
+    }
+
+    /// Appends one record to each log. All records have the same key, so that the cleaner finds work.
+    fn append(&mut self) -> Option<()> {
+        for (key, (log, _)) in &mut self.logs {
+            self.written += 1;
+            let value = format!("value {}", self.written);
+            let builder = BatchBuilder::new()
+                .base_offset(log.log_end())
+                .leader_epoch(epoch(self.epoch));
+            let batch = keyed(builder, &[("key", Some(&value))], 1_000_000);
+            let promise = self.promises.get_mut(key).unwrap();
+            promise.allowed.insert((log.log_end().get(), value));
+            log.append_as_follower(&batch, arrival().now).ok()?;
+            log.request_flush();
+        }
+        Some(())
+    }
+
+    fn write(&mut self, rounds: u32) -> Option<()> {
+        for _ in 0..rounds {
+            self.append()?;
+            self.work()?;
+        }
+        Some(())
+    }
+
+    /// Seals a segment that has entries.
+    fn write_until_roll(&mut self, key: LogKey) -> Option<()> {
+        self.write(3)?;
+        let base = self.log(key).view().active_base();
+        while self.log(key).view().active_base() == base {
+            self.write(1)?;
+        }
+        Some(())
+    }
+
+    fn log(&mut self, key: LogKey) -> &mut PartitionLog {
+        &mut self.logs.get_mut(&key).unwrap().0
+    }
+
+    /// The records that are not kept may be lost once `removal` begins, and must not return once its file work has ended.
+    fn remove(
+        &mut self,
+        key: LogKey,
+        is_kept: impl Fn(i64) -> bool,
+        removal: impl FnOnce(&mut Self) -> Option<()>,
+    ) -> Option<()> {
+        let promise = self.promises.get_mut(&key).unwrap();
+        promise.required.retain(|(at, _)| is_kept(*at));
+        removal(self)?;
+        self.work()?;
+        let promise = self.promises.get_mut(&key).unwrap();
+        promise.allowed.retain(|(at, _)| is_kept(*at));
+        Some(())
+    }
+
+    fn truncate(&mut self, key: LogKey, records: u64) -> Option<()> {
+        let end = self.log(key).log_end().saturating_sub(records);
+        let cut = |it: &mut Self| it.log(key).truncate_to(end, arrival().now).ok().map(drop);
+        self.remove(key, |at| at < end.get(), cut)
+    }
+
+    fn delete(&mut self, key: LogKey) -> Option<()> {
+        let delete = |it: &mut Self| {
+            let (log, dir) = it.logs.remove(&key).unwrap();
+            let dir = &it.dirs[dir].dir;
+            dir.delete(key, Some(log), Duration::ZERO, Box::new(drop));
+            Some(())
+        };
+        self.remove(key, |_| false, delete)
+    }
+
+    fn expire(&mut self, key: LogKey) -> Option<()> {
+        let start = self.log(key).view().active_base();
+        let expire = |it: &mut Self| {
+            it.log(key).advance_log_start(start);
+            it.log(key).apply_retention(arrival().now, start);
+            Some(())
+        };
+        self.remove(key, |at| at >= start.get(), expire)
+    }
+
+    fn compact(&mut self, key: LogKey) -> Option<()> {
+        let last_sealed = self.log(key).view().active_base().get() - 1;
+        let clean = |it: &mut Self| {
+            let (log, dir) = it.logs.get_mut(&key).unwrap();
+            log.note_high_watermark(log.log_end());
+            let cleaned = clean_with(log, &it.dirs[*dir], &tools(), |_, _, _| {});
+            cleaned.ok().map(drop)
+        };
+        self.remove(key, |at| at >= last_sealed, clean)
+    }
+
+    fn move_to(&mut self, key: LogKey, to: usize) -> Option<()> {
+        let (log, from) = self.logs.remove(&key).unwrap();
+        let future = self.dirs[to].dir.begin_future(&self.dirs[from].dir, key);
+        let view = log.view();
+        self.dirs[from].dir.close(log, Box::new(drop));
+        self.work()?;
+        future.ok()??.finish(&view).ok()?;
+        let source = &self.dirs[from].dir;
+        source.delete(key, None, Duration::ZERO, Box::new(drop));
+        self.work()?;
+        self.open(key, to)
+    }
+
+    fn repair(&mut self, key: LogKey) -> Option<()> {
+        let (log, dir) = self.logs.remove(&key).unwrap();
+        let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+        let done = Box::new(move |repaired| sender.send(repaired).unwrap());
+        self.dirs[dir].dir.repair(log, Repair::Salvage, done);
+        self.work()?;
+        let log = receiver.try_recv().unwrap().log.unwrap();
+        self.logs.insert(key, (log, dir));
+        Some(())
+    }
+
+    /// Only the first entry of a flush fits on the disk.
+    fn fill_disk(&mut self) -> Option<()> {
+        self.append()?;
+        self.disk.limit_space(Some(200));
+        self.work()?;
+        assert!(self.dirs[0].dir.is_disk_full());
+        self.disk.limit_space(None);
+        self.dirs[0].clock.advance(Duration::from_secs(2));
+        self.work()
+    }
+
+    /// Recovers the disk, and compares each copy of each log with its promise.
+    fn check(&self, disk: &SimDisk, case: &str) {
+        let dirs = start_dirs(disk).unwrap();
+        for (key, promise) in &self.promises {
+            let homes: Vec<_> = dirs
+                .iter()
+                .filter(|it| it.dir.log(*key).is_some())
+                .collect();
+            let may_be_gone = promise.required.is_empty();
+            assert!(may_be_gone || !homes.is_empty(), "{case}: {key} is gone");
+            for home in homes {
+                let log = home.create(*key, &config()).unwrap();
+                assert_eq!(log.view().holes().next(), None, "{case}: {key}");
+                let found: BTreeSet<Record> = contents(&log).into_iter().collect();
+                let lost = promise.required.difference(&found).next();
+                assert_eq!(lost, None, "{case}: {key} has lost a record");
+                let returned = found.difference(&promise.allowed).next();
+                assert_eq!(returned, None, "{case}: a record has returned to {key}");
+                home.close(log);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_power_failure_at_any_call_loses_nothing_and_brings_nothing_back() {
+    let rounds = std::env::var("OTTLA_SEEDS").map_or(1, |seeds| seeds.parse().unwrap());
+    for round in 0..rounds {
+        for call in 0.. {
+            let case = format!("round {round}, call {call}");
+            let seed = round * 10_000 + call;
+            let disk = SimDisk::new();
+            let mut workload = Workload::new(&disk);
+            disk.crash_in(call, seed);
+            let has_finished = workload.run().is_some();
+            assert_eq!(has_finished, disk.counts().crashes == 0, "{case}");
+            disk.crash(seed);
+            workload.check(&disk.fork(), &case);
+            disk.crash_in(seed % 41, seed);
+            drop(start_dirs(&disk));
+            disk.crash(seed);
+            workload.check(&disk, &format!("{case}, and during the recovery"));
+            if has_finished {
+                assert!(call > 500, "{case}");
+                break;
+            }
+        }
+    }
+}
