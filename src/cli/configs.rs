@@ -146,7 +146,7 @@ pub(super) fn check_removal<'a>(
     bail!("nothing was changed: {reason} (`ottla {command}` lists the settings)")
 }
 
-/// Tells somebody who sets `flush.messages` or its broker setting, without `flush.on.ack`, that it promises less than in Kafka.
+/// Tells somebody who sets `flush.messages` or its broker setting above 1, without `flush.on.ack`, that it promises less than in Kafka.
 pub(super) fn note_flush(settings: &[KeyValue]) {
     let is_waiting =
         |it: &KeyValue| it.key == topic_keys::FLUSH_ON_ACK.key.name && it.value == "true";
@@ -156,7 +156,8 @@ pub(super) fn note_flush(settings: &[KeyValue]) {
     for KeyValue { key, value } in settings {
         let is_count = key == topic_keys::FLUSH_MESSAGES.key.name
             || key == broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name;
-        if is_count && value.parse() != Ok(i64::MAX) {
+        let is_like_kafka = matches!(value.parse(), Ok(1 | i64::MAX));
+        if is_count && !is_like_kafka {
             say(&format!("note: {}", TopicConfig::flush_notice(key)));
         }
     }

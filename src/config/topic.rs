@@ -106,7 +106,7 @@ pub struct TopicConfig {
     pub flush_messages: Option<u64>,
     /// `flush.ms`.
     pub flush_interval: Option<Duration>,
-    /// `flush.on.ack`.
+    /// Whether acknowledgements wait for the disk, by `flush.on.ack=true` or by `flush.messages=1`.
     pub flush_on_ack: bool,
     /// `cleanup.policy`.
     pub cleanup: Cleanup,
@@ -247,6 +247,7 @@ impl TopicConfig {
         let mut cleanup = typed.cleanup();
         // A broker's default can change to compaction after the topic was tiered.
         cleanup.compact &= tiering.is_none();
+        let flush_messages = typed.limit(topic_keys::FLUSH_MESSAGES);
         Self {
             origin: TopicOrigin::Clients,
             segment_size: typed.number(topic_keys::SEGMENT_BYTES),
@@ -260,9 +261,9 @@ impl TopicConfig {
                 .limit(topic_keys::RETENTION_MS)
                 .map(Duration::from_millis),
             retention_size: typed.limit(topic_keys::RETENTION_BYTES),
-            flush_messages: typed.limit(topic_keys::FLUSH_MESSAGES),
+            flush_messages,
             flush_interval: typed.limit(topic_keys::FLUSH_MS).map(Duration::from_millis),
-            flush_on_ack: typed.flag(topic_keys::FLUSH_ON_ACK),
+            flush_on_ack: typed.flag(topic_keys::FLUSH_ON_ACK) || flush_messages == Some(1),
             is_delete_protected: typed.flag(topic_keys::DELETE_PROTECTION),
             cleanup,
             needs_keys: cleanup.compact,
@@ -346,7 +347,7 @@ impl TopicConfig {
     pub fn flush_notice(key: &str) -> String {
         format!(
             "{key} starts an fsync, but unlike Kafka, ottla acknowledges the write without waiting for \
-             it; only flush.on.ack=true waits for the disk"
+             it; with a value above 1, only flush.on.ack=true waits for the disk"
         )
     }
 

@@ -151,8 +151,8 @@ keys! {
         .doc("How long the files of a deleted segment stay on disk after they left the log.")
         .for_topics(&[synonym(broker_keys::LOG_SEGMENT_DELETE_DELAY_MS)]);
     pub FLUSH_MESSAGES = key("flush.messages", Kind::Long).default("9223372036854775807").valid(Valid::AtLeast(1))
-        .doc("An fsync starts after this many records. Unlike in Kafka, acknowledgements do not wait for it: only flush.on.ack \
-              does that.")
+        .doc("An fsync starts after this many records. With 1, acknowledgements wait for it, as with flush.on.ack. With a \
+              higher value they do not, unlike in Kafka.")
         .for_topics(&[synonym(broker_keys::LOG_FLUSH_INTERVAL_MESSAGES)]);
     pub(crate) FLUSH_MS = key("flush.ms", Kind::Long).default("9223372036854775807").valid(Valid::AtLeast(0))
         .doc("The log is synced to disk when records are this old and not yet synced.")

@@ -144,7 +144,11 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
             file_delete_delay: topic.file_delete_delay,
         },
         flush: FlushConfig {
-            messages: topic.flush_messages.unwrap_or(u64::MAX),
+            // If every record is flushed anyway, a count would only force syncs past the write-ahead log.
+            messages: topic
+                .flush_messages
+                .filter(|_| !topic.flush_on_ack)
+                .unwrap_or(u64::MAX),
             age: topic.flush_interval,
             // The core asks for each flush itself, and knows when one is under way.
             on_ack: false,

@@ -699,6 +699,18 @@ fn with_flush_on_ack_nothing_is_told_before_its_flush() {
     assert_eq!(world.visible().len(), 3);
 }
 
+/// Kafka's users rely on `flush.messages=1`, which once acknowledged a write before its fsync.
+#[test]
+fn only_a_flush_after_each_message_delays_the_acknowledgement() {
+    for (count, before_flush) in [("1", None), ("2", said("at 0 from 0"))] {
+        let world = World::opened(&[("log.flush.interval.messages", count)]);
+        let part = world.produce(Acks::Leader, LONG);
+        assert_eq!(world.heard(part), before_flush);
+        world.run_io();
+        assert_eq!(world.heard(part), said("at 0 from 0"));
+    }
+}
+
 /// S7: a failed sync takes the directory offline, and nobody who waited hears of success.
 #[test]
 fn a_failed_flush_is_never_a_success() {

@@ -26,18 +26,18 @@ fn settings_without_an_effect_are_reported_until_they_are_corrected() {
     lab.until_cured("setting-unsafe");
 }
 
-/// A topic that came from Kafka with `flush.messages=1` lost its protection against power failures without a warning.
+/// A topic that came from Kafka with `flush.messages` lost its protection against power failures without a warning.
 #[test]
 fn whoever_counts_on_flush_messages_is_told_that_only_flush_on_ack_waits() {
     let lab = Lab::with(&[]);
     for (set, affected, cure) in [
         (
-            "topic create t -c flush.messages=1",
+            "topic create t -c flush.messages=2",
             "topic:t",
             "topic alter t --set flush.on.ack=true",
         ),
         (
-            "broker config set log.flush.interval.messages=1",
+            "broker config set log.flush.interval.messages=2",
             "setting:log.flush.interval.messages",
             "broker config set flush.on.ack=true",
         ),
