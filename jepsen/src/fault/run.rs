@@ -163,7 +163,8 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         recorder,
     ));
     let replication = options.nodes.min(3);
-    let flushes_on_ack = setup.flushes_on_ack();
+    let nodes_flush_on_ack = options.config.iter().any(|it| it == "flush.on.ack=true");
+    let flushes_on_ack = nodes_flush_on_ack || setup.flushes_on_ack();
     let copies = i16::try_from(replication)?;
     let configs = [
         ("min.insync.replicas", if copies >= 3 { "2" } else { "1" }),

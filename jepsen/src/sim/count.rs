@@ -46,6 +46,7 @@ pub(super) const KINDS: &[&str] = &[
     "snapshot installed",
     "process killed",
     "lost page cache",
+    "start with a write-ahead log",
     "disk replaced",
     "failed sync",
     "clean stop",

@@ -34,6 +34,11 @@ impl World<'_> {
         if machine_here.boot > 0 {
             self.counts.add("restart");
         }
+        let names = machine_here.disk.mount().list(super::node::data_path());
+        let is_write_ahead = |name: &String| name.starts_with("write-ahead-");
+        if names.is_ok_and(|names| names.iter().any(is_write_ahead)) {
+            self.counts.add("start with a write-ahead log");
+        }
         machine_here
             .start(&clock, &config, machine, &mut rng)
             .map_err(|error| {
