@@ -59,6 +59,7 @@ const SETTINGS: &[(&str, Scope, Safest)] = &[
     (broker_keys::LOG_CLEANER_DELETE_RETENTION_MS.name, Scope::Brokers, Safest::Largest),
     (broker_keys::LOG_CLEANER_MIN_COMPACTION_LAG_MS.name, Scope::Brokers, Safest::Largest),
     (broker_keys::LOG_CLEANUP_POLICY.name, Scope::Brokers, Safest::Common),
+    (broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name, Scope::Brokers, Safest::Own),
     (broker_keys::LOG_RETENTION_BYTES.name, Scope::Brokers, Safest::Largest),
     (broker_keys::LOG_RETENTION_MS.name, Scope::Brokers, Safest::Largest),
     (broker_keys::MESSAGE_MAX_BYTES.name, Scope::Brokers, Safest::Own),

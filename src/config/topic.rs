@@ -346,8 +346,8 @@ impl TopicConfig {
     /// Tells somebody who has set `key`, which is `flush.messages` or its broker setting, how ottla differs from Kafka.
     pub fn flush_notice(key: &str) -> String {
         format!(
-            "{key} starts an fsync, but unlike Kafka, ottla acknowledges the write without waiting for \
-             it; with a value above 1, only flush.on.ack=true waits for the disk"
+            "with a value above 1, {key} starts an fsync, but unlike Kafka, ottla acknowledges the write \
+             without waiting for it; only flush.on.ack=true waits for the disk"
         )
     }
 

@@ -144,12 +144,12 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
             file_delete_delay: topic.file_delete_delay,
         },
         flush: FlushConfig {
-            // If every record is flushed anyway, a count would only force syncs past the write-ahead log.
+            // If every record is flushed anyway, a count or an age would only force syncs past the write-ahead log.
             messages: topic
                 .flush_messages
                 .filter(|_| !topic.flush_on_ack)
                 .unwrap_or(u64::MAX),
-            age: topic.flush_interval,
+            age: topic.flush_interval.filter(|_| !topic.flush_on_ack),
             // The core asks for each flush itself, and knows when one is under way.
             on_ack: false,
             dirty_bytes: storage.dirty_bytes_max,
