@@ -87,10 +87,7 @@ impl StoppedDir {
         let entries = self.fs.list(&self.path).map_err(at(&self.path))?;
         let states = self.journal_states()?;
         let leftovers = Leftovers::among(&*self.fs, &self.path, &entries);
-        if leftovers.compare(&states)?.needs_replay {
-            leftovers.copy_to_segments(&states)?;
-        }
-        Ok(())
+        Ok(leftovers.copy_to_segments(&states)?)
     }
 
     /// Every log, including those that were set aside. One without a readable `partition.metadata` has the nil topic id.

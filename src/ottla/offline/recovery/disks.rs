@@ -45,7 +45,6 @@ impl StoppedNode {
         let (mut dirs, mut logs) = (Vec::new(), Vec::new());
         for (position, path) in paths.iter().enumerate() {
             let dir = StoppedDir::open(disks.storage.clone(), path, config.node_id.get())?;
-            dir.replay_write_ahead_log()?;
             logs.extend(dir.logs()?.into_iter().map(|log| (position, log)));
             dirs.push(dir);
         }
@@ -125,6 +124,9 @@ impl StoppedNode {
                 .insert(QUORUM_INCARNATION.to_owned(), cluster_id(incarnation));
             properties
         };
+        for dir in &self.dirs {
+            dir.replay_write_ahead_log()?;
+        }
         let (first, voter) = (&self.dirs[0], Uuid::new_v4());
         let mut properties = entered(first);
         properties
