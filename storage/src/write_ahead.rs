@@ -15,6 +15,7 @@ use ottla_platform::sync::Mutex;
 
 use crate::directory::group::Threads;
 use crate::directory::{Directory, Fault};
+use crate::ids::Offset;
 use crate::journal::LogKey;
 use crate::log::{Extension, LogShared};
 use crate::time::MonoMillis;
@@ -33,6 +34,8 @@ pub(crate) use format::FILE_BYTES_MAX;
 pub(crate) const EXTENSION_BYTES_MAX: u64 = 64 << 10;
 /// One sync covers about this many bytes at most, which bounds the buffer and the wait of the first log.
 pub(crate) const WRITE_BYTES_MAX: u64 = 2 << 20;
+/// A flush of this many logs is quicker if it waits for a new file than if it syncs their segments.
+const LOGS_WORTH_A_FILE: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct WriteAhead {
@@ -52,6 +55,8 @@ struct Files {
     old: Vec<Coverage>,
     /// Whether a flush has found no file, or too little room in it.
     is_new_wanted: bool,
+    /// Whether a shortage was logged since the last file was created.
+    has_warned: bool,
     created: u64,
 }
 
@@ -142,9 +147,15 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
         return (Vec::new(), waiting);
     }
     let mut files = directory.write_ahead.files.lock();
-    let Some(current) = &mut files.current else {
+    if files.current.is_none() {
         files.is_new_wanted = true;
-        upkeep::wake(directory);
+        if waiting.len() >= LOGS_WORTH_A_FILE {
+            upkeep::step(directory, &mut files);
+        } else {
+            upkeep::wake(directory);
+        }
+    }
+    let Some(current) = &mut files.current else {
         return (Vec::new(), waiting);
     };
     let (mut taken, mut refused): (Vec<_>, Vec<_>) = waiting
@@ -189,8 +200,17 @@ impl Current {
 ///
 /// While the log has entries, only the I/O thread and its groups may call this, and they must do so before they sync the log themselves.
 pub(crate) fn release(directory: &Directory, key: LogKey) -> Result<(), Fault> {
+    release_up_to(directory, key, Offset::MAX)
+}
+
+/// Like [`release`], for the log's segments up to the one at `last_base`.
+pub(crate) fn release_up_to(
+    directory: &Directory,
+    key: LogKey,
+    last_base: Offset,
+) -> Result<(), Fault> {
     let mut files = directory.write_ahead.files.lock();
-    if !files.all().any(|coverage| coverage.has_entries_of(key)) {
+    if !files.all().any(|it| it.has_entries_up_to(key, last_base)) {
         return Ok(());
     }
     files.drain(directory)

@@ -115,7 +115,11 @@ impl Swap {
         let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
         let path = self.copy.path(FileKind::Log);
         let swap = path.with_added_extension(SWAP);
-        write_ahead::release(directory, log.key)?;
+        let last_base = self
+            .others
+            .last()
+            .map_or_else(|| self.copy.base(), RemovedSegment::base);
+        write_ahead::release_up_to(directory, log.key, last_base)?;
         // The recovery point beyond the copy: no scan compares it with anything.
         directory.journal.sync().map_err(Fault::Sync)?;
         let cleaned = path.with_added_extension(CLEANED);

@@ -96,7 +96,7 @@ pub enum StartError {
     /// The file system failed while the write-ahead log was replayed.
     #[error(
         "cannot replay the write-ahead log at {path}; free some space or repair the disk, and start the node again. \
-         Keep the files write-ahead-*, because they hold acknowledged records"
+         Keep the files write-ahead-*, because they hold acknowledged records (see docs/durability.md)"
     )]
     Replay {
         /// The file that could not be read or written, or its directory.

@@ -1,7 +1,7 @@
 //! The segments that rely on one file of the write-ahead log, and their syncs before that file is removed.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use super::format::FileName;
@@ -20,7 +20,8 @@ const STEP_BYTES_MAX: u64 = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Coverage {
     pub(super) name: FileName,
-    logs: BTreeSet<LogKey>,
+    /// The base offset of each log's first segment that has an entry.
+    first_bases: BTreeMap<LogKey, Offset>,
     unsynced: BTreeMap<(LogKey, Offset), Covered>,
 }
 
@@ -37,14 +38,14 @@ impl Coverage {
     pub(super) fn new(name: FileName) -> Self {
         Self {
             name,
-            logs: BTreeSet::new(),
+            first_bases: BTreeMap::new(),
             unsynced: BTreeMap::new(),
         }
     }
 
     pub(super) fn add(&mut self, log: &Arc<LogShared>, extension: &Extension) {
         if let Entry::Vacant(place) = self.unsynced.entry((log.key, extension.base)) {
-            self.logs.insert(log.key);
+            self.first_bases.entry(log.key).or_insert(extension.base);
             place.insert(Covered {
                 log: Arc::downgrade(log),
                 base: extension.base,
@@ -53,8 +54,10 @@ impl Coverage {
         }
     }
 
-    pub(super) fn has_entries_of(&self, key: LogKey) -> bool {
-        self.logs.contains(&key)
+    pub(super) fn has_entries_up_to(&self, key: LogKey, last_base: Offset) -> bool {
+        self.first_bases
+            .get(&key)
+            .is_some_and(|first| *first <= last_base)
     }
 
     /// Whether every segment has had its turn. That means nothing once the directory is offline.

@@ -86,29 +86,39 @@ fn run(directory: &Arc<Directory>) {
     let write_ahead = &directory.write_ahead;
     // A swap, so that the changes of every caller who found this job posted are seen.
     write_ahead.is_upkeep_posted.swap(false, Ordering::AcqRel);
-    if directory.is_offline() {
-        return;
+    if !directory.is_offline() {
+        step(directory, &mut write_ahead.files.lock());
     }
-    let mut files = write_ahead.files.lock();
-    let result = match Facts::of(directory, &files).next_step() {
-        None => return,
-        Some(Step::CloseCurrent) => {
+}
+
+/// Takes the step that is due, if there is one, and arranges for the next.
+pub(super) fn step(directory: &Directory, files: &mut Files) {
+    let Some(step) = Facts::of(directory, files).next_step() else {
+        return;
+    };
+    let result = match step {
+        Step::CloseCurrent => {
             files.close_current();
             Ok(())
         }
-        Some(Step::RetireOld) => files.retire_some(directory),
-        Some(Step::ReplaceCurrent) => replace_current(directory, &mut files),
-        Some(Step::WithdrawAnnouncement) => directory.journal.announce_write_ahead(false),
+        Step::RetireOld => files.retire_some(directory),
+        Step::ReplaceCurrent => replace_current(directory, files),
+        Step::WithdrawAnnouncement => directory.journal.announce_write_ahead(false),
     };
-    match result {
-        Ok(()) => wake(directory),
-        // Flushes sync their segments meanwhile, so a shortage here is no reason to refuse appends.
-        Err(fault) if fault.is_passing() => {
-            if claim(directory) {
-                directory.after(RETRY_AFTER, run);
-            }
-        }
-        Err(fault) => directory.handle(fault),
+    let Err(fault) = result else {
+        return wake(directory);
+    };
+    if fault.is_passing() && claim(directory) {
+        directory.after(RETRY_AFTER, run);
+    }
+    // Flushes can do without a file, so the lack of room for one is no reason to refuse appends.
+    let is_tolerable = fault.is_passing() && step == Step::ReplaceCurrent;
+    if !is_tolerable {
+        directory.handle(fault);
+    } else if !std::mem::replace(&mut files.has_warned, true) {
+        tracing::warn!(path = %directory.path.display(), "there is too little disk space or no \
+            file descriptor for the write-ahead log; durable writes stay safe, but are slower \
+            until that changes");
     }
 }
 
@@ -125,6 +135,7 @@ fn replace_current(directory: &Directory, files: &mut Files) -> Result<(), Fault
     let name = FileName::new(files.created, Uuid::new_v4());
     let writer = Writer::create(&*directory.fs, &directory.path, name, size_max)
         .inspect_err(|_| files.old.push(Coverage::new(name)))?;
+    files.has_warned = false;
     files.current = Some(Current {
         writer,
         coverage: Coverage::new(name),

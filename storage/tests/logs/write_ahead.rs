@@ -1,7 +1,7 @@
 //! The write-ahead log: one sync serves many logs, and its files stay small, go away, and survive faults.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_sim_disk::SimDisk;
@@ -9,8 +9,9 @@ use ottla_storage::fs::Fs;
 use ottla_storage::log::{LogConfig, PartitionLog};
 use ottla_storage::log_dir::{LogDirOptions, StartError, StoppedDir};
 use ottla_storage::verify::{self, VerifyError};
-use ottla_storage::{LogEvent, journal};
+use ottla_storage::{LogEvent, Offset, journal};
 
+use crate::compaction::support as compaction;
 use crate::support::*;
 
 mod power;
@@ -264,6 +265,96 @@ fn a_replay_that_finds_no_space_keeps_the_files() {
     let refused = start(Arc::new(disk.mount()), Path::new(DATA));
     assert!(matches!(refused, Err(StartError::Replay { .. })));
     disk.limit_space(None);
+    assert_eq!(later_values(&restart(&disk).1).len(), 3);
+}
+
+/// After a drain, each waiting log once synced its own segment again.
+#[test]
+fn many_logs_do_not_sync_their_segments_twice_for_a_drain() {
+    let mut site = Site::with_logs(100);
+    site.write("before");
+    site.bench.close(site.logs.remove(0));
+    assert!(files(&site.disk).is_empty());
+    assert_eq!(site.write("after"), 2);
+}
+
+/// The cleaner once drained the whole directory for entries of the active segment, which it does not touch.
+#[test]
+fn compacting_old_segments_needs_no_drain() {
+    let mut site = Site::with_logs(1);
+    site.logs[0].set_config(compaction::config());
+    site.write(&"rolls".repeat(160));
+    site.write("active");
+    assert!(site.holds("active"));
+    let log = &mut site.logs[0];
+    compaction::clean_with(log, &site.bench, &compaction::tools(), |_, _, _| {}).unwrap();
+    assert_ne!(
+        site.disk.read(&segment(0)),
+        Some(site.synced_segment.clone())
+    );
+    assert!(site.holds("active"));
+}
+
+/// Under load, entries go to a new file while the segments of the old one are still being synced.
+#[test]
+fn a_power_failure_with_two_files_loses_nothing() {
+    /// Each disk has two files, and all its logs are flushed up to the offset.
+    type Moments = Arc<Mutex<Vec<(SimDisk, Offset)>>>;
+    /// Appends from a job of the directory, so that flushes come between its other jobs.
+    fn keep_writing(
+        bench: Arc<Bench>,
+        disk: SimDisk,
+        mut logs: Vec<PartitionLog>,
+        moments: Moments,
+    ) {
+        if files(&disk).len() == 4 {
+            let moment = (disk.fork(), logs[0].flushed_end());
+            moments.lock().unwrap().push(moment);
+        }
+        if logs[0].log_end() == offset(20) {
+            return;
+        }
+        for log in &mut logs {
+            append_values(log, epoch(1), &["value"]);
+            log.request_flush();
+        }
+        let same = Arc::clone(&bench);
+        let next = move |_| keep_writing(bench, disk, logs, moments);
+        same.dir.look_up(key(0), Box::new(next));
+    }
+    let site = Site::with_logs(70);
+    let bench = Arc::new(site.bench);
+    let moments = Moments::default();
+    keep_writing(bench.clone(), site.disk, site.logs, moments.clone());
+    bench.dir.run_pending();
+    let moments = moments.lock().unwrap();
+    assert!(moments.len() >= 3, "{}", moments.len());
+    for (seed, (disk, flushed)) in (0..).zip(moments.iter()) {
+        disk.crash(seed);
+        let (bench, _log) = restart(disk);
+        for (key, state) in bench.dir.logs() {
+            assert!(state.log_end >= *flushed, "seed {seed}: {key}");
+            assert!(!bench.dir.was_salvaged(key), "seed {seed}: {key}");
+        }
+    }
+}
+
+#[test]
+fn a_replay_may_use_the_space_of_the_ballast() {
+    /// The simulated disk does not count the bytes of a removed file as free.
+    fn free_with_ballast(disk: SimDisk) {
+        disk.clone().during_next_write(move || {
+            if disk.read(&Path::new(DATA).join(".ballast")).is_some() {
+                free_with_ballast(disk);
+            } else {
+                disk.limit_space(None);
+            }
+        });
+    }
+    let disk = after_power_failure();
+    disk.plant(&Path::new(DATA).join(".ballast"), vec![0; 1000]);
+    disk.limit_space(Some(0));
+    free_with_ballast(disk.clone());
     assert_eq!(later_values(&restart(&disk).1).len(), 3);
 }
 
