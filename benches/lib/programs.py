@@ -38,7 +38,8 @@ def plots() -> None:
 
 
 def cc(program: str, source: Path, *options: object) -> None:
-    once(f"bench-{program}", [source, *map(str, options)], lambda: output("cc", "-O2", "-o", TOOLS / program, source, *options))
+    inputs: list[Path | str] = [source, *files(source.parent, "*.h"), *map(str, options)]
+    once(f"bench-{program}", inputs, lambda: output("cc", "-O2", "-o", TOOLS / program, source, *options))
 
 
 def static_librdkafka() -> Path:
@@ -48,11 +49,12 @@ def static_librdkafka() -> Path:
 
 
 def librdkafka() -> None:
-    """librdkafka's own rdkafka_performance, and our latency probe."""
+    """librdkafka's own rdkafka_performance, and our latency probes."""
     library = static_librdkafka()
     link = [library, *files(WORK / "rust", "**/libzstd.a", "**/libz.a"), "-l:libz.so.1", "-lm", "-lpthread", "-ldl"]
     cc("rdkafka_performance", library.parents[1] / "examples/rdkafka_performance.c", "-w", "-I", library.parent, *link)
-    cc("latency", PROBES / "latency.c", "-Wall", "-Wextra", "-Werror", "-fanalyzer", "-isystem", library.parent, *link)
+    for probe in ("latency", "acknowledgements"):
+        cc(probe, PROBES / f"{probe}.c", "-Wall", "-Wextra", "-Werror", "-fanalyzer", "-isystem", library.parent, *link)
 
 
 def librdkafka_tls() -> None:

@@ -20,6 +20,8 @@ from .servers import Broker, Kafka, Nats, Server
 RATE, CPU, CPU_EACH, CALLS = "messages/s", "CPU s/GB", "CPU s/M messages", "system calls/message"
 #: With the cost of writing out what the server has left dirty. ottla syncs in threads of its own; others leave it to the kernel's.
 CPU_SYNCED = "CPU s/GB with writeback"
+#: The rate that a server reached when it was offered a fixed one.
+ACHIEVED = "acknowledged/s"
 #: System calls are counted in a run of their own with this share of the work, because strace slows the server down.
 TRACED_SHARE = 0.03
 
@@ -81,6 +83,8 @@ class Turn(Rows):
         if isinstance(server, Broker | Nats):
             self.latency("end to end", rate, 10)
         self.note("memory", "MiB at most", server.memory("VmHWM"))
+        if is_alone and isinstance(server, Broker):
+            self.durable("durable 1 KiB, 100 partitions", server.durable, 5000, 180)
 
     def warm_up(self) -> None:
         """Lets the JVM compile the paths of large and of small requests."""
@@ -193,7 +197,26 @@ class Turn(Rows):
         setup("librdkafka")
         topic = ready_topic(self.server)
         os.sync()
-        taken = clients.latencies(self.server, topic, rate, seconds * self.scale)
+        self.note_latencies(row, clients.latencies(self.server, topic, rate, seconds * self.scale))
+
+    def durable(self, row: str, setting: str, rate: int, seconds: float) -> None:
+        """Keyed records at a fixed rate, whose acknowledgements wait for the disk."""
+        if not self.wants(row):
+            return
+        setup("librdkafka")
+        # Kafka handles one request of a connection at a time. More would only wait in its socket, instead of joining a batch.
+        in_flight = 1 if isinstance(self.server, Kafka) else 1_000_000
+        load = partial(clients.acknowledgements, self.server, ready_topic(self.server, 100, [setting]), rate, in_flight=in_flight)
+        os.sync()
+        # This run warms up the server and is not counted.
+        load(5 * self.scale)
+        before = self.server.cpu_seconds()
+        work, taken = load(seconds * self.scale)
+        self.note(row, ACHIEVED, work.records / work.seconds)
+        self.note(row, "cores", (self.server.cpu_seconds() - before) / work.seconds)
+        self.note_latencies(row, taken)
+
+    def note_latencies(self, row: str, taken: list[float]) -> None:
         self.results.latencies.setdefault(self.named(row), {}).setdefault(self.server.name, []).extend(taken)
         for percent in (50, 99, 99.9):
             self.note(row, f"p{percent} ms", taken[int(len(taken) * percent / 100)])

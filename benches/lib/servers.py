@@ -148,6 +148,9 @@ class Bare(Server):
 class Broker(Server):
     """A server that stock Kafka clients can use."""
 
+    #: The setting of a topic that makes its acknowledgements wait for the disk.
+    durable: str
+
     def admin(self, *words: object) -> str:
         return run(self.options.get("binary") or binary(), *words, "-b", self.addresses)
 
@@ -161,10 +164,12 @@ class Broker(Server):
 
 class Ottla(Broker):
     name, kind = "ottla", lab.node.Node
+    durable = "flush.on.ack=true"
 
 
 class Kafka(Broker):
     name, kind = "kafka", lab.kafka.Kafka
+    durable = "flush.messages=1"
 
     def __init__(self, nodes: int = 1, config: Sequence[str] = (), jvm: Sequence[str] = lab.kafka.STOCK_JVM, **options: Any) -> None:
         super().__init__(nodes, config, jvm=jvm, **options)

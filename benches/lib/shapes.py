@@ -66,7 +66,7 @@ class Shapes(Rows):
             self.one_record(ALONE, 200)
             for partitions, (cached, flushed) in DURABLE.items():
                 self.stream(cached, partitions)
-                self.stream(flushed, partitions, "flush.messages=1" if isinstance(self.server, Kafka) else "flush.on.ack=true")
+                self.stream(flushed, partitions, self.server.durable)
             if self.wants(BESIDE_IDLE):
                 self.partitions.written(IDLE)
                 self.one_record(BESIDE_IDLE, 200)

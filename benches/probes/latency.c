@@ -2,15 +2,9 @@
 //
 // Open loop: record i is due at start + i / RATE and its latency counts from then, however late it was sent.
 #include <pthread.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
-#include "rdkafka.h"
-
-enum { SECOND = 1000000000, PATIENCE_MS = 60000 };
+#include "probe.h"
 
 struct record {
     int64_t due;
@@ -22,25 +16,8 @@ struct load {
     int64_t rate, count;
 };
 
-static _Noreturn void fail(const char *what) {
-    fprintf(stderr, "latency: %s\n", what);
-    exit(1);
-}
-
-static int64_t now(void) {
-    struct timespec time;
-    clock_gettime(CLOCK_MONOTONIC, &time);
-    return time.tv_sec * SECOND + time.tv_nsec;
-}
-
 static rd_kafka_topic_t *open_topic(rd_kafka_type_t kind, const char *brokers, const char *name) {
-    char error[256];
-    rd_kafka_conf_t *conf = rd_kafka_conf_new();
-    if (rd_kafka_conf_set(conf, "bootstrap.servers", brokers, error, sizeof error)) fail(error);
-    if (kind == RD_KAFKA_PRODUCER && rd_kafka_conf_set(conf, "linger.ms", "0", error, sizeof error)) fail(error);
-    rd_kafka_t *client = rd_kafka_new(kind, conf, error, sizeof error);
-    if (!client) fail(error);
-    return rd_kafka_topic_new(client, name, NULL);
+    return rd_kafka_topic_new(open_client(kind, brokers, rd_kafka_conf_new()), name, NULL);
 }
 
 static void write_record(rd_kafka_topic_t *topic, int64_t due) {
@@ -64,7 +41,7 @@ static void *write_all(void *argument) {
     const int64_t start = now();
     for (int64_t index = 1; index <= load->count; index++) {
         const int64_t due = start + index * SECOND / load->rate;
-        clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &(struct timespec){due / SECOND, due % SECOND}, NULL);
+        sleep_until(due);
         write_record(load->topic, due);
     }
     return NULL;
