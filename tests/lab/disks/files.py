@@ -66,6 +66,8 @@ DISPENSABLE_KINDS = [
     Kind("lock", r"\.lock", (REMOVED,)),
 ]
 NODE_KINDS = [JOURNAL, IDENTITY, MARKER, *QUORUM_KINDS, *DISPENSABLE_KINDS]
+#: A clean stop leaves none of these files.
+WRITE_AHEAD_KINDS = [Kind("write-ahead log", r"write-ahead-.*\.wal"), Kind("write-ahead marker", r"write-ahead-.*\.live", (REMOVED,))]
 
 
 def check_kinds_are_known(data: Path) -> None:
@@ -97,7 +99,7 @@ def choose_position(kind: Kind, how: str, data: bytes, chance: random.Random) ->
         return chance.choice([place for place, _ in split(data)]).start + (chance.randrange(UNCOVERED_BYTES) if how == FLIPPED else 0)
     if kind is VOTE and (votes := list(VOTE_FRAME.finditer(data))):
         return votes[-1].start() + chance.randrange(48)
-    # The quorum's segments are filled with zeros in advance, and zeroing a sector of zeros would change nothing.
+    # The quorum's segments and the write-ahead log are filled with zeros in advance, and zeroing a sector of zeros would change nothing.
     used = data.rstrip(b"\0") or data
     return chance.choice([at for at, byte in enumerate(used) if byte] or [0]) if how == ZEROED else chance.randrange(len(used))
 

@@ -164,10 +164,14 @@ class Log:
             client.commit(self.partition, self.group, PLAIN, {0: 1})
             self.commits[0] = 1
             return
-        if (base := client.produce({self.partition: self.next_batch})[self.partition]) != self.end:
-            raise Wrong(f"a new batch is stored at offset {base}, but the log ended at {self.end}")
-        self.note(self.next_batch, base)
+        base = self.end
+        self.append(client, self.next_batch)
         self.last_batch = self.next_batch, base
+
+    def append(self, client: Client, batch: bytes) -> None:
+        if (base := client.produce({self.partition: batch})[self.partition]) != self.end:
+            raise Wrong(f"a new batch is stored at offset {base}, but the log ended at {self.end}")
+        self.note(batch, base)
 
     def check_files(self, data: Path) -> None:
         try:

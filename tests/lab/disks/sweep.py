@@ -15,17 +15,19 @@ from dataclasses import dataclass
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
+from lab import write_ahead
 from lab.disks import files
 from lab.disks.bed import COMMITTED_PARTITIONS, Bed
 from lab.disks.client import NotYet, Partition, Wrong
+from lab.disks.contents import encode
 from lab.disks.files import DAMAGES, Damage, Kind
 from lab.disks.logs import PLAIN, TOPICS, TRANSACTIONS, Log
 from lab.proof import IS_FULL, PATIENCE, Failed, check, passed, print_table, say, size, workdir
 from lab.server import Server
 
 LEADER, FOLLOWER = "leader", "follower"
-#: The node is damaged while it runs, while it alone is stopped, or while the whole cluster is stopped.
-RUNNING, STOPPED, ALL_STOPPED = "running", "stopped", "all stopped"
+#: The node is damaged while it runs, while it alone is stopped, while the whole cluster is stopped, or after it has crashed.
+RUNNING, STOPPED, ALL_STOPPED, CRASHED = "running", "stopped", "all stopped", "crashed"
 #: A node serves bytes unchecked for ten seconds after it has written or verified them.
 TRUST_SECONDS = 10
 SEED = int(os.environ.get("SEED") or 1)
@@ -67,6 +69,10 @@ def node_plans(roles: Sequence[str]) -> list[Plan]:
         kind_roles = roles if kinds[0] in files.QUORUM_KINDS else roles[-1:]
         every = [Plan(state, kinds, how, role) for state in states for how in kinds[0].damages for role in kind_roles]
         plans += every if IS_FULL else [chance.choice(every)]
+    for kind in files.WRITE_AHEAD_KINDS:
+        # Only a start after a crash reads these files, so the small size always takes that state.
+        crashed, running = ([Plan(state, (kind,), how, roles[-1]) for how in kind.damages] for state in (CRASHED, RUNNING))
+        plans += crashed + running if IS_FULL else [chance.choice(crashed)]
     return plans
 
 
@@ -86,6 +92,39 @@ class Round:
         self.met = Counter[str]()
 
     def damage(self) -> None:
+        if set(self.plan.kinds) & set(files.WRITE_AHEAD_KINDS):
+            self.damage_write_ahead_log()
+        else:
+            self.damage_files()
+
+    def damage_write_ahead_log(self) -> None:
+        """Gives the running node's write-ahead log a few entries for each partition of one topic, and then damages it."""
+        def steps(log: Log) -> list[Callable[[], None]]:
+            batch = encode([(b"durable", self.chance.randbytes(60))], self.bed.timestamp + 50)
+            return [lambda: log.append(self.bed.client, batch)] if log.partition.topic == PLAIN else []
+
+        self.bed.must("topic", "alter", PLAIN, "--set", "flush.on.ack=true")
+        write_ahead.fill(self.victim.data, lambda: self.each("writing durably", steps), 3 * len(self.bed.partitions(PLAIN)))
+        if self.plan.state == CRASHED:
+            self.victim.kill()
+            self.bed.client.close()
+        entries = write_ahead.entries(self.victim.data)
+        self.damage_files()
+        check(entries and self.damages, "the node had no write-ahead log with entries to damage")
+        self.met["write-ahead entries"] += len(entries)
+        if self.plan.state == CRASHED:
+            self.drop_unsynced(entries)
+
+    def drop_unsynced(self, entries: set[write_ahead.Entry]) -> None:
+        """Cuts the entries' batches off their segments, as a power failure can. A single node cannot name the records of a log's
+        last entry if it loses both copies, so it keeps the segments whose entries are damaged."""
+        damaged = entries - write_ahead.entries(self.victim.data)
+        kept = {entry.partition for entry in damaged} if len(self.bed.cluster.nodes) == 1 else set()
+        for entry in sorted(entries, reverse=True):
+            if entry.partition not in kept:
+                os.truncate(self.victim.data / f"{PLAIN}-{entry.partition}" / f"{entry.segment:020}.log", entry.position)
+
+    def damage_files(self) -> None:
         for kind in self.plan.kinds:
             if self.plan.how in kind.damages and (done := files.damage(self.victim.data, kind, self.plan.how, self.chance)):
                 self.damages.append(done)
@@ -154,6 +193,7 @@ class Round:
 
     def stop_victim(self) -> None:
         check(self.victim.stop(PATIENCE) == 0, f"node {self.victim.number} did not stop cleanly: {self.victim.tail(3)}")
+        check(not write_ahead.files(self.victim.data), f"node {self.victim.number} has a write-ahead log after a clean stop")
         self.bed.client.close()
 
 
@@ -205,7 +245,7 @@ class Sweep:
             with ThreadPool(len(beds)) as pool:
                 pool.starmap(self.run_bed, [(work / f"bed-{number}", *bed) for number, bed in enumerate(beds) if bed[0]], chunksize=1)
             counts = Counter((done.kind, done.how) for played in self.rounds for done in played.damages)
-            kinds = files.LOG_KINDS + files.NODE_KINDS
+            kinds = files.LOG_KINDS + files.NODE_KINDS + files.WRITE_AHEAD_KINDS
             print_table([["kind of file", *DAMAGES], *([kind.name, *(str(counts[kind, how] or "-") for how in DAMAGES)] for kind in kinds)])
             problems = sum(len(played.problems) for played in self.rounds)
             check(not problems, f"{problems} problems with {counts.total()} faults; SEED={SEED}")
