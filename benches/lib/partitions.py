@@ -68,13 +68,13 @@ def read_states(answer: wire.Reader) -> list[State]:
 class Partitions:
     """The topics that it has created on one server, and the end offset that each partition must have."""
 
-    def __init__(self, server: Broker, patience: float = 120) -> None:
+    def __init__(self, server: Broker, patience: float = 120, value_bytes: int = 100) -> None:
         #: `patience` is how many seconds it waits for one topic.
         self.server, self.patience = server, patience
         self.ends: dict[str, list[int]] = {}
         self.leaders: dict[str, list[int]] = {}
         self.connections: dict[int, wire.Client] = {}
-        self.record = base64.b64decode(batch([bytes(100)], time=int(time.time() * 1000)))
+        self.record = base64.b64decode(batch([bytes(value_bytes)], time=int(time.time() * 1000)))
 
     def __len__(self) -> int:
         return sum(map(len, self.ends.values()))
@@ -167,7 +167,7 @@ class Partitions:
         return answered
 
     def write(self, topic: str, indexes: Iterable[int]) -> None:
-        """Writes one record of 100 bytes to each of these partitions, with acks=all."""
+        """Writes one record to each of these partitions, with acks=all."""
         def request(some: list[int]) -> bytes:
             batches = [struct.pack(">ii", index, len(self.record)) + self.record for index in some]
             return struct.pack(">hhi", -1, -1, HELD_MS) + one_topic(topic, batches)
