@@ -64,7 +64,7 @@ pub struct Timing {
 impl Default for Timing {
     fn default() -> Self {
         Self {
-            heartbeat: Duration::from_millis(40),
+            heartbeat: Duration::from_millis(60),
             lease: Duration::from_millis(240),
             spread: Duration::from_millis(240),
         }
