@@ -736,19 +736,21 @@ fn watch_engine(
 ) -> (watch::Receiver<Leadership>, watch::Receiver<Option<Fatal>>) {
     let (leadership, leadership_watch) = watch::channel(Leadership::default());
     let (fatal_sender, fatal_watch) = watch::channel(None);
-    let mut metrics = engine.metrics();
-    let server = engine.server_metrics();
+    let metrics = engine.metrics();
+    // Unlike the full metrics, these do not change with each heartbeat.
+    let mut server = engine.server_metrics();
     let node = server.borrow_watched().id;
     let mut log_failure = log.failure();
     let mut blocked = log.blocked();
     let log = log.clone();
     tokio::spawn(async move {
+        let mut has_ended = false;
         loop {
             // This node refuses all calls, and the others elect a leader of which it does not hear.
             let is_blocked = *blocked.borrow_and_update();
             let is_lost = *leader_lost.borrow_and_update();
-            let stopped = metrics.borrow_and_update().running_state.clone().err();
-            let mut now = leadership_of(&server.borrow_watched());
+            let stopped = metrics.borrow_watched().running_state.clone().err();
+            let mut now = leadership_of(&server.borrow_and_update());
             now.leader = known_leader(node, now.leader, is_lost).filter(|_| !is_blocked);
             leadership.send_if_modified(|current| std::mem::replace(current, now) != now);
             let log_failed = log_failure.borrow_and_update().clone();
@@ -759,8 +761,12 @@ fn watch_engine(
                 fatal_sender.send_replace(Some(reason));
                 return;
             }
+            if has_ended {
+                return;
+            }
             tokio::select! {
-                changed = metrics.changed() => if changed.is_err() { return },
+                // The engine publishes the reason for its end last, so that takes one more look.
+                changed = server.changed() => has_ended = changed.is_err(),
                 changed = log_failure.changed() => if changed.is_err() { return },
                 changed = blocked.changed() => if changed.is_err() { return },
                 changed = leader_lost.changed() => if changed.is_err() { return },
