@@ -33,7 +33,7 @@ use crate::task;
 use crate::telemetry::clock;
 use crate::telemetry::problems::{Code, Problem};
 use diagnosis::{BROKEN_FOR, Lasting};
-use links::{Links, Port, TICK};
+use links::{Links, Port, Sent, TICK};
 use messages::{Call, Observations, Report};
 
 /// The pause of a node that has no other members to check.
@@ -55,7 +55,7 @@ pub(crate) struct Checkups {
     settings: Overrides,
     links: Mutex<Links>,
     calendar: Mutex<calendar::Calendar>,
-    /// Wakes the leader's work.
+    /// Wakes the leader's work at each tick, and when an answer changes the observations.
     news: Notify,
     /// Wakes the judgement of the clock.
     clocks_compared: Notify,
@@ -151,15 +151,7 @@ impl Checkups {
                 let own = self.clone();
                 task::spawn(async move {
                     let answer = own.call(&peer).await;
-                    own.links().end(id, sent, answer.is_some());
-                    if let Some(bytes) = answer {
-                        let report = messages::decode::<Report>(&bytes);
-                        if let Some(report) = report.as_ref().filter(|it| it.is_fenced) {
-                            own.broker.heard_of_fence(ImageVersion(report.version));
-                        }
-                        own.links().note_report(id, sent, report);
-                        own.news.notify_one();
-                    }
+                    own.end_call(id, sent, answer);
                 });
             }
             if let Some(sent) = links.begin(id, Port::InterBroker) {
@@ -169,6 +161,21 @@ impl Checkups {
                     own.links().end(id, sent, has_answered);
                 });
             }
+        }
+    }
+
+    fn end_call(&self, id: BrokerId, sent: Sent, answer: Option<Vec<u8>>) {
+        let Some(bytes) = answer else {
+            self.links().end(id, sent, false);
+            return;
+        };
+        let report = messages::decode::<Report>(&bytes);
+        if let Some(report) = report.as_ref().filter(|it| it.is_fenced) {
+            self.broker.heard_of_fence(ImageVersion(report.version));
+        }
+        let is_news = self.links().note_answer(id, sent, report);
+        if is_news {
+            self.news.notify_one();
         }
     }
 

@@ -9,6 +9,7 @@ use ottla_raft::Term;
 use ottla_raft::members::Order;
 use ottla_storage::time::MonoMillis;
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep_until};
 
 use super::diagnosis::{BROKEN_FOR, Break, Chart, Lasting, Picture, Symptoms, suspects};
 use super::{Checkups, Reporter, live_nodes, voters};
@@ -41,8 +42,12 @@ struct Reign {
 
 pub(super) async fn run(checkups: Arc<Checkups>) {
     let (mut reporter, mut reign) = (Reporter::new(&checkups.broker), Reign::default());
+    let mut pause_end = Instant::now();
     loop {
         checkups.news.notified().await;
+        if Instant::now() < pause_end {
+            sleep_until(pause_end).await;
+        }
         let own = checkups.leads().then(|| checkups.observations());
         let Some(own) = own.filter(|it| !it.peers.is_empty()) else {
             reign = Reign::default();
@@ -73,7 +78,7 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
         let slow = reign.treat(&checkups, now, &picture, &image);
         reign.hand_over(&checkups, now, (&picture, &image), &slow);
         reporter.replace(reign.problems(now, (&picture, &image), &slow));
-        tokio::time::sleep(PAUSE_PER_NODE * u32::try_from(picture.by.len()).unwrap_or(1)).await;
+        pause_end = Instant::now() + PAUSE_PER_NODE * u32::try_from(picture.by.len()).unwrap_or(1);
     }
 }
 

@@ -127,6 +127,19 @@ impl Link {
         now.since(last.max(self.resumed)) >= interval + BROKEN_AFTER + 4 * self.round_trip()
     }
 
+    fn sight(&self, now: MonoMillis, interval: Duration) -> Sight {
+        let is_broken = |last, interval| self.is_broken(now, last, interval);
+        let probes = self.probes.as_ref().map(|(_, calls)| calls);
+        let late_probes = probes.map_or(0, |it| it.delays.lateness() / PROBE_DISCOUNT);
+        Sight {
+            is_silent: now.since(self.heard) >= self.silent_after(interval),
+            is_mute: is_broken(self.called, interval),
+            is_deaf: is_broken(self.quorum.answered, interval),
+            is_closed: probes.is_some_and(|it| is_broken(it.answered, interval * PROBE_FACTOR)),
+            late_ms: self.quorum.delays.lateness().max(late_probes),
+        }
+    }
+
     fn calls(&mut self, port: Port) -> Option<&mut Calls> {
         match port {
             Port::Quorum => Some(&mut self.quorum),
@@ -230,6 +243,21 @@ impl Links {
         }
     }
 
+    /// Ends a call that the quorum port has answered. Returns whether that changes the input of a diagnosis.
+    pub(super) fn note_answer(&mut self, id: BrokerId, sent: Sent, report: Option<Report>) -> bool {
+        let before = self.evidence(id);
+        self.end(id, sent, true);
+        self.note_report(id, sent, report);
+        self.evidence(id) != before
+    }
+
+    /// How this node sees another one, and what that one has recently observed.
+    fn evidence(&self, id: BrokerId) -> Option<(Sight, Option<Observations>)> {
+        let sight = self.all.get(&id)?.sight(self.awake, self.interval());
+        let report = self.reports().find(|(other, _)| *other == id);
+        Some((sight, report.and_then(|(_, it)| it.observations.clone())))
+    }
+
     pub(super) fn note_report(&mut self, id: BrokerId, sent: Sent, report: Option<Report>) {
         let Some(link) = self.all.get_mut(&id) else {
             return;
@@ -282,19 +310,10 @@ impl Links {
 
     pub(super) fn observations(&self) -> Observations {
         let (now, interval) = (self.awake, self.interval());
-        let peers = self.all.iter().map(|(id, link)| {
-            let is_broken = |last, interval| link.is_broken(now, last, interval);
-            let probes = link.probes.as_ref().map(|(_, calls)| calls);
-            let late_probes = probes.map_or(0, |it| it.delays.lateness() / PROBE_DISCOUNT);
-            let sight = Sight {
-                is_silent: now.since(link.heard) >= link.silent_after(interval),
-                is_mute: is_broken(link.called, interval),
-                is_deaf: is_broken(link.quorum.answered, interval),
-                is_closed: probes.is_some_and(|it| is_broken(it.answered, interval * PROBE_FACTOR)),
-                late_ms: link.quorum.delays.lateness().max(late_probes),
-            };
-            (id.get(), sight)
-        });
+        let peers = self
+            .all
+            .iter()
+            .map(|(id, link)| (id.get(), link.sight(now, interval)));
         Observations {
             peers: peers.collect_tree(),
             flush_ms: (self.flushes.best.is_some() && now.since(self.flushed.2) <= RECENT)
@@ -344,5 +363,38 @@ impl Links {
             .iter()
             .filter(move |(_, link)| link.clone_seen.is_some_and(is_recent))
             .map(|(id, _)| *id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_is_news_only_if_it_differs_from_the_last_or_ends_a_silence() {
+        let id = BrokerId::from_wire(2).unwrap();
+        let mut links = Links::default();
+        links.follow([(id, None)].into_iter());
+        let mut is_news = |ticks: u32, is_stale| {
+            for _ in 0..ticks {
+                links.advance(links.real.saturating_add(TICK));
+            }
+            links.note_call(id, 1);
+            let sent = links.begin(id, Port::Quorum).unwrap();
+            let report = Report {
+                process: 1,
+                observations: Some(Observations {
+                    is_stale,
+                    ..Observations::default()
+                }),
+                ..Report::default()
+            };
+            links.note_answer(id, sent, Some(report))
+        };
+        assert!(is_news(1, false));
+        assert!(!is_news(1, false));
+        assert!(is_news(1, true));
+        assert!(!is_news(1, true));
+        assert!(is_news(5, true));
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Report {
     pub(super) observations: Option<Observations>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Observations {
     pub(super) peers: BTreeMap<i32, Sight>,
     /// How long acknowledgements wait for this node's disks, if any have lately.
