@@ -124,6 +124,9 @@ impl Link {
     /// [`OpenError`]; the next call tries again, at the next address.
     pub(super) async fn connected(self: &Arc<Self>, within: Duration) -> Opened {
         let mut opening = self.opening();
+        if let Some(opened) = &*opening.borrow() {
+            return opened.clone();
+        }
         let opened = tokio::time::timeout(within, opening.wait_for(Option::is_some)).await;
         let late = OpenError::Late { after: within };
         let opened = opened.map_err(|_| Arc::new(late))?;
