@@ -100,7 +100,7 @@ impl Checkups {
             }
             self.news.notify_one();
             self.clocks_compared.notify_one();
-            tokio::time::sleep(
+            task::sleep_aligned(
                 if self.broker.config.is_clustered() || members(&metrics).count() > 1 {
                     TICK
                 } else {

@@ -15,6 +15,7 @@ use crate::controller::decide::spreads_replicas;
 use crate::metadata::record::EndpointRecord;
 use crate::metadata::{MetadataImage, PartitionIndex, Publisher};
 use crate::net::peers::Peers;
+use crate::task;
 use crate::wire::api::ApiKey;
 use crate::wire::frame::encode_request;
 use crate::wire::header::{RequestHeader, decode_response_header};
@@ -60,7 +61,7 @@ pub(super) async fn run(
         };
         drop(image);
         sizes.send_replace(measured);
-        tokio::time::sleep(if is_needed { MEASURE_EVERY } else { LOOK_EVERY }).await;
+        task::sleep_aligned(if is_needed { MEASURE_EVERY } else { LOOK_EVERY }).await;
     }
 }
 

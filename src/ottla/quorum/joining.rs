@@ -25,6 +25,7 @@ use crate::metadata::node::NodeRecord;
 use crate::metadata::record::{FEATURE_MAX, FEATURE_MIN};
 use crate::metadata::{BrokerId, ImageVersion};
 use crate::security::ClientSecurity;
+use crate::task;
 
 /// Between two attempts of a node that is not admitted, at first and at last.
 const RETRY_MIN: Duration = Duration::from_millis(50);
@@ -179,7 +180,7 @@ impl Joining {
                 failure.map(|it| (matches!(it, Failure::Refused(_)) || !is_listed).then_some(it));
             if is_known && failure.is_none() {
                 retry = Retry::default();
-                sleep(LOOK_EVERY).await;
+                task::sleep_aligned(LOOK_EVERY).await;
             } else {
                 retry.wait(failure.flatten()).await;
             }

@@ -16,7 +16,7 @@ use ottla_raft::members::{self, Seating, Seen, Step};
 use ottla_raft::{Member, Metrics, NodeId, Raft, Term};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::bootstrap::Asked;
 use super::joining::other_incarnation;
@@ -24,6 +24,7 @@ use super::{Asking, Said, WhoLeaves, broker_id, member, node_id};
 use crate::controller::command::AlterNodes;
 use crate::metadata::BrokerId;
 use crate::metadata::node::Seat;
+use crate::task;
 
 pub(crate) use orders::QuorumHandle;
 pub(crate) use registry::Registry;
@@ -101,7 +102,8 @@ impl Keeper {
         loop {
             // A new leader looks at once, because an operator may be waiting for an order that the last one began.
             tokio::select! {
-                _ = timeout(LOOK_EVERY, self.wake.notified()) => {}
+                () = task::sleep_aligned(LOOK_EVERY) => {}
+                () = self.wake.notified() => {}
                 Ok(now) = leadership.wait_for(move |now| now.leader == Some(me) && Some(now.term) != greeted) => greeted = Some(now.term),
             }
             let leader = self.raft.leader();

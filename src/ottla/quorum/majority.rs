@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use ottla_raft::{Raft, majority};
 
+use crate::task;
+
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The warning is repeated after this many looks.
 const LOOK_COUNT_SAID: u32 = 20;
@@ -19,7 +21,7 @@ pub(super) async fn watch(raft: Raft) {
         if looks == 0 && before.leader != Some(before.node) && leadership.changed().await.is_err() {
             return;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        task::sleep_aligned(LOOK_EVERY).await;
         let metrics = raft.metrics();
         let Some(silent) = metrics.lost_majority() else {
             if std::mem::take(&mut looks) > 1 && metrics.leader == Some(metrics.node) {
