@@ -737,7 +737,7 @@ fn watch_engine(
     let (leadership, leadership_watch) = watch::channel(Leadership::default());
     let (fatal_sender, fatal_watch) = watch::channel(None);
     let metrics = engine.metrics();
-    // Unlike the full metrics, these do not change with each heartbeat.
+    // On a leader, only the full metrics change with each heartbeat.
     let mut server = engine.server_metrics();
     let node = server.borrow_watched().id;
     let mut log_failure = log.failure();

@@ -22,19 +22,16 @@ impl Progress {
         let progress = Self::default();
         let noted = progress.clone();
         let mut metrics = engine.metrics();
-        let mut server = engine.server_metrics();
         tokio::spawn(async move {
             let mut acknowledged = Acknowledged::default();
             while metrics.changed().await.is_ok() {
-                let is_leader = {
-                    let now = metrics.borrow_and_update();
-                    noted.note(&now);
-                    acknowledged.warn_of_losses(&now);
-                    now.replication.is_some()
-                };
-                // A follower has nothing to note, so it skips the heartbeats until its role may have changed.
-                if !is_leader && server.changed().await.is_err() {
-                    return;
+                let now = metrics.borrow_and_update();
+                noted.note(&now);
+                for node in acknowledged.lost_since_last(&now) {
+                    tracing::warn!(
+                        "the data directory of node {node} went back in time: it has lost metadata that it had acknowledged, \
+                         and now receives it again"
+                    );
                 }
             }
         });
@@ -96,15 +93,6 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    fn warn_of_losses(&mut self, metrics: &EngineMetrics) {
-        for node in self.lost_since_last(metrics) {
-            tracing::warn!(
-                "the data directory of node {node} went back in time: it has lost metadata that it had acknowledged, \
-                 and now receives it again"
-            );
-        }
-    }
-
     /// The members that have lost what they had acknowledged at the last call.
     fn lost_since_last(&mut self, metrics: &EngineMetrics) -> Vec<NodeId> {
         let Some(replication) = &metrics.replication else {
