@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_news_only_if_it_differs_from_the_last_or_ends_a_silence() {
+    fn an_answer_is_news_only_if_it_differs_from_the_last_or_follows_a_silence() {
         let id = BrokerId::from_wire(2).unwrap();
         let mut links = Links::default();
         links.follow([(id, None)].into_iter());
@@ -396,5 +396,11 @@ mod tests {
         assert!(is_news(1, true));
         assert!(!is_news(1, true));
         assert!(is_news(5, true));
+        // The answer of an older release has no report, and still ends the silence.
+        for _ in 0..5 {
+            links.advance(links.real.saturating_add(TICK));
+        }
+        let sent = links.begin(id, Port::Quorum).unwrap();
+        assert!(links.note_answer(id, sent, None));
     }
 }
