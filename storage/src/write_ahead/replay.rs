@@ -1,6 +1,6 @@
 //! Writes the entries that a crash has left back into their segments.
 //!
-//! A replay only overwrites and extends segments that exist, so it can be repeated. The scan of each log comes afterwards, and finds the
+//! A replay only puts bytes where they were before, so it can be repeated. The scan of each log comes afterwards, and finds the
 //! log's end as it does without a write-ahead log.
 //!
 //! Entries below a log's recovery point are replayed too, because that point is only an estimate if the journal was damaged.
@@ -8,13 +8,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::file;
 use super::format::{self, Entry, FILE_BYTES_MAX, FileName};
 use crate::directory::flush::LOGS_PER_THREAD;
 use crate::directory::group::Threads;
 use crate::directory::{Directory, Fault};
-use crate::fs::{DirEntry, Fs, OpenMode, open_if_there, read_exact_at, write_all_at};
+use crate::fs::{DirEntry, File, Fs, OpenMode, open_if_there, read_exact_at, write_all_at};
+use crate::ids::Offset;
 use crate::journal::{JournalError, LogKey, LogState};
 use crate::log_dir::names::log_dir_name;
 use crate::segment::FileKind;
@@ -35,6 +37,10 @@ pub(crate) struct Leftovers<'a> {
 /// The entries that one file has for one segment, in the order of their positions.
 struct Patch<'a> {
     segment: PathBuf,
+    log_dir: PathBuf,
+    base: Offset,
+    /// Whether the journal has the segment as the active one.
+    is_active: bool,
     entries: &'a [Entry<'a>],
 }
 
@@ -64,25 +70,35 @@ pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<()
         leftovers.apply(patches, directory.write_ahead.threads)
     })?;
     tracing::info!(path = %directory.path.display(), logs = changed.len(), "replayed the write-ahead log");
-    for path in &damaged {
-        tracing::warn!(path = %path.display(), "a file of the write-ahead log is incomplete, after \
-            a power failure during a write or a fault of the disk. Its intact entries were \
-            replayed, and the logs with unsynced writes are in doubt until they are in sync again");
-    }
     let finish = || -> Result<(), Fault> {
         for (key, state) in changed {
             directory.journal.put(key, state).map_err(Fault::of_call)?;
         }
         directory.journal.sync().map_err(Fault::Sync)?;
         if !damaged.is_empty() {
-            let logs = directory.journal.logs().into_iter();
-            let dirty = logs.filter_map(|(key, state)| state.is_dirty.then_some(key));
-            directory.doubts.raise(dirty)?;
+            doubt_dirty_logs(directory, &damaged)?;
         }
         let mut names = leftovers.names.iter();
         names.try_for_each(|name| file::remove(leftovers.fs, leftovers.dir, *name))
     };
     finish().map_err(|fault| failed_at(&directory.path)(fault.into_source()))
+}
+
+/// A lost entry may have been the last one of any log that had unsynced writes.
+fn doubt_dirty_logs(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fault> {
+    let mut dirty = directory.journal.logs();
+    dirty.retain(|(_, state)| state.is_dirty);
+    let topics: BTreeSet<&str> = dirty.iter().map(|(_, state)| &*state.topic).collect();
+    tracing::warn!(files = ?damaged, ?topics, "the write-ahead log is incomplete or missing. If a \
+        power failure interrupted its last write, no acknowledged record is lost. If the disk has \
+        damaged it, these topics may lack their last records here, so their replicas are in doubt \
+        until they are in sync again");
+    directory.doubts.raise(dirty.iter().map(|(key, _)| *key))
+}
+
+/// Whether the journal confirms that the entry is still part of the log. The record of a truncation always names an empty segment.
+fn is_in_active_segment(state: &LogState, entry: &Entry<'_>) -> bool {
+    state.active_base == entry.base && state.active_size > 0
 }
 
 /// What the journal is to say once the entry is replayed. With a higher recovery point, the scan reports missing records as a hole (S10).
@@ -91,9 +107,7 @@ fn after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
         is_dirty: true,
         ..state.clone()
     };
-    // The record of a truncation always names an empty active segment, and the entry may lie beyond its cut.
-    let may_be_truncated = state.active_base != entry.base || state.active_size == 0;
-    if may_be_truncated {
+    if !is_in_active_segment(state, entry) {
         return dirty;
     }
     LogState {
@@ -179,10 +193,18 @@ impl<'a> Leftovers<'a> {
     fn patches<'e>(&self, states: &States, entries: &'e mut [Entry<'_>]) -> Vec<Patch<'e>> {
         entries.sort_unstable_by_key(|entry| (entry.key, entry.base, entry.position));
         let patch = |entries: &'e [Entry<'e>]| {
-            let Entry { key, base, .. } = entries.first()?;
-            let log = log_dir_name(&states.get(key)?.topic, key.partition);
-            let segment = self.dir.join(log).join(FileKind::Log.name(*base));
-            Some(Patch { segment, entries })
+            let first = entries.first()?;
+            let state = states.get(&first.key)?;
+            let log_dir = self
+                .dir
+                .join(log_dir_name(&state.topic, first.key.partition));
+            Some(Patch {
+                segment: log_dir.join(FileKind::Log.name(first.base)),
+                log_dir,
+                base: first.base,
+                is_active: is_in_active_segment(state, first),
+                entries,
+            })
         };
         let of_segments = entries.chunk_by(|a, b| a.key == b.key && a.base == b.base);
         of_segments.filter_map(patch).collect()
@@ -198,9 +220,10 @@ impl<'a> Leftovers<'a> {
 impl Patch<'_> {
     /// It writes even bytes that seem to be there: after a failed sync, the page cache may hold what the disk does not.
     fn apply(&self, fs: &dyn Fs) -> io::Result<()> {
-        // Either retention has removed the segment, or the scan reports its loss.
-        let Some(file) = open_if_there(fs, &self.segment, OpenMode::Existing)? else {
-            return Ok(());
+        let file = match open_if_there(fs, &self.segment, OpenMode::Existing)? {
+            Some(file) => file,
+            None if self.should_exist(fs)? => self.recreate(fs)?,
+            None => return Ok(()),
         };
         for entry in self.entries {
             write_all_at(&*file, entry.batches, entry.position.into())?;
@@ -209,9 +232,28 @@ impl Patch<'_> {
         file.sync().map_err(io::Error::other)
     }
 
+    /// Whether retention cannot have removed the segment. It leaves a later one, which shows even if the journal has lost that news.
+    fn should_exist(&self, fs: &dyn Fs) -> io::Result<bool> {
+        let listing = match fs.list(&self.log_dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            listed => listed?,
+        };
+        let mut files = listing.iter().filter_map(|it| FileKind::parse(&it.name));
+        let has_later = files.any(|(base, kind)| kind == FileKind::Log && base > self.base);
+        Ok(self.is_active && !has_later)
+    }
+
+    /// Replaces a segment that the disk has lost. The scan makes a hole of the part that no entry fills.
+    fn recreate(&self, fs: &dyn Fs) -> io::Result<Arc<dyn File>> {
+        fs.create_dir(&self.log_dir)?;
+        let file = fs.open(&self.segment, OpenMode::Create)?;
+        fs.sync_dir(&self.log_dir)?;
+        Ok(file)
+    }
+
     fn differs(&self, fs: &dyn Fs) -> io::Result<bool> {
         let Some(file) = open_if_there(fs, &self.segment, OpenMode::Read)? else {
-            return Ok(false);
+            return self.should_exist(fs);
         };
         let mut found = Vec::new();
         for entry in self.entries {

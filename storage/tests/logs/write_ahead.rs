@@ -372,12 +372,33 @@ fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
     assert_eq!(log.log_end(), offset(SYNCED + 3));
 }
 
+/// A replay once discarded the entries of a lost segment, which were the last copy of their records.
 #[test]
-fn a_lost_segment_becomes_a_hole_up_to_its_last_entry() {
-    let disk = after_power_failure();
-    disk.lose(&segment(0));
-    let holes: Vec<_> = restart(&disk).1.view().holes().collect();
-    assert_eq!(holes, [offset(0)..offset(SYNCED + 3)]);
+fn a_lost_segment_gets_the_records_of_its_entries_back() {
+    for lost in [segment(0).as_path(), segment(0).parent().unwrap()] {
+        let disk = after_power_failure();
+        disk.lose(lost);
+        let (_bench, log) = restart(&disk);
+        let hole = offset(0)..offset(SYNCED);
+        assert_eq!(log.view().holes().collect::<Vec<_>>(), [hole]);
+        assert_eq!(log.log_end(), offset(SYNCED + 3));
+    }
+}
+
+#[test]
+fn an_expired_segment_stays_away_even_if_the_journal_has_lost_its_end() {
+    let mut site = Site::with_logs(1);
+    site.write("expired");
+    let journal = Path::new(DATA).join(journal::FILE_NAME);
+    let outdated = site.disk.read(&journal).unwrap();
+    let next_year = arrival().now.saturating_add(Duration::from_hours(365 * 24));
+    site.logs[0].apply_retention(next_year, offset(SYNCED + 1));
+    site.write("kept");
+    assert!(site.holds("expired"));
+    site.disk.kill();
+    site.disk.plant(&journal, outdated);
+    let kept = (i64::from(SYNCED) + 1, "kept".to_owned());
+    assert_eq!(contents(&restart(&site.disk).1), [kept]);
 }
 
 #[test]
