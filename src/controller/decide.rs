@@ -36,6 +36,7 @@ use ottla_config::layers::MIN_INSYNC_REPLICAS;
 use ottla_config::share::ShareGroupConfig;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{Layers, MinInsyncReplicas, NodeConfig, StaticConfig};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::CLUSTER_ID;
 use ottla_metadata::record::{Record, Resource};
 use ottla_metadata::{ImageVersion, MetadataImage, TopicImage};
@@ -117,6 +118,15 @@ impl Settings {
 
     fn is_set(&self, image: &MetadataImage, topic: &TopicImage, key: &TopicKey) -> bool {
         self.layers(image, topic).topic_value(key).0.as_deref() == Some("true")
+    }
+
+    fn flushes_on_ack(&self, image: &MetadataImage, topic: &TopicImage) -> bool {
+        let (count, _) = self
+            .layers(image, topic)
+            .topic_value(topic_keys::FLUSH_MESSAGES);
+        // A broker of a release without this level acknowledges before the sync, whatever the count is.
+        let flushes_each = count.as_deref() == Some("1") && image.supports(Feature::WriteAheadLog);
+        flushes_each || self.is_set(image, topic, topic_keys::FLUSH_ON_ACK)
     }
 
     fn allows_unclean_election(&self, image: &MetadataImage, topic: &TopicImage) -> bool {

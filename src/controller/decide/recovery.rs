@@ -11,7 +11,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_config::topic_keys;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::ranking::{self, Candidate};
 use ottla_metadata::record::Record;
@@ -33,7 +32,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) struct Policy {
     /// The topic or an operator allows an unclean election.
     is_unclean_allowed: bool,
-    /// `flush.on.ack`.
+    /// Every replica syncs what it acknowledges.
     is_flushed: bool,
 }
 
@@ -49,7 +48,7 @@ impl Policy {
         Self {
             is_unclean_allowed: is_chosen
                 || (follows_topic && settings.allows_unclean_election(image, topic)),
-            is_flushed: follows_topic && settings.is_set(image, topic, topic_keys::FLUSH_ON_ACK),
+            is_flushed: follows_topic && settings.flushes_on_ack(image, topic),
         }
     }
 

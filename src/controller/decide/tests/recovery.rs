@@ -297,12 +297,14 @@ fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
     let inquiry = world.doubting(shortened);
     assert_eq!(world.inquire(inquiry, &[], GRACE), Some(1));
 
-    let mut world = last_member_is_back(&[FLUSHED]);
-    let inquiry = world.doubting(shortened);
-    assert_eq!(world.inquire(inquiry, &[], MUCH_LATER), None);
-    world.change(2, BrokerState::Unfenced);
-    let inquiry = world.doubting(shortened);
-    assert_eq!(world.inquire(inquiry, &[(2, 0, 100, true)], NOW), Some(2));
+    for flushed in [&[FLUSHED], &[("flush.messages", "1")]] {
+        let mut world = last_member_is_back(flushed);
+        let inquiry = world.doubting(shortened);
+        assert_eq!(world.inquire(inquiry, &[], MUCH_LATER), None);
+        world.change(2, BrokerState::Unfenced);
+        let inquiry = world.doubting(shortened);
+        assert_eq!(world.inquire(inquiry, &[(2, 0, 100, true)], NOW), Some(2));
+    }
 }
 
 /// A power cut tears the tails of many logs, and an epoch that was never committed must not win because of that.
