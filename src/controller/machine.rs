@@ -108,7 +108,7 @@ impl MetadataMachine {
         }
     }
 
-    /// The last entry that lowered the feature level, once there is one. What stands before it may have a form that an older
+    /// The last entry or snapshot that lowered the feature level, once there is one. What stands before it may have a form that an older
     /// build does not read: only a snapshot that covers it lets one open the log.
     pub fn lowered(&self) -> watch::Receiver<Option<LogIndex>> {
         self.lowered.subscribe()
@@ -117,6 +117,16 @@ impl MetadataMachine {
     /// Changes after each snapshot that was restored, and after each entry that stores or removes a mirror, even a rejected one.
     pub fn mirror_writes(&self) -> watch::Receiver<()> {
         self.mirror_writes.subscribe()
+    }
+
+    fn publish(&mut self, index: LogIndex, image: MetadataImage) {
+        let is_lowered = image.feature_level() < self.image.feature_level();
+        self.image = Arc::new(image);
+        self.publisher.publish(self.image.clone());
+        // Whoever wakes up for this must already see the lower level.
+        if is_lowered {
+            self.lowered.send_replace(Some(index));
+        }
     }
 
     fn stop(&mut self, error: &MachineError) -> Vec<u8> {
@@ -146,11 +156,7 @@ impl StateMachine for MetadataMachine {
         {
             return self.stop(&MachineError::Upgrade { index, reason });
         }
-        if outcome.image.feature_level() < self.image.feature_level() {
-            self.lowered.send_replace(Some(index));
-        }
-        self.image = Arc::new(outcome.image);
-        self.publisher.publish(self.image.clone());
+        self.publish(index, outcome.image);
         if entry
             .records
             .iter()
@@ -184,8 +190,7 @@ impl StateMachine for MetadataMachine {
         let image = snapshot::decode(snapshot).inspect_err(|error: &LoadError| {
             tracing::error!(%index, %error, "the metadata snapshot can't be loaded");
         })?;
-        self.image = Arc::new(image);
-        self.publisher.publish(self.image.clone());
+        self.publish(index, image);
         self.mirror_writes.send_replace(());
         Ok(())
     }
@@ -255,6 +260,21 @@ mod tests {
         );
         assert_eq!(publisher.image().digest(), other.image().digest());
         assert_eq!(first.snapshot(), second.snapshot());
+    }
+
+    /// A node that was down during a downgrade never said that an older release may have its data.
+    #[test]
+    fn a_snapshot_can_lower_the_level() {
+        let at_level = |level| {
+            let (mut machine, ..) = machine();
+            machine.apply(LogIndex(1), &entry(0, vec![feature(level)]));
+            machine
+        };
+        let mut absent = at_level(2);
+        absent
+            .restore(LogIndex(9), &at_level(1).snapshot())
+            .unwrap();
+        assert_eq!(*absent.lowered().borrow(), Some(LogIndex(9)));
     }
 
     #[test]
