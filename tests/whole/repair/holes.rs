@@ -94,8 +94,10 @@ fn records_that_were_synced_before_a_crash_are_named_as_lost_without_a_reader() 
     let mut lab = Lab::start();
     create(&lab, &[1], &[("flush.on.ack", "true")]);
     let mut client = lab.connect(1);
+    // The write-ahead log would restore smaller records.
+    let value = "v".repeat(70_000);
     for offset in 0..5 {
-        let answer = produce(&mut client, "t", -1, &batch(&["value"]));
+        let answer = produce(&mut client, "t", -1, &batch(&[&value]));
         assert_eq!(answer, (ErrorCode::None, offset));
     }
     lab.kill(1);
