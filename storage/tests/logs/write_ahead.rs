@@ -385,6 +385,21 @@ fn a_lost_segment_gets_the_records_of_its_entries_back() {
     }
 }
 
+/// S10. The journal's record of a segment's first flush must be durable, because an empty segment looks like a truncation.
+#[test]
+fn a_new_segment_keeps_its_end_if_it_is_lost_in_a_power_failure() {
+    for seed in 0..10 {
+        let mut site = Site::with_logs(1);
+        site.logs = vec![site.bench.create(key(1), &small_config()).unwrap()];
+        site.write("synced");
+        site.write("in an entry");
+        site.disk.crash(seed);
+        site.disk.lose(&segment(1));
+        let state = restart(&site.disk).0.dir.log(key(1)).unwrap();
+        assert_eq!(state.log_end, offset(2), "seed {seed}");
+    }
+}
+
 #[test]
 fn an_expired_segment_stays_away_even_if_the_journal_has_lost_its_end() {
     let mut site = Site::with_logs(1);
