@@ -117,8 +117,9 @@ fn a_source_with_other_records_halts_the_mirror_until_the_topic_is_deleted() {
     let mut source = source();
     source.run("topic create u -p 1", "");
     source.run("produce u", "1\n");
-    let target = mirror_of(&source);
     take_snapshot(&mut source);
+    // The mirror notices the rollback only if it has seen metadata that are newer than the snapshot.
+    let target = mirror_of(&source);
     source.run("produce t", "undone\n");
     await_records(&target, "a\nb\nundone\n");
     target.run("mirror pause m", "");
