@@ -199,10 +199,9 @@ fn take_up(
         topic: topic.to_owned(),
         partition,
     };
-    // A power failure can tear the journal and take the log's first segment as well. Missing segments then become a hole, because
-    // a replica that took them for deleted would have the other replicas delete them too.
-    let may_lack_beginning =
-        !was_clean && directory.journal.outdated().is_some() && !was_retained();
+    // A power failure can take the log's first segment, and a damaged or missing journal cannot tell that from a deletion. Missing
+    // segments then become a hole, because a replica that took them for deleted would have the other replicas delete them too.
+    let may_lack_beginning = !was_clean && !was_retained();
     let deleted_below = if may_lack_beginning {
         Offset::ZERO
     } else {

@@ -566,15 +566,20 @@ fn a_log_that_nothing_identifies_is_set_aside_and_made_again() {
 #[test]
 fn s11_a_first_segment_that_goes_with_the_journal_in_a_crash_is_a_hole() {
     let original = Original::new(false);
-    let disk = original.with(&file(FIRST), None);
-    let path = Path::new(DATA).join("partition-journal");
-    let journal = vec![0xff; disk.read(&path).unwrap().len()];
-    disk.plant(&path, journal);
-    disk.lose(&Path::new(DATA).join(".kafka_cleanshutdown"));
-    let (_bench, log) = original.start(&disk);
-    let view = log.view();
-    assert_eq!(view.log_start()..view.log_end(), original.answers.bounds);
-    assert_eq!(view.holes().next().unwrap().start, offset(0));
+    for is_journal_missing in [false, true] {
+        let disk = original.with(&file(FIRST), None);
+        let path = Path::new(DATA).join("partition-journal");
+        if is_journal_missing {
+            disk.lose(&path);
+        } else {
+            disk.plant(&path, vec![0xff; disk.read(&path).unwrap().len()]);
+        }
+        disk.lose(&Path::new(DATA).join(".kafka_cleanshutdown"));
+        let (_bench, log) = original.start(&disk);
+        let view = log.view();
+        assert_eq!(view.log_start()..view.log_end(), original.answers.bounds);
+        assert_eq!(view.holes().next().unwrap().start, offset(0));
+    }
 }
 
 fn with_flipped_bit(original: &Original, at: usize) -> SimDisk {

@@ -214,7 +214,10 @@ fn a_log_that_expired_whole_goes_on_where_it_ended_although_the_journal_is_lost(
         let bench = start(Arc::new(fs), Path::new(DATA)).unwrap();
         bench.recover(&config);
         let mut log = bench.create(key(0), &config).unwrap();
-        assert_eq!((log.log_start(), log.log_end()), (offset(30), offset(30)));
+        // A follower's restarted log has no epochs, so its files look as if the crash had taken its first segments.
+        let start = offset(if is_begun_anew { 0 } else { 30 });
+        assert_eq!((log.log_start(), log.log_end()), (start, offset(30)));
+        assert_eq!(log.view().holes().count(), usize::from(is_begun_anew));
         assert_eq!(append_many(&mut log, 1)[0].0, 30);
     }
 }
