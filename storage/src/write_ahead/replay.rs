@@ -81,7 +81,7 @@ pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<()
         let mut names = leftovers.names.iter();
         names.try_for_each(|name| file::remove(leftovers.fs, leftovers.dir, *name))
     };
-    finish().map_err(|fault| failed_at(&directory.path)(fault.into_source()))
+    finish().map_err(|fault| failed_at(&directory.path)(source_of(fault)))
 }
 
 /// A lost entry may have been the last one of any log that had unsynced writes.
@@ -211,7 +211,10 @@ impl<'a> Leftovers<'a> {
     }
 
     fn apply(&self, patches: Vec<Patch<'_>>, threads: Threads) -> Result<(), JournalError> {
-        let apply = |patch: Patch<'_>| patch.apply(self.fs).map_err(failed_at(&patch.segment));
+        let apply = |patch: Patch<'_>| {
+            let applied = patch.apply(self.fs).map_err(source_of);
+            applied.map_err(failed_at(&patch.segment))
+        };
         let results = threads.map(patches, LOGS_PER_THREAD, apply);
         results.into_iter().collect()
     }
@@ -219,20 +222,20 @@ impl<'a> Leftovers<'a> {
 
 impl Patch<'_> {
     /// It writes even bytes that seem to be there: after a failed sync, the page cache may hold what the disk does not.
-    fn apply(&self, fs: &dyn Fs) -> io::Result<()> {
-        let file = match open_if_there(fs, &self.segment, OpenMode::Existing)? {
+    fn apply(&self, fs: &dyn Fs) -> Result<(), Fault> {
+        let found = open_if_there(fs, &self.segment, OpenMode::Existing).map_err(Fault::of_call)?;
+        let file = match found {
             Some(file) => file,
-            None if self.should_exist(fs)? => self.recreate(fs)?,
+            None if self.should_exist(fs).map_err(Fault::of_call)? => self.recreate(fs)?,
             None => return Ok(()),
         };
         for entry in self.entries {
-            write_all_at(&*file, entry.batches, entry.position.into())?;
+            write_all_at(&*file, entry.batches, entry.position.into()).map_err(Fault::of_call)?;
         }
-        // A failed sync must not be taken for a full disk, which the caller would retry (S7).
-        file.sync().map_err(io::Error::other)
+        file.sync().map_err(Fault::Sync)
     }
 
-    /// Whether retention cannot have removed the segment. It leaves a later one, which shows even if the journal has lost that news.
+    /// Whether a missing segment was lost rather than expired. Retention leaves a later segment, even if the journal does not show it.
     fn should_exist(&self, fs: &dyn Fs) -> io::Result<bool> {
         let listing = match fs.list(&self.log_dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -244,10 +247,11 @@ impl Patch<'_> {
     }
 
     /// Replaces a segment that the disk has lost. The scan makes a hole of the part that no entry fills.
-    fn recreate(&self, fs: &dyn Fs) -> io::Result<Arc<dyn File>> {
-        fs.create_dir(&self.log_dir)?;
-        let file = fs.open(&self.segment, OpenMode::Create)?;
-        fs.sync_dir(&self.log_dir)?;
+    fn recreate(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, Fault> {
+        fs.create_dir(&self.log_dir).map_err(Fault::of_call)?;
+        let created = fs.open(&self.segment, OpenMode::Create);
+        let file = created.map_err(Fault::of_call)?;
+        fs.sync_dir(&self.log_dir).map_err(Fault::of_sync_dir)?;
         Ok(file)
     }
 
@@ -267,6 +271,14 @@ impl Patch<'_> {
     }
 }
 
+/// S7: a failed sync must not look like a full disk, after which the caller would try again.
+fn source_of(fault: Fault) -> io::Error {
+    match fault {
+        Fault::Sync(source) => io::Error::other(source),
+        other => other.into_source(),
+    }
+}
+
 fn failed_at(path: &Path) -> impl FnOnce(io::Error) -> JournalError {
     move |source| JournalError::Io {
         path: path.to_owned(),
@@ -277,7 +289,15 @@ fn failed_at(path: &Path) -> impl FnOnce(io::Error) -> JournalError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::directory::is_full;
     use crate::ids::LogId;
+
+    #[test]
+    fn s7_a_sync_that_finds_no_space_is_not_retried_like_a_write() {
+        let no_space = || io::ErrorKind::StorageFull.into();
+        assert!(is_full(&source_of(Fault::of_call(no_space()))));
+        assert!(!is_full(&source_of(Fault::Sync(no_space()))));
+    }
 
     #[test]
     fn an_entry_raises_the_recovery_point_unless_a_truncation_may_have_begun() {
