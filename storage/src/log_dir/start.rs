@@ -164,10 +164,8 @@ impl LogDir {
                 .remove(&path.join(clean_shutdown::FILE))
                 .map_err(at)?;
         }
-        if is_used || stop.is_some() {
-            // A killed process may also have removed a file of the write-ahead log, which must not return with a power failure.
-            directory.fs.sync_dir(&path).map_err(at)?;
-        }
+        // A killed process may also have removed a file of the write-ahead log, which must not return with a power failure.
+        directory.fs.sync_dir(&path).map_err(at)?;
         replay_write_ahead_log(&directory, &entries)?;
         let is_complete = judge(&directory, &catalog, &entries);
         // A directory that may have lost records cannot prove to the controller that it has lost none.
