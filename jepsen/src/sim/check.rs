@@ -25,6 +25,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla::metadata::record::Entry;
@@ -737,10 +738,19 @@ impl Oracle {
         self.marks.retain(|(at, _, _), _| *at != node);
     }
 
-    /// An operator has given up records from this offset on, and other batches take their place.
-    pub(super) fn give_up(&mut self, key: ReplicaKey, from: Offset) {
+    /// An operator has given up the records of a hole, and other batches take their place.
+    ///
+    /// Only the loss of deleted records is excused: the deletion may have reached every replica but the damaged one.
+    pub(super) fn give_up(&mut self, key: ReplicaKey, hole: &Range<Offset>) {
+        let from = raw(hole.start);
         let history = self.histories.entry(key).or_default();
-        history.places.retain(|(_, base), _| *base < raw(from));
+        history.places.retain(|(_, base), _| *base < from);
+        if let Some(deleted_below) = self.deleted_below.get(&key) {
+            let excused = from..raw(hole.end).min(*deleted_below);
+            for batches in [&mut history.committed, &mut history.acked] {
+                batches.retain(|_, batch| !excused.contains(&batch.last));
+            }
+        }
     }
 
     /// A replica that was moved away is gone, and one that comes later begins anew.

@@ -151,15 +151,17 @@ impl World<'_> {
         }
     }
 
-    /// An operator gives up what the leaders still lack. The last check fails if any of it was committed.
+    /// An operator gives up what the leaders still lack. The last check fails if any of it was committed and not deleted.
     pub(super) fn skip_lost_records(&mut self) {
         for node in 0..self.nodes.len() {
             let damaged = self.process(node).map(|it| it.replicas.damaged());
             for replica in damaged.into_iter().flatten() {
                 let holes = replica.condition().map(|it| it.holes).unwrap_or_default();
-                if let Some(hole) = holes.first().filter(|_| self.leads(node, replica.key())) {
+                if !holes.is_empty() && self.leads(node, replica.key()) {
                     self.tell(|| format!("{} skips {holes:?}", node + 1));
-                    self.oracle.give_up(replica.key(), hole.start);
+                    for hole in &holes {
+                        self.oracle.give_up(replica.key(), hole);
+                    }
                     drop(replica.skip(holes));
                     self.touch(node);
                 }
