@@ -79,7 +79,13 @@ impl World<'_> {
                 } else {
                     rng.index(bytes.len())
                 };
+                let intact = bytes.clone();
                 inflict(bytes, harm, at, &mut rng);
+                let is_unsynced_flip = is_segment && harm == Harm::FlipBit && settled.is_none();
+                if is_unsynced_flip && has_plausible_wrong_epoch(&intact, bytes) {
+                    *bytes = intact;
+                    inflict(bytes, harm, at + UNCOVERED, &mut rng);
+                }
             }),
         }
         self.tell(|| format!("DAMAGE on {}: {damage:?} {}", node + 1, path.display()));
@@ -265,20 +271,39 @@ fn distrust(machine: &Node) -> bool {
     })
 }
 
-/// A position in one of a segment's batches, half of the time in its header. Nothing follows the last batch of an unsynced log to
-/// confirm the fields that its CRC leaves out, so those are spared.
-fn byte_of_a_batch(bytes: &[u8], is_settled: bool, rng: &mut Rng) -> usize {
+/// The positions and headers of a segment's batches.
+fn headers(bytes: &[u8]) -> Vec<(usize, BatchHeader)> {
     let mut batches = Vec::new();
     let mut at = 0;
     while let Some(header) = bytes
         .get(at..)
         .and_then(|rest| BatchHeader::decode(rest).ok())
     {
-        batches.push((at, header.size()));
+        batches.push((at, header));
         at += header.size();
     }
+    batches
+}
+
+/// Whether a batch has got another leader epoch that still fits between its neighbours. Before a sync, no file can contradict it.
+fn has_plausible_wrong_epoch(intact: &[u8], damaged: &[u8]) -> bool {
+    let epochs = |bytes| -> Vec<_> {
+        let batches = headers(bytes).into_iter();
+        batches.map(|(_, header)| header.leader_epoch()).collect()
+    };
+    let before = epochs(intact);
+    let after = epochs(damaged);
+    before.len() == after.len() && before != after && after.is_sorted()
+}
+
+/// A position in one of a segment's batches, half of the time in its header. Nothing follows the last batch of an unsynced log to
+/// confirm the fields that its CRC leaves out, so those are spared.
+fn byte_of_a_batch(bytes: &[u8], is_settled: bool, rng: &mut Rng) -> usize {
+    let batches = headers(bytes);
     let chosen = rng.index(batches.len());
-    let (start, size) = batches.get(chosen).copied().unwrap_or((0, bytes.len()));
+    let (start, size) = batches
+        .get(chosen)
+        .map_or((0, bytes.len()), |(at, header)| (*at, header.size()));
     let is_spared = !is_settled && chosen + 1 >= batches.len();
     let from = if is_spared { UNCOVERED } else { 0 };
     let to = match rng.below(4) {
