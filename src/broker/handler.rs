@@ -1,4 +1,4 @@
-//! One file per API.
+//! The request handlers. Each API has a module of its own, and the remaining modules hold helpers for them.
 
 mod access_status;
 pub(super) mod acl_fields;
@@ -111,7 +111,7 @@ use ottla_wire::api::ApiKey;
 use super::context::{Body, Context};
 use super::reply::Reply;
 
-/// Answers what is read and not served: any future version of `ApiVersions`, and Produce 0-2.
+/// Rejects a request whose version is recognized but not supported: a future version of `ApiVersions`, or Produce 0 to 2.
 pub(crate) fn unserved(cx: &Context, body: &Body) -> Reply {
     match cx.api {
         ApiKey::ApiVersions => api_versions::unsupported_version(cx),

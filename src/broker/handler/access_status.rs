@@ -1,4 +1,4 @@
-//! A node's access control as a resource of `DescribeConfigs` that only ottla has: its rules, and who was or would be denied.
+//! Reports a node's access control rules, and the requests that were or would be denied, as an ottla-specific `DescribeConfigs` resource.
 
 use ottla_config::ConfigSource;
 use ottla_config::describe::ConfigEntry;
@@ -15,7 +15,7 @@ pub(super) fn entries(cx: &Context) -> Vec<ConfigEntry> {
         .collect()
 }
 
-/// A value as JSON.
+/// Builds a read-only config entry that holds `value` as JSON.
 pub(super) fn entry(name: &str, value: &impl serde::Serialize) -> ConfigEntry {
     ConfigEntry {
         name: name.to_owned(),

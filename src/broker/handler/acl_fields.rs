@@ -1,4 +1,4 @@
-//! ACLs and their filters out of the numbers and texts of requests.
+//! Parses and validates the ACLs and ACL filters in requests.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,6 @@
-//! Rates and lag as a resource of `DescribeConfigs` that only ottla has. Topics and groups that the caller may not describe are left out.
+//! Reports traffic rates and consumer lag as an ottla-specific `DescribeConfigs` resource. Each row is one config entry with a JSON value.
+//!
+//! Topics and groups that the caller may not describe are left out.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -15,14 +17,15 @@ use crate::activity::GroupSample;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 
-/// The longest string of the protocol. A group's name can be as long, so it stands in the entry's name alone.
+/// The protocol's maximum string length. A group id alone can be this long, so it appears only in the entry's name and not in the row.
 const ROW_BYTES_MAX: usize = i16::MAX as usize;
 
 const METRICS_IN_ROW: usize = 16;
 /// Leaders answer at different moments, so the ages of equally old records differ a little.
 const SAME_AGE_MS: u64 = 1000;
 
-/// Entries are named after their topic, group or client id. `names` are the ones that are wanted; none means all.
+/// Returns the rows of one section. Each entry is named after its topic, group or client id. `names` selects the topics or groups, and an
+/// empty set selects all of them.
 pub(super) async fn entries(
     cx: &Context,
     section: &str,
@@ -104,7 +107,7 @@ pub(super) async fn entries(
         }
         Section::ClientMetrics => {
             for mut client in cx.broker.client_metrics.snapshot() {
-                // One row with all of them could be too long.
+                // A single row with all of the client's metrics could exceed `ROW_BYTES_MAX`.
                 for some in std::mem::take(&mut client.metrics).chunks(METRICS_IN_ROW) {
                     client.metrics = some.to_vec();
                     entries.push(&client.client_id, &client);
@@ -140,7 +143,7 @@ pub(super) fn gap(cx: &Context, section: &str) -> Option<String> {
     })
 }
 
-/// Adds what the metadata say about the row's topic.
+/// Marks the row as tiered, mirrored or being restored, according to its topic's metadata.
 fn marked(image: &MetadataImage, mut row: LogRow) -> LogRow {
     let Some(topic) = image.topics().by_name(&row.topic) else {
         return row;
@@ -193,7 +196,8 @@ fn unnamed(row: &LagRow) -> LagRow {
     }
 }
 
-/// A group as far as the caller sees its partitions. Its rate and history are over all of them, so they need all.
+/// Summarizes a group over `seen`, the partitions that the caller may describe. The rate and the history cover the whole group, so they are
+/// included only if the caller may describe all of its partitions.
 fn summary(
     image: &MetadataImage,
     (group, all): &GroupSample,
@@ -202,7 +206,7 @@ fn summary(
 ) -> GroupRow {
     let is_whole = seen.len() == all.len();
     let lag: Option<Vec<u64>> = seen.iter().map(|row| row.lag).collect();
-    // The offsets of a deleted topic have no lag that could be known.
+    // A deleted topic has no lag to measure, so its partitions do not count as unknown.
     let is_unknown =
         |row: &LagRow| row.lag.is_none() && image.topics().by_name(&row.topic).is_some();
     let behind = seen.iter().filter(|row| row.lag > Some(0));

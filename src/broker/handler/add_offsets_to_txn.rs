@@ -26,7 +26,7 @@ pub(crate) async fn handle(
 async fn add(cx: &Context, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ErrorCode> {
     transaction::check(cx, Operation::Write, &request.transactional_id)?;
     group::check(cx, Operation::Read, &request.group_id)?;
-    // A producer looks for the group's coordinator only afterwards.
+    // The offsets topic may not exist yet, because a producer looks up the group's coordinator only after this request.
     coordinator_topic::make_for_groups(cx).await;
     let partition =
         group::partition(cx, &request.group_id).ok_or(ErrorCode::CoordinatorLoadInProgress)?;

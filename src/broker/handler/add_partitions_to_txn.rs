@@ -1,7 +1,7 @@
-//! `AddPartitionsToTxn`: partitions become part of a transaction, all or none.
+//! `AddPartitionsToTxn`: adds partitions to a transaction. Either all of them are added, or none.
 //!
-//! Up to version 3 a producer asks for itself. From 4 on a broker asks for the producers that write to it, and may only want to
-//! know whether they have added the partitions.
+//! Producers send versions up to 3. Brokers send version 4 and later on behalf of their producers, either to add the partitions or only to
+//! verify that the producer has added them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::partitions::{Named, find_partition, find_topic};
 use crate::transactions;
 
-/// From here on the request comes from a broker.
+/// The first version that brokers send instead of producers.
 pub(crate) const OF_BROKERS_SINCE: i16 = 4;
 
 pub(crate) async fn handle<'r>(
@@ -53,7 +53,7 @@ pub(crate) async fn handle<'r>(
     response
 }
 
-/// The code of the partitions that have none of their own, and those that have.
+/// A default error code, and the codes of the partitions that differ from the default.
 type Codes = (ErrorCode, BTreeMap<TopicPartition, ErrorCode>);
 
 async fn answer<'r>(
@@ -122,7 +122,7 @@ async fn decide(cx: &Context, asked: &AddPartitionsToTxnTransaction<'_>) -> Code
     }
 }
 
-/// The partitions, if all exist and may be written to; otherwise those of which that is not true.
+/// Returns the requested partitions if all of them exist and are authorized. Otherwise returns the rejected partitions with their errors.
 fn existing(
     cx: &Context,
     asked: &AddPartitionsToTxnTransaction<'_>,

@@ -22,7 +22,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// The endpoint must be there, as in Kafka. Its address is not used, because the leader already replicates to the observer.
+/// Validates the request. As in Kafka, it must name an endpoint for the quorum's listener. The endpoint's address is not used, because the
+/// leader already replicates to the observer.
 fn order(cx: &Context, request: &AddRaftVoterRequest<'_>) -> Result<Order, String> {
     let (node, directory) = voter(request.voter_id, request.voter_directory_id)?;
     let name = &cx.broker.config.security.quorum.name;

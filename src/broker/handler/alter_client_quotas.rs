@@ -1,4 +1,5 @@
-//! `AlterClientQuotas`: each entity's changes are checked together, and those of the valid entities are made together.
+//! `AlterClientQuotas`: sets and removes quotas. One invalid change rejects all changes to its entity. The changes to the other entities go
+//! to the controller in one command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -33,7 +34,7 @@ pub(crate) async fn handle<'r>(
         validate_only: request.validate_only,
     };
     let altered = alter(cx, command).await;
-    // As in Kafka the answer is a map of maps: of a type or an entity that is named twice, the last counts.
+    // As in Kafka, the response has no duplicates: if an entity, or a type within an entity, is named twice, the last occurrence wins.
     let (mut answered, mut entries) = (BTreeSet::new(), Vec::new());
     for (entry, checked) in request.entries.into_iter().zip(checked).rev() {
         let parts = entry.entity.into_iter();
@@ -69,7 +70,7 @@ async fn alter(cx: &Context, command: AlterQuotas) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `named` are the entities of the request's earlier entries.
+/// Validates the changes to one entity. `named` collects the entities seen so far in the request, to detect duplicates.
 fn changes(
     entry: &RequestedEntryData<'_>,
     named: &mut BTreeSet<QuotaEntity>,

@@ -1,4 +1,4 @@
-//! `AlterConfigs`: the given configs are all there are; superseded by the incremental API.
+//! `AlterConfigs`: replaces all dynamic configs of a resource. `IncrementalAlterConfigs` supersedes this API.
 
 use ottla_controller::command::{AlterResource, ConfigChange};
 use ottla_wire::messages::alter_configs::{

@@ -1,4 +1,4 @@
-//! `AlterPartitionReassignments`: partitions that move to other brokers, or back.
+//! `AlterPartitionReassignments`: starts or cancels moves of partitions to other brokers.
 
 use ottla_controller::command::{AlterReassignments, ReassignError, Reassignment};
 use ottla_wire::error_code::ErrorCode;
@@ -66,7 +66,7 @@ fn response<'r>(
     }
 }
 
-/// The refusal stands at each partition too, as in Kafka.
+/// The response to an unauthorized request. As in Kafka, it repeats the error for each partition.
 fn denied(topics: Vec<ReassignableTopic<'_>>) -> AlterPartitionReassignmentsResponse<'_> {
     let error_code = ErrorCode::ClusterAuthorizationFailed;
     let responses = topics.into_iter().map(|topic| {

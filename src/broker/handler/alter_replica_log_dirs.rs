@@ -1,4 +1,4 @@
-//! `AlterReplicaLogDirs`: replicas of this broker move to other directories of it.
+//! `AlterReplicaLogDirs`: moves replicas between this broker's data directories.
 
 use std::collections::BTreeMap;
 use std::path::{self, Path};
@@ -52,7 +52,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// The directory that `DescribeLogDirs` shows under this path, or that was given to the node by it.
+/// Finds a data directory by its configured path, or by the absolute path that `DescribeLogDirs` reports.
 fn find(cx: &Context, wanted: &str) -> Option<DirectoryId> {
     let wanted = Path::new(wanted);
     let is_it = |path: &Path| {

@@ -1,6 +1,6 @@
 //! `AlterShareGroupOffsets`: sets the start offsets of a share group without members, and creates the group if necessary.
 //!
-//! A mirror also sends the whole progress of a partition, which takes the place of its start offset.
+//! A mirror also sends the group's complete `Progress` in each partition, which is then used instead of the start offset.
 
 use std::collections::BTreeMap;
 
@@ -97,12 +97,13 @@ async fn alter<'r>(
         },
     )
     .await?;
-    // A leader that misses this finds out with its next session, fetch or acknowledgement.
+    // Notify the partitions' leaders of the reset. A leader that misses this call notices the reset at its next session, fetch or
+    // acknowledgement.
     inspect::everywhere(cx, &group, keys, true, &|_| false).await;
     Ok(responses)
 }
 
-/// The progress by partition index.
+/// Decodes the progress that a mirror has sent, keyed by partition index.
 fn decode(copies: &[CopiedProgress<'_>]) -> Result<BTreeMap<i32, Progress>, ErrorCode> {
     let mut decoded = BTreeMap::new();
     for copy in copies {

@@ -1,4 +1,6 @@
-//! `AlterUserScramCredentials`: one change and one result for each user. The salted password is turned into keys here, and goes no further.
+//! `AlterUserScramCredentials`: sets or deletes SCRAM credentials. A client may make one change per user in a request.
+//!
+//! The handler derives the keys from the salted password, so the salted password itself is never stored.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -69,7 +71,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Leaves one entry for each user: an error if there were several.
+/// Keeps only the first entry of each user, and turns it into an error if the user had several entries.
 fn refuse_repeated(checked: &mut Vec<Checked<'_>>) {
     let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
     checked.retain(|(user, _)| {

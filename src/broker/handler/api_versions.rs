@@ -1,4 +1,4 @@
-//! `ApiVersions`: what this broker serves, from the one table that also dispatches.
+//! `ApiVersions`: lists the supported APIs, versions and features. The versions come from the same table that request dispatch uses.
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN};
@@ -18,11 +18,11 @@ use crate::transactions;
 const SOFTWARE_NAME_SINCE: i16 = 3;
 /// The software name of ottla's own client. Other clients see only the APIs that Kafka has.
 const OWN_SOFTWARE: &str = "ottla";
-/// Kafka's feature by which clients learn that each transaction may have an epoch of its own (KIP-890). It comes with transactions,
-/// and is not set apart from them.
+/// The Kafka feature that tells clients that the producer epoch can be bumped with each transaction (KIP-890). It is enabled whenever
+/// transactions are, and cannot be set separately.
 const TRANSACTION_FEATURE: &str = "transaction.version";
 const TRANSACTION_VERSION: i16 = 2;
-/// Kafka's feature for share groups with dead letters. It, too, follows from the cluster's level.
+/// The Kafka feature for share groups with dead letters. It is derived from the cluster's feature level.
 const SHARE_FEATURE: &str = "share.version";
 const SHARE_VERSION: i16 = 2;
 
@@ -55,7 +55,7 @@ pub(crate) async fn handle<'r>(
             .software
             .replace(Some((name, version)));
     }
-    // A client that has come to another node than it meant must learn its cluster anew (KIP-1242).
+    // A client that has reached a different cluster or node than it expected must bootstrap again (KIP-1242).
     let image = cx.broker.metadata.load();
     if let Some(cluster_id) = &request.cluster_id
         && (**cluster_id != *cx.broker.cluster_id(&image) || request.node_id != cx.broker.id.get())
@@ -65,7 +65,8 @@ pub(crate) async fn handle<'r>(
             ..ApiVersionsResponse::default()
         };
     }
-    // A client that sees these asks at once and logs the answer, even if nothing is wanted of it (decision 0027).
+    // Hide the telemetry APIs while there is no subscription. A client that sees them calls them at once and logs the response, even if no
+    // metrics are requested (decision 0027).
     let wants_metrics = cx.broker.client_metrics.has_subscriptions();
     let is_shown = |api: &ApiKey| match api {
         _ if cx.connection.is_to_quorum && !is_on_quorum_listener(*api) => false,
@@ -83,7 +84,7 @@ pub(crate) async fn handle<'r>(
             max_version: self::level(FEATURE_MAX),
         }],
         finalized_features_epoch: i64::try_from(image.version().0).unwrap_or(i64::MAX),
-        // A cluster whose first nodes have not all registered has agreed on none.
+        // A new cluster has no feature level until all of its initial nodes have registered.
         finalized_features: (level > 0)
             .then(|| FinalizedFeatureKey {
                 name: FEATURE.into(),
@@ -125,7 +126,7 @@ fn level(level: u16) -> i16 {
     i16::try_from(level).unwrap_or(i16::MAX)
 }
 
-/// The client asked in a version of the future: it learns ours, in the oldest encoding.
+/// Answers a request whose version is newer than this broker supports. The response lists the supported range, encoded in version 0.
 pub(crate) fn unsupported_version(cx: &Context) -> Reply {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion,
@@ -144,7 +145,7 @@ fn advertised(api: ApiKey) -> ApiVersion {
     }
 }
 
-/// Letters and digits, with dots and dashes in between (KIP-511).
+/// Whether `name` consists of letters, digits, dots and dashes, and starts and ends with a letter or digit (KIP-511).
 fn is_software_name(name: &str) -> bool {
     let is_inner = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '-';
     name.starts_with(|c: char| c.is_ascii_alphanumeric())

@@ -1,4 +1,4 @@
-//! `CallRegistry`: a call of the schema registry's REST API, from the command line or from a broker that passes it on.
+//! `CallRegistry`: carries a call to the schema registry's REST API, sent by the command line or forwarded by another broker.
 
 use bytes::Bytes;
 use ottla_registry::{BODY_BYTES_MAX, Code};
@@ -13,7 +13,7 @@ pub(crate) async fn handle(
     cx: &Context,
     request: CallRegistryRequest<'_>,
 ) -> CallRegistryResponse<'static> {
-    // One byte more than the limit is enough for the refusal.
+    // Copy at most one byte more than the limit. That is enough for the registry to reject an oversized body.
     let body = Bytes::copy_from_slice(request.body.get(..=BODY_BYTES_MAX).unwrap_or(&request.body));
     let rest = RestRequest {
         method: request.method.into_owned(),

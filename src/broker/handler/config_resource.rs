@@ -1,4 +1,4 @@
-//! What the config APIs share: the numbers of resource types, and who may.
+//! Resource types and authorization for the config APIs.
 
 use ottla_controller::command::{LOGGERS, NamedResource};
 use ottla_wire::error_code::ErrorCode;
@@ -7,16 +7,16 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::read_only;
 
-/// A topic's number.
+/// The resource type of a topic.
 pub(crate) const TOPIC: i8 = 2;
-/// A broker's number.
+/// The resource type of a broker.
 pub(crate) const BROKER: i8 = 4;
-/// The number of a subscription to clients' metrics.
+/// The resource type of a client metrics subscription.
 pub(crate) const CLIENT_METRICS: i8 = 16;
-/// A consumer group's number.
+/// The resource type of a group.
 pub(crate) const GROUP: i8 = 32;
 
-/// The resource of a type's number and a name.
+/// Converts the resource type and name in a request into a `NamedResource`.
 pub(crate) fn named(kind: i8, name: &str) -> NamedResource {
     match kind {
         TOPIC => NamedResource::Topic(name.to_owned()),
@@ -31,7 +31,7 @@ pub(crate) fn named(kind: i8, name: &str) -> NamedResource {
     }
 }
 
-/// The code of a refusal, or that the principal may.
+/// Authorizes `operation` on the resource. Also rejects a change to a group's settings if the cluster's read-only mode forbids it.
 pub(crate) fn check_access(
     cx: &Context,
     operation: Operation,

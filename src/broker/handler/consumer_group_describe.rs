@@ -1,4 +1,4 @@
-//! `ConsumerGroupDescribe`: groups of the new consumer protocol, what their members have and are to have.
+//! `ConsumerGroupDescribe`: describes groups of the new consumer protocol, with each member's current and target assignment.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize};
 use crate::context::Context;
 
-/// Kafka's numbers of the kinds of members.
+/// The values of `member_type`.
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
@@ -79,7 +79,7 @@ async fn describe<'r>(cx: &Context, id: Cow<'r, str>) -> DescribedGroup<'r> {
     }
 }
 
-/// Whether the client may describe every topic that a member has or is to have.
+/// Whether the client may describe every topic in the members' current and target assignments.
 fn may_see_topics(cx: &Context, group: &DescribedGroup<'_>) -> bool {
     let members = group.members.iter();
     let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
@@ -109,7 +109,7 @@ fn shown<'r>(
 
 fn shown_member(member: ConsumerDescribedMember, image: &MetadataImage) -> Member<'static> {
     let topics = member.topics.iter().map(|topic| topic.to_string().into());
-    // Kafka describes a member without a regular expression with an empty one.
+    // Kafka reports an empty string, not null, for a member that has no regular expression.
     let regex = member.topics_regex.as_deref().unwrap_or_default();
     Member {
         member_id: member.member.as_str().to_owned().into(),
@@ -130,7 +130,7 @@ fn shown_member(member: ConsumerDescribedMember, image: &MetadataImage) -> Membe
     }
 }
 
-/// A topic that is no more has no name, and is left out.
+/// Converts an assignment for the response. Deleted topics are left out, because their names are no longer known.
 fn assignment(partitions: &Partitions, image: &MetadataImage) -> Assignment<'static> {
     let topics = partitions.iter().filter_map(|(id, partitions)| {
         Some(TopicPartitions {

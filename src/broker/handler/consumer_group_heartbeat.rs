@@ -1,4 +1,4 @@
-//! `ConsumerGroupHeartbeat`: everything that a member of the new consumer protocol says, and is told (KIP-848).
+//! `ConsumerGroupHeartbeat`: a member joins a consumer group, stays in it or leaves it, and receives its assignment (KIP-848).
 
 use std::time::Duration;
 
@@ -20,9 +20,9 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize, sight};
 use crate::context::Context;
 
-/// From here on a client makes up its own id.
+/// The first version in which the client generates its own member id.
 const OWN_ID_SINCE: i16 = 1;
-/// The epoch of a member that joins.
+/// The member epoch that a client sends to join the group.
 const JOIN: i32 = 0;
 
 pub(crate) async fn handle<'r>(
@@ -95,7 +95,7 @@ fn message(
     }
 }
 
-/// A topic may be named more than once.
+/// Collects the partitions that a member owns. If the request names a topic more than once, its entries are merged.
 fn partitions(topics: &[RequestedTopicPartitions]) -> Partitions {
     let mut partitions = Partitions::new();
     for topic in topics {

@@ -1,4 +1,4 @@
-//! Makes the topics of the coordinators, when the first client looks for one.
+//! Creates the coordinators' internal topics when a client first needs a coordinator.
 
 use ottla_config::group::CoordinatorTopicConfig;
 use ottla_metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
@@ -8,13 +8,13 @@ use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use super::create_topics::{create_needed, with_defaults};
 use crate::context::Context;
 
-/// Makes `__consumer_offsets`, if there is none.
+/// Creates `__consumer_offsets` if it does not exist.
 pub(super) async fn make_for_groups(cx: &Context) {
     let more = vec![("compression.type", "producer".to_owned())];
     make(cx, GROUP_TOPIC, cx.broker.config.group.topic, more).await;
 }
 
-/// Makes `__transaction_state`, if there is none.
+/// Creates `__transaction_state` if it does not exist.
 pub(super) async fn make_for_transactions(cx: &Context) {
     let config = &cx.broker.config.transaction;
     let more = vec![

@@ -1,4 +1,4 @@
-//! `CreateAcls`: each ACL is checked for itself, and the valid ones are added together.
+//! `CreateAcls`: validates each ACL separately, and adds the valid ACLs with one controller command.
 
 use ottla_metadata::acl::Acl;
 use ottla_wire::messages::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};

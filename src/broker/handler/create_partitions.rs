@@ -1,4 +1,4 @@
-//! `CreatePartitions`: more partitions for topics that exist.
+//! `CreatePartitions`: adds partitions to existing topics.
 
 use ottla_controller::command::{CreatePartitions, CreatePartitionsError, MorePartitions};
 use ottla_wire::error_code::ErrorCode;
@@ -12,7 +12,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
-/// From this version on a client over its quota of mutations is refused instead of slowed down.
+/// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
 const QUOTA_ERROR_SINCE: i16 = 3;
 
 pub(crate) async fn handle<'r>(

@@ -1,4 +1,4 @@
-//! `CreateTopics`: the controller decides, the answer shows what it made.
+//! `CreateTopics`: asks the controller to create topics, and returns their effective settings. Automatic topic creation uses this API too.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -24,9 +24,9 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
 
-/// Longer than a controller's change takes; who asks for a topic by needing it names no time.
+/// The timeout of an automatic topic creation, for which the client supplies none. A controller normally needs less time than this.
 const CREATE_TIMEOUT_MS: i32 = 5_000;
-/// From this version on a client over its quota of mutations is refused instead of slowed down.
+/// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
 const QUOTA_ERROR_SINCE: i16 = 6;
 
 pub(crate) async fn handle<'r>(
@@ -91,7 +91,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// An ACL of the cluster allows it, or one of the topic.
+/// Whether the client has the Create permission on the cluster or on the topic.
 pub(super) fn may_create(cx: &Context, name: &str) -> bool {
     permits(cx, Operation::Create, Resource::Cluster)
         || authorize(cx, Operation::Create, Resource::Topic(name))
@@ -121,7 +121,8 @@ pub(crate) fn with_defaults(name: &str) -> CreatableTopic<'_> {
     }
 }
 
-/// Creates topics that the client needs, as if it had asked for them. Returns why some will not come into being.
+/// Creates topics automatically, as if the client had sent `CreateTopics`. Returns the error of each topic that was rejected, except for
+/// temporary errors.
 pub(crate) async fn create_needed(
     cx: &Context,
     topics: Vec<CreatableTopic<'_>>,
@@ -131,7 +132,7 @@ pub(crate) async fn create_needed(
         timeout_ms: CREATE_TIMEOUT_MS,
         validate_only: false,
     };
-    // The cluster needs its own topics, whoever happens to ask first.
+    // Internal topics are created as the node's principal, because the cluster needs them whatever this client's permissions are.
     let connection = if request.topics.iter().all(|topic| is_internal(&topic.name)) {
         ConnectionContext::of_node(principal::NODE)
     } else {
@@ -144,9 +145,9 @@ pub(crate) async fn create_needed(
         Ok(response) => {
             for topic in response.topics {
                 match topic.error_code {
-                    // Somebody else was faster.
+                    // If the topic already exists, another request has just created it.
                     ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
-                    // It may come into being yet: "unknown" is what makes clients look again.
+                    // The creation may still succeed. Without an entry here, the topic is reported as unknown, which makes clients retry.
                     ErrorCode::NotController
                     | ErrorCode::RequestTimedOut
                     | ErrorCode::ThrottlingQuotaExceeded => {

@@ -1,4 +1,4 @@
-//! `DeleteAcls`: removes what the filters match, and says what that was.
+//! `DeleteAcls`: deletes the ACLs that match the filters, and returns them.
 
 use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_wire::error_code::ErrorCode;

@@ -1,4 +1,4 @@
-//! `DeleteGroups`: forgets groups without members, and how far they had come.
+//! `DeleteGroups`: deletes empty groups and their committed offsets.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -14,7 +14,8 @@ use crate::ToErrorCode as _;
 use crate::authorize::Operation;
 use crate::context::Context;
 
-/// The groups that are deleted together. They share batches of the log, and leave room in the coordinator's queues for other clients.
+/// The number of groups that are deleted concurrently, so that their records can share log batches. The limit leaves room in the
+/// coordinator's queues for other clients.
 const AT_ONCE: usize = 64;
 
 pub(crate) async fn handle<'r>(

@@ -1,5 +1,5 @@
-//! `DeleteRecords`: moves the start of partitions up, so that what lies below is gone for readers at
-//! once and its files go as soon as they may.
+//! `DeleteRecords`: advances the log start offset of partitions. The records below it become unreadable at once, and their files are
+//! deleted as soon as possible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::read_only;
 use crate::remote::Call;
 use crate::wait::{Wait, outcome_or_timeout};
 
-/// The offset that means "all that can be read".
+/// The special offset that requests deletion up to the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
 pub(crate) async fn handle<'r>(
@@ -100,7 +100,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// The partition's leader and the first offset to keep (`None`: the high watermark).
+/// Validates the request for one partition, and returns its leader replica and the first offset to keep (`None` for the high watermark).
+/// For a tiered partition, this also records the new log start offset in the metadata.
 async fn find(
     cx: &Context,
     topic: &str,
@@ -132,11 +133,11 @@ async fn find(
     if !image.is_tiered(replica.key().topic) {
         return Ok((replica, before));
     }
-    // The replica refuses this too, but only after the new start has been recorded.
+    // The replica also rejects deletions from a mirrored log, but by then the new start offset would already be recorded.
     if image.mirrors().writer_of(replica.key().topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
-    // The start of both tiers is recorded first. The local start then follows as in any other topic.
+    // First record the log start offset that covers both tiers. The caller then advances the local start, as for any other topic.
     let led = partitions::find_led(cx, named, asked.partition_index, -1).await?;
     let (key, before) = (
         replica.key(),

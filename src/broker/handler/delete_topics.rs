@@ -1,4 +1,4 @@
-//! `DeleteTopics`: by name, from version 6 also by id.
+//! `DeleteTopics`: deletes topics by name or, from version 6 on, by id.
 
 use std::borrow::Cow;
 
@@ -18,7 +18,7 @@ use crate::context::Context;
 
 /// The first version that can name topics by id.
 const IDS_SINCE: i16 = 6;
-/// From this version on a client over its quota of mutations is refused instead of slowed down.
+/// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
 const QUOTA_ERROR_SINCE: i16 = 5;
 
 pub(crate) async fn handle<'r>(
@@ -123,7 +123,8 @@ fn partition_count(image: &MetadataImage, topic: &TopicRef) -> u64 {
     found.map_or(0, |topic| topic.partition_count() as u64)
 }
 
-/// What to ask the controller for. A refused id gets its name if the principal may see the topic.
+/// Validates and authorizes the deletion of one topic. If a deletion by id is denied but the principal may describe the topic, the topic's
+/// name is added to `state` for the response.
 fn check(
     cx: &Context,
     image: &MetadataImage,
@@ -157,7 +158,7 @@ fn check(
         }
         TopicRef::Name(_) => {}
         TopicRef::Id(id) => {
-            // Not left to the controller: it may know a topic that nobody has authorised here.
+            // Reject an unknown id here. The controller may already know the topic, and would delete it without an authorization check.
             let Some(name) = image.topics().by_id(*id).map(|topic| topic.name()) else {
                 if !permits(cx, Operation::Delete, Resource::Cluster) {
                     cx.note_unauthorized();

@@ -18,7 +18,7 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY_NAME: i8 = 2;
 
-/// The entity types that an entity must have, each with its name unless any will do.
+/// Maps each required entity type to the required name. `None` matches any name.
 type Filter<'a> = BTreeMap<&'a str, Option<EntityName>>;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]

@@ -1,4 +1,4 @@
-//! `DescribeCluster`: the brokers, or on the quorum's listener the controllers (KIP-919).
+//! `DescribeCluster`: lists the brokers. On the quorum's listener, it lists the controllers instead (KIP-919).
 
 use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_wire::error_code::ErrorCode;
@@ -11,9 +11,9 @@ use crate::context::Context;
 use crate::members;
 use crate::partitions::is_shown;
 
-/// Asks for brokers.
+/// The `endpoint_type` that asks for brokers.
 const ENDPOINTS_OF_BROKERS: i8 = 1;
-/// Asks for controllers, which have no client listener of their own.
+/// The `endpoint_type` that asks for controllers. Only the quorum's listener accepts it.
 const ENDPOINTS_OF_CONTROLLERS: i8 = 2;
 
 /// The active controller, and the nodes that were asked for.
@@ -55,7 +55,7 @@ pub(crate) async fn handle(
 
 fn refusal(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
     let is_to_quorum = cx.connection.is_to_quorum;
-    // Kafka's controllers ask for this permission too, although its brokers ask for none.
+    // As in Kafka, a controller requires the Alter permission for this request, while a broker requires no permission.
     if is_to_quorum && !authorize(cx, Operation::Alter, Resource::Cluster) {
         let code = ErrorCode::ClusterAuthorizationFailed;
         return Some((code, code.message().to_owned()));
@@ -98,7 +98,8 @@ fn brokers(cx: &Context, image: &MetadataImage, includes_fenced: bool) -> Listin
             is_fenced: broker.is_fenced,
         })
     });
-    // Kafka's clients send requests to the controller that is named here, so they need a broker. ottla's client only shows it.
+    // Kafka's clients send requests to the node that is reported as the controller, so it must be a broker. ottla's client only displays
+    // the id, so it can be given a dedicated controller.
     let leader = cx
         .broker
         .admin

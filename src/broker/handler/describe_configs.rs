@@ -1,4 +1,6 @@
-//! `DescribeConfigs`: values with where they come from, of topics, consumer groups, subscriptions, this broker and its loggers.
+//! `DescribeConfigs`: returns config values and their sources, for topics, groups, client metrics subscriptions, brokers and loggers.
+//!
+//! It also serves the ottla-specific resources in `access_status`, `activity` and `node_facts`.
 
 use std::borrow::Cow;
 
@@ -67,7 +69,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// What the client wants to see of each value.
+/// The optional fields that the client has requested for each config.
 #[derive(Clone, Copy)]
 struct Shape {
     synonyms: bool,
@@ -83,7 +85,7 @@ fn describe(
         Ok(entries) => (ErrorCode::None, None, entries),
         Err((code, message)) => (code, message, Vec::new()),
     };
-    // No list and an empty list both mean everything.
+    // A null list and an empty list both select all keys.
     let keys = resource.configuration_keys.unwrap_or_default();
     let is_wanted =
         |entry: &ConfigEntry| keys.is_empty() || keys.iter().any(|key| **key == *entry.name);
@@ -178,7 +180,7 @@ fn broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
             format!("Unexpected broker id, expected {own} or empty string, but received {name}");
         return Err((ErrorCode::InvalidRequest, Some(message.into())));
     }
-    // As the controller chooses it.
+    // Compute the default replication factor in the same way as the controller.
     let mut count = image.brokers().iter().count();
     if !image.has_separate_controllers() {
         count = count.max(cx.broker.config.peers.len());
@@ -197,7 +199,7 @@ fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
         cluster: set,
         ..Layers::of_static(&StaticConfig::default())
     });
-    // As in Kafka, the layers below are left out, because they differ from broker to broker.
+    // As in Kafka, synonyms of lower precedence are left out, because they differ from broker to broker.
     for entry in &mut entries {
         entry
             .synonyms
@@ -206,7 +208,7 @@ fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
     entries
 }
 
-/// What stands in the metadata: of other brokers, and of all together, nothing else is known here.
+/// Returns only the dynamic configs, which are stored in the metadata. This node does not know the static configs of other brokers.
 fn only_set(layers: Layers<'_>) -> Vec<ConfigEntry> {
     let mut entries = describe::broker_entries(&layers, 1);
     let is_set = |name: &str| {

@@ -1,4 +1,4 @@
-//! `DescribeGroups`: classic groups, their members and what these read.
+//! `DescribeGroups`: describes classic groups, with their members and assignments.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations};
 use crate::context::Context;
 
-/// From here on a group that is not there is an error; before, it is dead.
+/// The first version that returns an error for an unknown group. Earlier versions only report its state as `Dead`.
 const NOT_FOUND_SINCE: i16 = 6;
 
 pub(crate) async fn handle<'r>(

@@ -1,4 +1,4 @@
-//! `DescribeLogDirs`: what lies in this broker's directories, and how much room they have.
+//! `DescribeLogDirs`: lists the replicas and the free space in each of this broker's data directories.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +91,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// What is told of each topic's partitions. One that moves may have its copy beside others of the topic.
+/// The partitions in one directory, by topic name. They include the future replicas that are being copied into the directory.
 type Topics = BTreeMap<String, Vec<DescribeLogDirsPartition>>;
 
 fn wire_bytes(bytes: u64) -> i64 {
@@ -115,7 +115,7 @@ fn topic_partitions<'a>(
         .map(|partition| (&*topic.topic, *partition))
 }
 
-/// Where the log is, or where it will be made when it is first needed. One that can't be opened is nowhere.
+/// Returns the directory that holds the replica's log, or in which the log will be created. Returns `None` if the log is offline.
 fn directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc<LogDir>> {
     if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
         return None;
@@ -125,7 +125,7 @@ fn directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc
     (!matches!(status, LogStatus::Offline(_))).then_some(dir)
 }
 
-/// No log is opened only to be measured.
+/// Returns the size of the replica's log in bytes, without opening a closed log.
 async fn size_of(cx: &Context, replica: &Replica, dir: &Arc<LogDir>) -> u64 {
     match &**replica.view() {
         View::Led(led) => return led.log.size_bytes(),
@@ -158,7 +158,7 @@ fn describe(dir: &Arc<LogDir>, topics: Topics) -> DescribeLogDirsResult<'static>
         };
     }
     let (total_bytes, usable_bytes) = match dir.space() {
-        // What is free then is kept for the journal and for deletions.
+        // The remaining space of a full disk is reserved for the partition journal and for deletions.
         Ok(space) if dir.is_disk_full() => (wire_bytes(space.total), 0),
         Ok(space) => (wire_bytes(space.total), wire_bytes(space.available)),
         Err(error) => {

@@ -1,6 +1,6 @@
-//! `DescribeLogs`: what this broker's replicas hold, where they are damaged, and how far the scrubber is.
+//! `DescribeLogs`: reports the offsets and the damage of this broker's replicas, and the scrubber's progress.
 //!
-//! The handler reads no log and never waits. If a log has to be opened first, the client asks again.
+//! The handler reads no log and never waits. If a log has to be opened first, the client retries.
 
 use ottla_metadata::{BrokerEpoch, MetadataImage, PartitionIndex, TopicId};
 use ottla_replica::repair::Condition;
@@ -20,7 +20,7 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::scrub::Pass;
 
-/// The most replicas in the response to a request that names none.
+/// The maximum number of damaged replicas that are listed when the request names no partitions.
 const TROUBLED_MAX: usize = 10_000;
 /// The most holes that are listed for one replica.
 const HOLES_MAX: usize = 100;
@@ -39,7 +39,7 @@ pub(crate) async fn handle(
         };
     }
     let broker = &*cx.broker;
-    // Read first: if it shows a finished pass, then the replicas below show everything that the pass found.
+    // Read the scrubber's status before the replicas. If it shows a finished pass, the replicas then show all damage that the pass found.
     let scrub = broker.scrub_status();
     let (wanted, is_truncated) = if let Some(topics) = &request.topics {
         let named = topics.iter().flat_map(|topic| {
@@ -139,7 +139,7 @@ fn describe(
     })
 }
 
-/// What the journal says about a log that was closed in order. `None` if only the open log can tell.
+/// Describes a cleanly closed log from the partition journal. Returns `None` if the log must be opened to learn its condition.
 fn closed(broker: &Broker, image: &MetadataImage, replica: &Replica) -> Option<Condition> {
     let (key, replicas) = (replica.key(), &broker.replicas);
     let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;

@@ -57,7 +57,7 @@ fn hidden_topics(cx: &Context, image: &MetadataImage) -> BTreeSet<TopicId> {
     hidden.map(|it| it.id()).collect_tree()
 }
 
-/// What decides whether a caller gets the users' credentials (A3).
+/// The inputs to the decision whether a caller may export the users' credentials (A3).
 #[derive(Clone, Copy)]
 struct Export<'a> {
     allowed: Option<&'a str>,
@@ -100,7 +100,7 @@ impl<'a> Export<'a> {
 mod tests {
     use super::*;
 
-    /// A3
+    /// A3: the export to a standby is the only response that may contain credentials.
     #[test]
     fn only_the_named_principal_gets_the_users_and_only_with_an_authorizer_and_tls() {
         let allowed = Export {

@@ -1,4 +1,5 @@
-//! `DescribeNodes`: what `DescribeQuorum` has no fields for, namely the roles of the members and the votes that are still to come.
+//! `DescribeNodes`: reports the roles of the quorum's members, and the nodes that have yet to become voters. `DescribeQuorum` has no fields
+//! for either.
 
 use std::collections::BTreeSet;
 

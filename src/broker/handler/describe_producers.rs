@@ -1,4 +1,4 @@
-//! `DescribeProducers`: what a replica knows of the producers of its partition, and where their open transactions begin.
+//! `DescribeProducers`: lists the producers that a replica knows, with the first offset of each open transaction.
 
 use std::sync::Arc;
 

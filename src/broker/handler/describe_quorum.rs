@@ -1,4 +1,5 @@
-//! `DescribeQuorum`: the metadata quorum in the words of Kafka's own, offsets being log indexes.
+//! `DescribeQuorum`: describes the metadata quorum as if it were Kafka's `__cluster_metadata` partition. Raft indexes are reported as
+//! offsets.
 
 use ottla_raft::{Member, Metrics, NodeId, Replica, majority};
 use ottla_telemetry::clock;

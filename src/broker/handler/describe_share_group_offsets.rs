@@ -1,6 +1,7 @@
-//! `DescribeShareGroupOffsets`: the start offsets and the lag of share groups, and on request their counts of records and their whole progress.
+//! `DescribeShareGroupOffsets`: reports the start offsets and the lag of share groups. On request, it adds record counts and the complete
+//! `Progress` of each partition.
 //!
-//! A figure that needs a partition's leader is -1 if that leader does not answer.
+//! Some values, such as the lag, need information from the partition's leader. They are -1 if the leader does not answer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::share::{Key, Refusal, admit, inspect, problems, session, store};
 
-/// What a request wants beyond Kafka's fields.
+/// The ottla-specific fields that the request asks for.
 #[derive(Clone, Copy)]
 struct Extras {
     with_counts: bool,
@@ -144,7 +145,7 @@ async fn describe<'r>(
             }
             if extras.with_counts {
                 add_counts(partition, progress, log, store::has_tally(&cx.broker));
-                // After a restart, the leader knows no reason until its first attempt has failed.
+                // Prefer a configuration error found here: a restarted leader reports no error until it has failed to write a dead letter.
                 let is_dying = progress
                     .spans
                     .iter()
@@ -178,8 +179,8 @@ fn add_counts(
         fate == Fate::Delayed
     });
     if has_tally {
-        // The leader counts deleted offsets only at the next fetch. Members can still accept those that they hold, so while they
-        // hold any, only the offsets that were never lent are certain.
+        // The leader counts deleted records as expired only at the next fetch, so add them here. A member can still accept a deleted record
+        // that it has locked. While any record is locked, count only the records that were never delivered.
         let uncertain = progress.spans.last().filter(|_| log.lent > 0);
         let deleted = uncertain.map_or(0, |it| it.end)..log.log_start_offset;
         partition.expired = progress
@@ -205,7 +206,8 @@ fn all_visible(
     topics.collect()
 }
 
-/// A topic that the client may not describe gets no id, and therefore no figures.
+/// Builds a topic's response without offsets or counts. A topic that the client may not describe gets a nil id, so the caller finds no
+/// values to fill in.
 fn without_figures<'r>(cx: &Context, image: &MetadataImage, wanted: Wanted<'r>) -> Topic<'r> {
     let (topic, refusal) =
         if authorize(cx, Operation::Describe, Resource::Topic(&wanted.topic_name)) {

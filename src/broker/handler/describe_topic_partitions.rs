@@ -1,4 +1,4 @@
-//! `DescribeTopicPartitions`: topics page by page, with the eligible leaders of KIP-966.
+//! `DescribeTopicPartitions`: describes topics one page at a time, including their eligible leader replicas (KIP-966).
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -58,7 +58,7 @@ pub(crate) async fn handle<'r>(
     )
 }
 
-/// A cursor names a partition of a topic that is asked for.
+/// Whether the request's cursor, if it has one, names a requested topic and a non-negative partition.
 fn is_legal(request: &DescribeTopicPartitionsRequest<'_>) -> bool {
     request.cursor.as_ref().is_none_or(|cursor| {
         let is_asked_for = request.topics.is_empty()

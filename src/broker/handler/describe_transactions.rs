@@ -1,4 +1,4 @@
-//! `DescribeTransactions`: what the coordinator knows of transactional ids.
+//! `DescribeTransactions`: returns the coordinator's state for each of the given transactional ids.
 
 use ottla_coordinator::core::by_topic;
 use ottla_coordinator::transaction::request::{self, Answer};
@@ -44,7 +44,7 @@ async fn describe(cx: &Context, id: &str) -> Result<Box<Transaction>, ErrorCode>
     }
 }
 
-/// Without the topics that the client may not see.
+/// Converts a transaction for the response, leaving out the topics that the client may not describe.
 fn shown(cx: &Context, found: &Transaction) -> TransactionState<'static> {
     let topics = by_topic(&found.partitions).into_iter();
     let topics =

@@ -1,4 +1,4 @@
-//! `DescribeUserScramCredentials`: which mechanisms users have. Salts and keys are never told.
+//! `DescribeUserScramCredentials`: lists the SCRAM mechanisms of users. The response never contains salts or keys.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(crate) async fn handle<'r>(
     let access = check_cluster(cx, Operation::Describe);
     let image = cx.broker.metadata.image();
     let asked = request.users.unwrap_or_default();
-    // Whether each was asked for more than once. No names mean all.
+    // Maps each user to whether the request names it more than once. A request that names no user selects all users.
     let mut users: BTreeMap<&str, bool> = BTreeMap::new();
     for user in &asked {
         users

@@ -1,4 +1,4 @@
-//! `ElectLeaders`: the preferred replicas, or the most complete ones for partitions without a leader.
+//! `ElectLeaders`: runs preferred or unclean elections. An unclean election chooses the most complete replica of a leaderless partition.
 
 use ottla_controller::command::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
 use ottla_metadata::{MetadataImage, PartitionIndex};
@@ -57,9 +57,9 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Waits for the handovers that the elections have begun, and replaces each success by what has come of it.
+/// Waits for the handovers that the elections have started, and replaces each successful result with the outcome of its handover.
 async fn await_handovers(broker: &Broker, outcome: &mut [TopicElections], timeout_ms: i32) {
-    // Half of the client's time, so that the answer arrives before the client gives up.
+    // Wait for only half of the request's timeout, so that the response arrives before the client times out.
     let deadline = clock::mono().saturating_add(patience(timeout_ms) / 2);
     let mut versions = broker.metadata.versions();
     for TopicElections { topic, partitions } in outcome {
@@ -108,7 +108,7 @@ fn result<'r>(elections: TopicElections) -> ReplicaElectionResult<'r> {
     }
 }
 
-/// The same error for all: version 0 has none for the whole.
+/// Rejects the whole request. The error is repeated for each partition, because version 0 has no top-level error code.
 fn refused<'r>(
     request: ElectLeadersRequest<'r>,
     error_code: ErrorCode,

@@ -1,4 +1,4 @@
-//! `EndTxn`: commit or abort. It is answered when the outcome is committed; the markers follow.
+//! `EndTxn`: commits or aborts a transaction. The broker responds once the decision is replicated, and writes the markers afterwards.
 
 use ottla_coordinator::transaction::request::{self, Answer, End};
 use ottla_coordinator::transaction::state::Producer;
@@ -10,7 +10,7 @@ use crate::authorize::Operation;
 use crate::context::Context;
 use crate::transactions;
 
-/// From here on the producer is told its next epoch.
+/// The first API version that uses transaction version 2, in which the response carries the producer's next epoch.
 const VERSION_2_SINCE: i16 = 5;
 
 pub(crate) async fn handle(cx: &Context, request: EndTxnRequest<'_>) -> EndTxnResponse {

@@ -1,23 +1,28 @@
-//! Fetch: what a consumer or a follower may see of its partitions, now or when enough has come.
+//! `Fetch`: returns records to consumers and followers, and waits if too few are available.
 //!
-//! - R7: a consumer gets what lies below the high watermark; with `read_committed`, below the last
-//!   stable offset. One view answers for a partition, so the two and the log belong together.
-//! - A follower gets all there is, and its fetch offset is its acknowledgement of what lies below (R4). A fetch of an
-//!   earlier registration, or of a broker that holds no replica, counts for nothing (KIP-903).
-//! - A follower may have several fetches in flight. Each acknowledges when it arrives, and reads when its turn comes (decision 0013).
-//! - Rights are those of each request, not of its session. Who asks as a follower and may not is refused every partition,
-//!   and has none of a follower's privileges in quotas and sessions.
-//! - Records are named as ranges of files and never pass through this process's memory here. The log reads them only to verify
-//!   those that it has not lately written or verified (S9).
-//! - A fetch looks only at the partitions that are awake: see [`crate::fetch_session::Partitions`]. One that waits reads them anew
-//!   when it is woken, because what it was told to expect is a hint.
-//! - As in Kafka, a partition that nobody knows, or that the client may not read, does not keep it from waiting for the
-//!   others; every other fault is told at once. A follower's fetch of an unknown partition does not wait either: the follower may
-//!   have heard of a new topic before its leader, and producers wait for it.
-//! - A consumer that names its rack is sent to a replica there and reads from it what is committed, if the broker's
-//!   `replica.selector.class` says so (KIP-392).
-//! - A request's partitions are served in their order until the bytes are spent; a session rotates
-//!   them, so none starves.
+//! A fetch is first admitted to its session. Then `targets` finds the replica of each partition, `steps` and `read` read the logs, `park`
+//! waits for more records if necessary, and `answer` builds the response.
+//!
+//! A partition is *resting* if the client has read all of it and nothing has changed since. Otherwise it is *awake*. A fetch reads only the
+//! awake partitions: see [`crate::fetch_session::Partitions`].
+//!
+//! - R7: a consumer gets only records below the high watermark or, with `read_committed`, below the last stable offset. Both offsets and
+//!   the records come from one view of the partition, so they are consistent.
+//! - A follower reads up to the log end, and its fetch offset acknowledges all records below it (R4). A fetch acknowledges nothing if its
+//!   broker epoch is stale (KIP-903), or if the broker holds no replica.
+//! - A follower may have several fetches in flight. Their acknowledgements are processed on arrival, but each fetch reads only after the
+//!   earlier fetches are answered (decision 0013).
+//! - Permissions apply to each request, not to its session. A client that fetches as a follower without permission gets an error for every
+//!   partition, and has none of a follower's privileges in quotas and sessions.
+//! - The response refers to records as file ranges, so the handler never copies them into memory. The log reads them only for verification,
+//!   if it has not recently written or verified them (S9).
+//! - A wake-up is only a hint, so a waiting fetch reads all awake partitions again when it is woken.
+//! - As in Kafka, a consumer's fetch still waits if some of its partitions are unknown or unauthorized. Other errors are returned at once.
+//!   A follower's fetch with an unknown partition returns at once too: the follower may have learned of a new topic before the leader, and
+//!   the topic's producers are waiting for that follower.
+//! - If `replica.selector.class` enables it, a consumer that names its rack is redirected to a replica in that rack, where it reads
+//!   committed records (KIP-392).
+//! - Partitions are read in order until the byte limit is reached. A session rotates that order, so that no partition starves.
 
 mod answer;
 mod park;
@@ -49,12 +54,12 @@ use targets::Target;
 
 pub use targets::standing;
 
-/// From here on consumers can read from a replica that does not lead.
+/// The first version in which consumers can fetch from a follower.
 const NEARBY_SINCE: i16 = 11;
-/// From here on topics have ids instead of names.
+/// The first version that identifies topics by id instead of by name.
 const TOPIC_IDS_SINCE: i16 = 13;
 
-/// What the request asks, without its bytes.
+/// A decoded fetch request that does not borrow from the request's buffer.
 #[derive(Clone, Debug)]
 struct Fetch {
     max_wait: Duration,
@@ -62,7 +67,8 @@ struct Fetch {
     max_bytes: u64,
     viewpoint: Viewpoint,
     session: SessionAsk,
-    /// When it arrived, if it has a grant. The follower measures its link with the time that the fetch was held.
+    /// The arrival time, if the fetch has a `Grant`. The response reports how long the leader held the fetch, which the follower needs to
+    /// measure its network link.
     arrived_at: Option<Duration>,
 }
 
@@ -71,11 +77,11 @@ struct Fetch {
 pub struct Follower {
     /// The follower's broker id.
     pub id: BrokerId,
-    /// Its registration, if it says.
+    /// The follower's broker epoch, if the request includes it.
     pub epoch: Option<BrokerEpoch>,
 }
 
-/// How a fetch stands to sessions.
+/// Whether a fetch uses no session, asks for a new session, or continues an existing session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Sessionless,
@@ -83,21 +89,21 @@ enum Mode {
     Incremental,
 }
 
-/// A fetch that was let in.
+/// The state of a fetch that has passed the session checks.
 #[derive(Clone, Debug)]
 struct Admitted {
     fetch: Fetch,
     mode: Mode,
     visit: Visit,
-    /// The partitions that are awake, in the order of service.
+    /// The awake partitions, in the order in which they are read.
     targets: Vec<Target>,
-    /// How many others there are.
+    /// The number of resting partitions, which this fetch does not read.
     resting_count: usize,
-    /// The metadata by which the targets were found.
+    /// The version of the metadata from which `targets` was computed.
     judged_by: ImageVersion,
-    /// How many fetches of the session had begun by then.
+    /// The number of fetches that the session had started when `targets` was computed.
     begun_count: u64,
-    /// The way to tiered records, if the cluster has an object store.
+    /// Gives access to tiered records, if the cluster has an object store.
     remote: Option<Arc<crate::remote::Remote>>,
 }
 
@@ -124,7 +130,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     if let Some(follower) = follower {
         cx.broker.replicas.heard_from(follower.id);
     } else if cx.is_fetch_quota_overdrawn() {
-        // As in Kafka: no records, and the time to wait. A new connection would otherwise escape it.
+        // As in Kafka, return the throttle time and no records. Otherwise a client could evade its quota by reconnecting.
         let response = FetchResponse {
             session_id: visit.map_or(0, |_| fetch.session.session_id),
             ..FetchResponse::default()
@@ -133,7 +139,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     }
     let room = &cx.broker.last_fetches;
     let visit = visit.unwrap_or_else(|| learned.last_fetch.visit(room, &fetch.session));
-    // The visit has the partitions now, and a fetch may wait for long.
+    // `visit` now holds the partitions. Free the request's lists, because the fetch may wait for a long time.
     (fetch.session.partitions, fetch.session.forgotten) = (Vec::new(), Vec::new());
     let mut admitted = Admitted {
         fetch,
@@ -149,7 +155,8 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     if !is_behind || *cx.broker.applied.borrow() >= admitted.judged_by {
         return serve(cx, admitted);
     }
-    // An earlier fetch may be answered during the wait, and let the partitions rest that this one acknowledges.
+    // Record the acknowledgements now. An earlier fetch may be answered during the wait and mark these partitions as resting, and this
+    // fetch would then skip them.
     read::note_progress(&admitted);
     Reply::waiting(async move {
         partitions::catch_up(&cx.broker, admitted.judged_by).await;
@@ -171,7 +178,7 @@ fn sessions(cx: &Context) -> MutexGuard<'_, SessionCache> {
     sessions
 }
 
-/// Takes in a follower's acknowledgements, and reads when it is this fetch's turn.
+/// Records a follower's acknowledgements, and then reads the partitions as soon as it is this fetch's turn in its session.
 fn serve(cx: Context, admitted: Admitted) -> Reply {
     read::note_progress(&admitted);
     if admitted.fetch.session.grant.is_none() || admitted.visit.has_turn() {
@@ -181,7 +188,7 @@ fn serve(cx: Context, admitted: Admitted) -> Reply {
     }
 }
 
-/// Reads at once, or when the records have come from the disk.
+/// Reads the partitions, and then answers or parks the fetch. The read continues asynchronously if it needs the disk or several steps.
 fn take_turn(cx: Context, mut admitted: Admitted) -> Reply {
     let mut reading = Reading::new(&admitted);
     let progress = steps::on_core(&cx, &admitted, &mut reading);
@@ -194,7 +201,7 @@ fn take_turn(cx: Context, mut admitted: Admitted) -> Reply {
     })
 }
 
-/// Answers at once if there is enough, or waits for it.
+/// Answers at once if the response is due. Otherwise parks the fetch to wait for more records, provided that the purgatory accepts it.
 fn answer_or_park(cx: Context, admitted: Admitted, reading: Reading) -> Reply {
     if reading.is_due(&admitted.fetch) {
         return answer(&cx, &admitted, reading);
@@ -271,7 +278,7 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
     }
     Ok(Fetch {
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
-        // More than may be returned can't be waited for.
+        // Do not wait for more bytes than the response may contain.
         min_bytes: u64::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,
         viewpoint: Viewpoint {
@@ -288,7 +295,7 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
     })
 }
 
-/// The topic as the request names it; a known name shares its text with the metadata.
+/// Returns the topic's id or name, depending on the request's version. The name of a known topic shares its allocation with the metadata.
 fn topic_key(cx: &Context, image: &MetadataImage, name: &str, id: Uuid) -> TopicKey {
     if cx.version >= TOPIC_IDS_SINCE {
         return TopicKey::Id(TopicId::new(id));

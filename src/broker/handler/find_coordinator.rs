@@ -1,8 +1,9 @@
-//! `FindCoordinator`: which broker coordinates a group or a transactional id.
+//! `FindCoordinator`: returns the broker that coordinates a group or a transactional id.
 //!
-//! The first question that is allowed makes the coordinators' topic. In a cluster whose level has no transactions a client that
-//! asks for their coordinator is told that it is not authorized, because every client gives up at that. After other errors they
-//! try again until their timeout.
+//! The first authorized request creates the coordinator's internal topic.
+//!
+//! If the cluster's feature level does not support transactions, a request for a transaction coordinator gets an authorization error. Every
+//! client treats that error as fatal, whereas it would retry other errors until its timeout.
 
 use std::borrow::Cow;
 
@@ -21,7 +22,7 @@ use crate::transactions;
 
 /// From this version on a request asks for several keys.
 const KEYS_SINCE: i16 = 4;
-/// What a key is.
+/// The values of `key_type`.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
@@ -75,7 +76,7 @@ fn find<'r>(
     key_type: i8,
     key: Cow<'r, str>,
 ) -> Coordinator<'r> {
-    // A new cluster has no level until all of its first nodes are there.
+    // A new cluster has no feature level until all of its initial nodes have registered. That does not count as too low.
     let is_level_too_low =
         key_type == TRANSACTION && image.needs_upgrade_for(Feature::Transactions);
     let located = match key_type {

@@ -1,4 +1,4 @@
-//! What the handlers of groups share: the way to the coordinator, and names that outlive a request.
+//! Helpers for the group APIs: authorization, calls to the coordinator, and conversions of request fields and errors.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -18,21 +18,21 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::read_only;
 
-/// Asks the coordinator of a group. The caller has seen to it that the client may.
+/// Sends a request to the group's coordinator and waits for the answer. The caller must have authorized the client.
 pub(super) async fn ask<Q: Question>(
     cx: &Context,
     group: &str,
     question: Q,
 ) -> Result<Q::Answer, GroupError> {
     let answer = begin(cx, group, question).answer().await;
-    // Most responses have no room for a message.
+    // Log the reason, because most responses have no field for an error message.
     if let Err(error @ GroupError::TooLarge) = &answer {
         tracing::warn!(peer = %cx.connection.peer, group = %shortened(group), api = %cx.api, "a request was refused: {error}");
     }
     answer
 }
 
-/// The same; the answer can be waited for when others have been asked too.
+/// Submits a request to the group's coordinator without waiting, so that the caller can have several requests in flight.
 pub(super) fn begin<Q: Question>(cx: &Context, group: &str, question: Q) -> Pending<Q> {
     match partition(cx, group) {
         Some(partition) => {
@@ -43,7 +43,7 @@ pub(super) fn begin<Q: Question>(cx: &Context, group: &str, question: Q) -> Pend
     }
 }
 
-/// The partition that holds the group, once there are any.
+/// Returns the group's partition of `__consumer_offsets`, or `None` if that topic does not exist yet.
 pub(super) fn partition(cx: &Context, group: &str) -> Option<PartitionIndex> {
     let (partition, _) = cx
         .broker
@@ -52,7 +52,7 @@ pub(super) fn partition(cx: &Context, group: &str) -> Option<PartitionIndex> {
     Some(partition)
 }
 
-/// The group as a name, if the client may do that to it. Members of a group need one that is not empty.
+/// Checks that the client may act as a member of the group, and that the group id is not empty.
 pub(super) fn member_of(cx: &Context, group: &str) -> Result<GroupId, ErrorCode> {
     check(cx, Operation::Read, group)?;
     if group.is_empty() {
@@ -61,13 +61,13 @@ pub(super) fn member_of(cx: &Context, group: &str) -> Result<GroupId, ErrorCode>
     Ok(GroupId::from(group))
 }
 
-/// Whether the client may.
+/// Authorizes `operation` on the group. Also rejects the request if the cluster's read-only mode forbids it.
 pub(super) fn check(cx: &Context, operation: Operation, group: &str) -> Result<(), ErrorCode> {
     if !authorize(cx, operation, Resource::Group(group)) {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
     match read_only::refusal(cx) {
-        // Java's producer takes any unexpected code here for fatal, and could then not abort its transaction.
+        // The Java producer treats any unexpected code here as fatal, and could then not abort its transaction.
         Some(_) if matches!(cx.api, ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit) => {
             Err(ErrorCode::GroupAuthorizationFailed)
         }
@@ -76,7 +76,7 @@ pub(super) fn check(cx: &Context, operation: Operation, group: &str) -> Result<(
     }
 }
 
-/// Who a member says that it is.
+/// The identity that a member claims in its request.
 pub(super) fn identity(member: &str, instance: Option<&str>, generation: i32) -> Identity {
     Identity {
         member: member.into(),
@@ -85,7 +85,7 @@ pub(super) fn identity(member: &str, instance: Option<&str>, generation: i32) ->
     }
 }
 
-/// Who is at the other end, as Kafka writes it.
+/// The client's id and host, in Kafka's format.
 pub(super) fn client(cx: &Context) -> Client {
     Client {
         id: cx.client_id.as_deref().unwrap_or_default().into(),
@@ -93,14 +93,13 @@ pub(super) fn client(cx: &Context) -> Client {
     }
 }
 
-/// The code of a result.
 pub(super) fn code(result: &Result<(), GroupError>) -> ErrorCode {
     result
         .as_ref()
         .map_or_else(ToErrorCode::code, |()| ErrorCode::None)
 }
 
-/// The message of an error, with the name of the group. Operators search for Kafka's words, so the common ones have them.
+/// Returns an error message that names the group. Common errors use Kafka's wording, because operators search for it.
 pub(super) fn message(group: &str, error: &GroupError) -> String {
     let group = shortened(group);
     match error {
@@ -113,14 +112,14 @@ pub(super) fn message(group: &str, error: &GroupError) -> String {
     }
 }
 
-/// The names in the order of the request, each once. A repeated name would have its group in the answer as often, however large it is.
+/// Removes duplicate group ids and keeps the order. Otherwise a request could inflate its response by naming a large group many times.
 pub(super) fn distinct(mut names: Vec<Cow<'_, str>>) -> Vec<Cow<'_, str>> {
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     names
 }
 
-/// A text of the request that is kept.
+/// Copies a string out of the request's buffer, so that the coordinator can keep it.
 pub(super) fn kept(text: &str) -> Arc<str> {
     Arc::from(text)
 }

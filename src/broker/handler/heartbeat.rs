@@ -1,4 +1,4 @@
-//! `Heartbeat`: a member of a classic group is still there.
+//! `Heartbeat`: keeps the session of a classic group's member alive.
 
 use ottla_coordinator::group::error::GroupError;
 use ottla_coordinator::group::request::Heartbeat;
@@ -26,7 +26,8 @@ async fn heartbeat(cx: &Context, request: &HeartbeatRequest<'_>) -> Result<(), E
         ),
     };
     match group::ask(cx, &request.group_id, heartbeat).await {
-        // As in Kafka: the member's session begins anew with the loaded group, and most clients would give theirs up.
+        // As in Kafka, a heartbeat succeeds while the coordinator is loading. The member's session restarts once the group is loaded, and
+        // most clients would abandon their session after an error.
         Ok(()) | Err(GroupError::LoadInProgress) => Ok(()),
         Err(error) => Err(error.code()),
     }

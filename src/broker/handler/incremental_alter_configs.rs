@@ -1,4 +1,4 @@
-//! `IncrementalAlterConfigs`: configs change key by key.
+//! `IncrementalAlterConfigs`: changes individual config keys, and leaves the other keys as they are.
 
 use std::borrow::Cow;
 
@@ -44,7 +44,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// A code with its text, as a resource's result.
+/// The error code and the error message for one resource.
 pub(super) type CodeAndText = (ErrorCode, Option<Cow<'static, str>>);
 
 /// Asks the controller to change the resources that passed their check. Returns one result for each entry of `checked`, in order.
@@ -67,7 +67,7 @@ pub(super) async fn alter_checked(
     results.collect()
 }
 
-/// Asks the controller; one result per resource.
+/// Sends the changes to the controller, and returns one result per resource.
 async fn alter(cx: &Context, changes: AlterConfigs) -> Vec<CodeAndText> {
     let count = changes.resources.len();
     if count == 0 {
@@ -117,7 +117,7 @@ fn unused_keys(change: &AlterResource) -> Vec<&'static str> {
         .collect()
 }
 
-/// Whether the request only changes loggers, which the broker that is asked does by itself.
+/// Whether the request changes only loggers. The receiving broker handles such a request without the controller.
 pub(crate) fn is_about_loggers(cx: &Context, body: &Body) -> bool {
     let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version);
     request.is_ok_and(|request| {
@@ -126,7 +126,8 @@ pub(crate) fn is_about_loggers(cx: &Context, body: &Body) -> bool {
     })
 }
 
-/// What to ask the controller for; or the result of what it has nothing to do with.
+/// Authorizes and parses the change to one resource. `Ok` is the change to send to the controller. `Err` is a final result: either a
+/// rejection, or the outcome of a logger change, which this function applies itself.
 fn check(
     cx: &Context,
     resource: &AlterConfigsResource<'_>,

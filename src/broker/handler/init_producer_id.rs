@@ -1,4 +1,4 @@
-//! `InitProducerId`: an id for an idempotent producer out of this broker's block, or the next epoch of a transactional id.
+//! `InitProducerId`: gives an idempotent producer an id from this broker's block of ids, or bumps the epoch of a transactional producer.
 
 use ottla_coordinator::transaction::request::{self, Answer, Init};
 use ottla_coordinator::transaction::state::Producer;
@@ -35,14 +35,14 @@ async fn producer(
     {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }
-    // KIP-360: a producer to continue is named by both, or by neither.
+    // KIP-360: a producer sends both its current id and its current epoch, or neither.
     let continues = match (request.producer_id, request.producer_epoch) {
         (-1, -1) => None,
         (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
         (id, epoch) => Some(Producer { id, epoch }),
     };
     let Some(id) = &request.transactional_id else {
-        // There is nothing to continue: the producer begins anew.
+        // A producer without a transactional id always gets a new producer id, even if it has sent its current id.
         let id = cx.broker.next_producer_id().await.map_err(|error| {
             tracing::warn!(
                 error = error.message,
@@ -65,7 +65,7 @@ async fn producer(
     }
 }
 
-/// Producers know this one as "ask again here"; the controller's own codes they don't expect.
+/// Maps the controller's errors, which producers do not expect, to an error that makes them retry at the same broker.
 fn retriable(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownServerError => code,

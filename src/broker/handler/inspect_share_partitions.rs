@@ -1,4 +1,4 @@
-//! `InspectSharePartitions`: the coordinator of a share group asks the leader of some of its partitions about them.
+//! `InspectSharePartitions`: a share group's coordinator asks this broker for the state of the group's partitions that it leads.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::inspect_share_partitions::{

@@ -1,4 +1,4 @@
-//! `JoinGroup`: a member wants to be in the next generation of a classic group, and waits for it.
+//! `JoinGroup`: adds a member to the next generation of a classic group. The response waits until that generation is formed.
 
 use std::time::Duration;
 
@@ -16,15 +16,15 @@ use super::group;
 use crate::ToErrorCode as _;
 use crate::context::Context;
 
-/// What a member's id shows of its client's or instance's name; Kafka's clients allow 249 for that of an instance.
+/// The maximum length of the client id or instance id at the start of a member id. Kafka's clients limit an instance id to 249 characters.
 const NAME_BYTES_MAX: usize = 255;
-/// From here on a request has a time for rebalances; before, the session's is meant (KAFKA-8653).
+/// The first version with a rebalance timeout. Earlier versions use the session timeout instead (KAFKA-8653).
 const REBALANCE_TIMEOUT_SINCE: i16 = 1;
-/// From here on a member asks twice (KIP-394).
+/// The first version in which a new member first receives its id, and must then join again with that id (KIP-394).
 const KNOWN_ID_SINCE: i16 = 4;
-/// From here on no protocol is null, not empty.
+/// The first version that sends a missing protocol name as null instead of as an empty string.
 const NULL_PROTOCOL_SINCE: i16 = 7;
-/// From here on a leader can be told that it need not assign (KIP-814).
+/// The first version that can tell the group's leader to skip the assignment (KIP-814).
 const SKIPPED_ASSIGNMENT_SINCE: i16 = 9;
 
 pub(crate) async fn handle<'r>(
@@ -75,7 +75,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// As much of a name as a member's id shows: it is kept, and must fit a string of the protocol.
+/// Truncates a name for use in a member id, which is stored and must fit into a protocol string.
 fn beginning(name: &str) -> &str {
     let end = name.floor_char_boundary(NAME_BYTES_MAX);
     name.get(..end).unwrap_or(name)

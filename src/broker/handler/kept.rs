@@ -1,4 +1,4 @@
-//! What the handlers that change kept topics share.
+//! Helpers for the APIs that change kept topics, which are deleted topics that can still be restored.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,15 +18,15 @@ pub(super) fn refusal(error: &KeptTopicError) -> Outcome {
     (error.code(), Some(error.to_string().into()))
 }
 
-/// The name that a kept topic had, which decides who may restore or purge it.
+/// Returns the name that a kept topic had before its deletion. The ACLs on that name decide who may restore or purge the topic.
 pub(super) fn name_of(cx: &Context, id: TopicId) -> Option<Arc<str>> {
     let image = cx.broker.metadata.load();
     Some(image.deletions().kept(id)?.name().clone())
 }
 
-/// Has the controller make a change, and waits until this node's replicas know of it.
+/// Sends a change to the controller, and waits until this node has applied it to its replicas.
 pub(super) async fn alter(cx: &Context, timeout_ms: i32, change: AlterKeptTopics) -> Outcome {
-    // Below the level the request was not forwarded, and no topic is kept.
+    // Below this feature level there are no kept topics, and the request was not forwarded to the controller.
     if !cx.broker.metadata.load().supports(Feature::KeptTopics) {
         return refusal(&KeptTopicError::NotKept);
     }

@@ -1,4 +1,4 @@
-//! `LeaveGroup`: members leave a classic group; before version 3 one that says so itself.
+//! `LeaveGroup`: removes members from a classic group. Before version 3, a request names only the member that sends it.
 
 use ottla_coordinator::group::names::{InstanceId, MemberId};
 use ottla_coordinator::group::request::{Leave, Leaving};
@@ -11,7 +11,7 @@ use super::group;
 use crate::ToErrorCode as _;
 use crate::context::Context;
 
-/// From here on the request names several members.
+/// The first version in which a request can name several members.
 const MEMBERS_SINCE: i16 = 3;
 
 pub(crate) async fn handle<'r>(

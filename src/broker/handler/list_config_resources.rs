@@ -1,4 +1,4 @@
-//! `ListConfigResources`: what has configs, by type. Its version 0 lists subscriptions to clients' metrics only.
+//! `ListConfigResources`: lists the config resources of the requested types. Version 0 lists only client metrics subscriptions.
 
 use ottla_controller::command::LOGGERS;
 use ottla_metadata::{ConfigResource as Of, MetadataImage};

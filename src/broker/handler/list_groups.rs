@@ -37,9 +37,9 @@ pub(crate) async fn handle(
                     })
                     .map(|one| shown(&one)),
             ),
-            // Its groups are another broker's to list by now.
+            // The partition has moved, so its new leader lists these groups.
             Err(GroupError::NotCoordinator) => {}
-            // A part of the list would pass for all of it.
+            // Fail the whole request, because the client would mistake a partial list for a complete one.
             Err(error) => {
                 return ListGroupsResponse {
                     error_code: error.code(),

@@ -1,7 +1,7 @@
-//! `ListOffsets`: where a partition begins, ends, or has the first record of a time.
+//! `ListOffsets`: looks up a partition's first offset, its end offset, or the offset for a timestamp.
 //!
-//! A new leader whose high watermark has not reached the start of its epoch does not vouch for an
-//! end yet: a client that reset to it could go back (KIP-207).
+//! A new leader reports no end offset to consumers until its high watermark has reached the start of its epoch. Until then, the offset
+//! could be lower than one that the previous leader reported, and a consumer that reset to it would move backwards (KIP-207).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,12 +26,12 @@ const CONSUMER: i32 = -1;
 const DEBUGGER: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
-/// Partitions that are looked up at once, because each may wait for the disk or the object store.
+/// The maximum number of concurrent lookups. They run concurrently because each may wait for the disk or the object store.
 const LOOKUPS_MAX: usize = 16;
-/// From here on clients know `OFFSET_NOT_AVAILABLE`.
+/// The first version whose clients understand `OFFSET_NOT_AVAILABLE`.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
 
-/// What a timestamp of a request means.
+/// The lookup that a request's timestamp field selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
     Latest,
@@ -41,13 +41,13 @@ enum Wanted {
     EarliestLocal,
     /// The last record in the object store.
     LatestTiered,
-    /// The first record that is not there yet.
+    /// The first record that has not been uploaded to the object store yet.
     EarliestPending,
     At(WallMillis),
 }
 
 impl Wanted {
-    /// `None` if the version does not know this special timestamp.
+    /// Parses the timestamp field. Returns `None` for a special value that this version does not define.
     fn of(timestamp: i64, version: i16) -> Option<Self> {
         let (wanted, since) = match timestamp {
             0.. => (Self::At(WallMillis::from_millis(timestamp)), 1),
@@ -63,7 +63,7 @@ impl Wanted {
     }
 }
 
-/// How far the asker may see.
+/// The upper bound of the offsets that the client may see.
 #[derive(Clone, Copy, Debug)]
 enum Reach {
     /// The end of this broker's log, even if it is a follower.
@@ -177,7 +177,8 @@ async fn find(
         Reach::HighWatermark => led.high_watermark(),
         Reach::LastStable => led.last_stable_offset(),
     };
-    // This is the leader's epoch unless the log is mirrored. Clients order positions by their epochs, so it must not be above the next batch's.
+    // The log's last epoch equals the leader epoch unless the log is mirrored. Clients order positions by epoch, so the reported epoch must
+    // not exceed the epoch of the next batch.
     let found = look_up(
         cx,
         &replica,
@@ -188,7 +189,7 @@ async fn find(
         deadline,
     )
     .await?;
-    // A consumer must not be told of an end that may yet lie before what it was told earlier.
+    // KIP-207: a consumer must not get an end offset that may be lower than one that the previous leader reported.
     let is_vouched = matches!(reach, Reach::LocalLogEnd | Reach::LogEnd)
         || led.high_watermark() >= led.state.epoch_start;
     let is_beyond = found.is_none_or(|hit| hit.offset >= end);
@@ -227,7 +228,7 @@ async fn look_up(
     };
     let (key, remote) = (replica.key(), &cx.broker.remote);
     let start = remote.log_start(key, log);
-    // The epoch of a record that only the store has is answered as unknown, so that no answer here waits for the store.
+    // If a record is only in the object store, report its epoch as unknown instead of waiting for a download.
     let at_offset = |offset| at(offset, log.epoch_at(offset));
     let uploaded = remote.log(key).filter(|it| it.manifest.is_some());
     let uploaded = uploaded.and_then(|it| {

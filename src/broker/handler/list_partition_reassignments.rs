@@ -1,4 +1,4 @@
-//! `ListPartitionReassignments`: which partitions move to other brokers.
+//! `ListPartitionReassignments`: lists the partitions that are moving to other brokers.
 
 use ottla_metadata::{PartitionImage, PartitionIndex, TopicImage};
 use ottla_wire::error_code::ErrorCode;
@@ -17,7 +17,7 @@ pub(crate) async fn handle<'r>(
     request: ListPartitionReassignmentsRequest<'r>,
 ) -> ListPartitionReassignmentsResponse<'r> {
     if !authorize(cx, Operation::Describe, Resource::Cluster) {
-        // Kafka repeats what was asked for.
+        // As in Kafka, the error response repeats the requested partitions.
         let topics = request.topics.into_iter().flatten().map(|topic| {
             let indexes = topic.partition_indexes.into_iter();
             let partitions = indexes.map(|partition_index| OngoingPartitionReassignment {

@@ -17,7 +17,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, permits};
 use crate::context::Context;
 
-/// States that Kafka knows by name and no listed id is ever in.
+/// State names that Kafka accepts in a filter, although no listed transaction is ever in these states.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) async fn handle<'r>(
@@ -101,7 +101,7 @@ async fn of_partition(
         {
             Ok(Ok(Answer::Page(listed, next))) => (listed, next),
             Ok(other) => unreachable!("an answer to another question: {other:?}"),
-            // The metadata are ahead of the coordinator, or behind it: a list without that partition could miss ids.
+            // The metadata and the coordinator disagree about this partition. Make the client retry, because the list could be incomplete.
             Err(Unserved::NotCoordinator) => return Err(ErrorCode::CoordinatorLoadInProgress),
             Err(why) => return Err(TxnError::from(why).code()),
         };

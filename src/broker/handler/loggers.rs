@@ -1,4 +1,4 @@
-//! The loggers of this broker as configs: each client asks and changes those of the broker that it is connected to.
+//! Exposes this broker's log levels as configs. A client can read and change only the levels of the broker that it is connected to.
 
 use std::borrow::Cow;
 
@@ -30,7 +30,7 @@ pub(super) fn entries(cx: &Context, broker: &str) -> Result<Vec<ConfigEntry>, Re
     Ok(entries.collect())
 }
 
-/// Changes levels, all or none.
+/// Changes log levels. If any change is invalid, none is applied.
 pub(super) fn alter(
     cx: &Context,
     broker: &str,

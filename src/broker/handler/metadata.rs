@@ -1,8 +1,8 @@
-//! `Metadata`: brokers, topics and leaders, as the listener of the request shows them.
+//! `Metadata`: describes brokers, topics and leaders. Brokers are listed with their addresses on the listener that received the request.
 //!
-//! It is where clients begin, so it is also where a missing topic is created, if the cluster allows
-//! that: the answer then shows the topic already. What many ask for, all topics, is put into bytes once for each version of
-//! the metadata.
+//! If the client and the cluster allow it, the handler first creates missing topics, so that the response already includes them.
+//!
+//! Many clients ask for all topics, so that response is encoded once for each version of the metadata and then cached.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,41 +36,41 @@ use crate::partitions::{Named, is_shown};
 use crate::registry;
 use crate::reply::{CloseReason, Reply};
 
-/// Version 0 knows no null list and no empty answer: it means all topics by an empty list.
+/// The first version in which an empty list selects no topics. Version 0 has no null list, and uses the empty list for all topics.
 const EMPTY_MEANS_NONE_SINCE: i16 = 1;
-/// From here on an answer begins with its throttle time, which is each client's own.
+/// The first version whose response starts with a throttle time. That field differs between clients, so it cannot come from the cache.
 const THROTTLE_SINCE: i16 = 3;
-/// The first version that tells a missing listener from a missing leader.
+/// The first version that distinguishes a missing listener from a missing leader.
 const LISTENER_ERROR_SINCE: i16 = 6;
-/// The first version whose requests carry topic ids, and the first that answers to them.
+/// Requests have a field for topic ids from version 10 on, but may use it only from version 12 on.
 const IDS_IN_REQUEST_SINCE: i16 = 10;
 const IDS_ANSWERED_SINCE: i16 = 12;
 
-/// More topics than a core tells of at once.
+/// If the cluster has more topics than this, the response for all topics is built outside the data cores.
 const TOPIC_COUNT_MAX: usize = 200;
-/// The same for partitions.
+/// A response with more partitions than this is built outside the data cores.
 const PARTITION_COUNT_MAX: usize = 2000;
-/// Answers that are kept: clients of several versions may ask.
+/// The maximum number of cached responses. Clients need different responses if, for example, they use different API versions.
 const KEPT_COUNT_MAX: usize = 16;
 
-/// The answers to those who ask for all topics.
+/// A cache of the encoded responses to requests for all topics.
 #[derive(Debug, Default)]
 pub(crate) struct AllTopics(Mutex<VecDeque<(AllTopicsKey, Made)>>);
 
-/// What such an answer depends on.
+/// The inputs on which a cached response depends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct AllTopicsKey {
     image: ImageVersion,
     controller: BrokerId,
     version: i16,
     listener: Arc<str>,
-    /// Who asks and from where, if there are ACLs: they name both.
+    /// The client's principal and address, if there is an authorizer. ACLs can match on both.
     caller: Option<(Arc<str>, IpAddr)>,
-    /// Whether it names what may be done to topics, and to the cluster.
+    /// Whether the response includes the authorized operations for topics and for the cluster, respectively.
     with_operations: (bool, bool),
 }
 
-/// An answer's body, or none yet.
+/// A cache slot for an encoded response body. The first request that needs the body fills the slot.
 pub(crate) type Made = Arc<OnceCell<Result<Bytes, EncodeError>>>;
 
 impl AllTopics {
@@ -87,7 +87,7 @@ impl AllTopics {
     }
 }
 
-/// The answer to a request that is about all topics, once somebody has made it; `None` for another request.
+/// Returns the cache slot, which may still be empty, for a request for all topics. Returns `None` for any other request.
 pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<Made> {
     let request = MetadataRequest::decode(&mut body.reader(), cx.version).ok()?;
     let with_operations = (
@@ -109,7 +109,7 @@ pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<Made> {
     }))
 }
 
-/// Whether the answer is long, and nobody has made it yet.
+/// Whether the response is too large to build on a data core, and is not cached yet.
 pub(crate) fn is_long(cx: &Context, body: &Body) -> bool {
     let image = cx.broker.metadata.load();
     let topics = image.topics();
@@ -123,7 +123,7 @@ pub(crate) fn is_long(cx: &Context, body: &Body) -> bool {
     }
 }
 
-/// How many partitions the topics have that a request names.
+/// The total number of partitions in the topics that the request names.
 fn named_partition_count(cx: &Context, body: &Body) -> usize {
     let image = cx.broker.metadata.load();
     let request = MetadataRequest::decode(&mut body.reader(), cx.version);
@@ -138,7 +138,7 @@ fn named_partition_count(cx: &Context, body: &Body) -> usize {
     known.map(|topic| topic.partition_count()).sum()
 }
 
-/// Answers a request that is about all topics.
+/// Answers a request for all topics from the cache slot `made`, filling the slot first if it is empty.
 pub(crate) fn answer_all(cx: Context, body: Body, made: Made) -> Reply {
     let respond = |cx: &Context, made: &Result<Bytes, EncodeError>| match made {
         Ok(answer) if cx.version >= THROTTLE_SINCE && !answer.is_empty() => cx.respond(|writer| {
@@ -210,15 +210,15 @@ pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> Me
     response
 }
 
-/// What the client wants to know of.
+/// The topics that a request selects.
 enum Asked<'r> {
     All,
     Some(Vec<Wanted<'r>>),
-    /// The request contradicts its version; the answer is ready.
+    /// The request is invalid for its version. The variant holds the error response for each topic.
     Illegal(Vec<MetadataResponseTopic<'r>>),
 }
 
-/// A topic that the client wants to know of.
+/// A requested topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Wanted<'r> {
     Name(Cow<'r, str>),
@@ -262,7 +262,7 @@ fn asked_topics(version: i16, topics: Option<Vec<MetadataRequestTopic<'_>>>) -> 
     Asked::Some(wanted.filter(|topic| seen.insert(topic.clone())).collect())
 }
 
-/// Creates what is missing, where client and cluster allow it; returns why some were not created.
+/// Creates the missing topics if the client and the cluster both allow it. Returns the errors of the topics whose creation was rejected.
 async fn create_missing(
     cx: &Context,
     wanted: &[Wanted<'_>],
@@ -370,7 +370,7 @@ fn partition(
         (None, _) => ErrorCode::LeaderNotAvailable,
     };
     if cx.version == 0 {
-        // Clients of that time take a replica that is named for one that is there.
+        // Clients of version 0 assume that every listed replica is alive.
         let is_named = |id: &i32| {
             let broker = BrokerId::from_wire(*id);
             broker.is_some_and(|broker| is_alive(image, broker))
@@ -393,7 +393,8 @@ fn partition(
     }
 }
 
-/// Whether a broker died a moment ago, and held a partition of these topics that has a leader.
+/// Whether the broker was alive a moment ago, and has an offline replica of a partition in `named` that has a leader. librdkafka switches
+/// to a new leader sooner if the old leader is still listed.
 fn has_just_left(cx: &Context, broker: BrokerId, named: &[MetadataResponseTopic<'_>]) -> bool {
     let mut partitions = named.iter().flat_map(|topic| &topic.partitions);
     cx.broker.recently_live.contains(clock::mono(), broker)
@@ -404,7 +405,7 @@ fn about_cluster(cx: &Context, named: &[MetadataResponseTopic<'_>]) -> MetadataR
     let image = cx.broker.metadata.image();
     let listener = &cx.connection.listener;
     let is_live = |broker: &BrokerImage| is_shown(broker) && broker.endpoint(listener).is_some();
-    // A client that hears of no broker at all forgets those that it knew; this one is there, fenced or not.
+    // A client that receives an empty broker list forgets the brokers that it knew. To avoid that, this broker lists itself even if fenced.
     let is_nobody_live = !image.brokers().iter().any(|broker| is_live(broker));
     let shown = image.brokers().iter().filter(|broker| {
         is_live(broker)

@@ -1,4 +1,4 @@
-//! How `DescribeLogs`, `ReadLogRange` and `RepairLogs` find the replicas that a request names.
+//! Finds the replicas that a `DescribeLogs`, `ReadLogRange` or `RepairLogs` request names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::partitions::{Named, find_partition, find_topic};
 /// The most partitions that one request may name.
 pub(crate) const PARTITIONS_MAX: usize = 100_000;
 
-/// Partitions by the id of their topic, each once.
+/// Distinct partition indexes, grouped by topic id.
 pub(super) type ByTopic = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// The first `limit` of `partitions`, and whether there were more.
+/// Groups the first `limit` partitions by topic. Also returns whether there were more partitions.
 pub(super) fn by_topic(
     mut partitions: impl Iterator<Item = (Uuid, i32)>,
     limit: usize,
@@ -31,7 +31,7 @@ pub(super) fn by_topic(
     (topics, partitions.next().is_some())
 }
 
-/// The name of a topic, or an empty one if there is no such topic.
+/// The name of a topic, or an empty string if there is no such topic.
 pub(super) fn topic_name(image: &MetadataImage, topic: Uuid) -> String {
     let topic = find_topic(image, Named::Id(topic));
     topic.map(|it| it.name().to_string()).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! What `ottla doctor` and `ottla cluster health` ask a node, as a resource of `DescribeConfigs` that only ottla has.
+//! Reports a node's diagnostics to `ottla doctor` and `ottla cluster health`, as an ottla-specific `DescribeConfigs` resource.
 
 mod fsync;
 mod problems;
@@ -23,7 +23,7 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::problems::settings;
 
-/// A name that takes longer to resolve counts as unknown.
+/// The timeout of a DNS lookup. A host name that takes longer is reported as unresolved.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCode> {
@@ -64,7 +64,7 @@ async fn machine(cx: &Context) -> Machine {
     }
 }
 
-/// Looks up the hosts that this broker would fetch from.
+/// Resolves the inter-broker host names of the other brokers, and returns the names that fail to resolve.
 async fn unresolved(broker: &Broker) -> Vec<Unresolved> {
     let (image, mut lookups) = (broker.metadata.image(), JoinSet::new());
     for other in image.brokers().iter().filter(|one| one.id != broker.id) {

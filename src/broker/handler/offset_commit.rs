@@ -1,7 +1,7 @@
-//! `OffsetCommit`: how far a group has come.
+//! `OffsetCommit`: stores a group's committed offsets.
 //!
-//! A partition that does not exist is refused by itself; the rest of the request goes to the coordinator, which takes all
-//! of it or nothing, but for metadata that are too long.
+//! The handler rejects unknown and unauthorized partitions individually, and sends the other offsets to the coordinator. The coordinator
+//! accepts or rejects them as a whole, except that an offset with oversized metadata fails alone.
 
 use std::time::Duration;
 
@@ -21,9 +21,9 @@ use crate::authorize::{Operation, find_allowed_topic};
 use crate::context::Context;
 use crate::partitions::{self, Named};
 
-/// From here on an unknown group has an error of its own.
+/// The first version that has a specific error code for an unknown group.
 const UNKNOWN_GROUP_SINCE: i16 = 9;
-/// From here on topics have ids instead of names.
+/// The first version that identifies topics by id instead of by name.
 const TOPIC_IDS_SINCE: i16 = 10;
 
 pub(crate) async fn handle<'r>(
@@ -45,7 +45,7 @@ pub(crate) async fn handle<'r>(
     };
     let mut codes = codes.into_iter();
     let answer = |mut topic: OffsetCommitResponseTopic<'r>| {
-        // What was not refused is decided, in this order.
+        // `codes` has one entry for each partition that passed the checks, in request order.
         for partition in &mut topic.partitions {
             if partition.error_code == ErrorCode::None {
                 partition.error_code = codes.next().unwrap_or_default();
@@ -59,7 +59,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// The answer for a topic as far as it is known; what is not refused yet is added to `offsets`.
+/// Checks one topic's partitions, and adds the valid offsets to `offsets`. Returns the topic's response with the errors found so far.
 fn check_topic<'r>(
     cx: &Context,
     image: &MetadataImage,
@@ -99,7 +99,7 @@ fn check_topic<'r>(
     }
 }
 
-/// An offset with its leader epoch, if the topic has that partition.
+/// Builds an offset to commit. Fails if the topic has no such partition.
 pub(super) fn new_offset(
     topic: &TopicImage,
     partition: i32,
@@ -126,7 +126,7 @@ fn named<'n>(cx: &Context, name: &'n str, id: Uuid) -> Named<'n> {
     }
 }
 
-/// A code for each of the offsets.
+/// Sends the offsets to the coordinator, and returns one error code for each offset.
 async fn commit(
     cx: &Context,
     request: &OffsetCommitRequest<'_>,

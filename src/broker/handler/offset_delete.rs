@@ -1,4 +1,4 @@
-//! `OffsetDelete`: forgets how far a group had come in topics that no member reads.
+//! `OffsetDelete`: deletes a group's committed offsets for topics to which no member subscribes.
 
 use ottla_coordinator::group::request::{DeleteOffsets, TopicPartition};
 use ottla_wire::error_code::ErrorCode;
@@ -74,7 +74,7 @@ async fn delete<'r>(
     Ok(topics)
 }
 
-/// Why the coordinator is not even asked.
+/// Returns the error for an unauthorized or unknown partition. Such a partition is not sent to the coordinator.
 fn refusal(cx: &Context, topic: &str, partition: i32) -> Option<ErrorCode> {
     if !authorize(cx, Operation::Read, Resource::Topic(topic)) {
         return Some(ErrorCode::TopicAuthorizationFailed);

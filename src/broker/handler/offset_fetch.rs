@@ -1,7 +1,7 @@
-//! `OffsetFetch`: how far groups have come.
+//! `OffsetFetch`: returns the committed offsets of groups.
 //!
-//! A broker that the controller has not answered for a session does not know whether it still coordinates: it tells nothing
-//! that may be older than what another one has acknowledged (C2).
+//! A broker returns no offsets once it knows that its metadata are out of date. Another broker may have become the coordinator and
+//! acknowledged newer commits (C2).
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 
-/// From here on a group has an error of its own; before, each of its partitions.
+/// The first version with an error code for the whole group. Earlier versions repeat the error for each partition.
 const GROUP_ERROR_SINCE: i16 = 2;
-/// From here on a request is about several groups.
+/// The first version in which a request can name several groups.
 const GROUPS_SINCE: i16 = 8;
-/// From here on topics have ids instead of names.
+/// The first version that identifies topics by id instead of by name.
 const TOPIC_IDS_SINCE: i16 = 10;
 
 pub(crate) async fn handle<'r>(
@@ -72,7 +72,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// The same in the words of the versions for one group.
+/// Converts a topic's response to the format of the versions before `GROUPS_SINCE`.
 fn old_topic(topic: OffsetFetchResponseTopics<'_>) -> OffsetFetchResponseTopic<'_> {
     let partitions = topic.partitions.into_iter();
     let partitions = partitions.map(|partition| OffsetFetchResponsePartition {
@@ -119,7 +119,7 @@ async fn fetch<'r>(
         of
     });
     let wants_all = of.is_none();
-    // Only a client that gives neither a member id nor an epoch is taken for a tool.
+    // A request counts as coming from an admin tool only if it has neither a member id nor a member epoch.
     let member = asked.member_id.as_deref().unwrap_or_default();
     let is_member = !member.is_empty() || asked.member_epoch >= 0;
     let by = is_member.then(|| group::identity(member, None, asked.member_epoch));
@@ -137,7 +137,7 @@ async fn fetch<'r>(
                     by_topic.filter_map(|all| Some((all.first()?.of.topic.clone(), all.len()))),
                 );
             }
-            // As in Kafka: the order of the request, with the refused topics last.
+            // As in Kafka, topics are listed in request order, with the rejected topics last.
             let mut answers = topics(cx, allowed, offsets);
             answers.extend(denied);
             OffsetFetchResponseGroup {
@@ -155,7 +155,8 @@ async fn ask(
     group: &str,
     fetch: FetchOffsets,
 ) -> Result<Vec<FetchedOffset>, GroupError> {
-    // C2. A broker that only lacks a controller goes on serving, because librdkafka does not repeat a refused request.
+    // C2: reject the request if this broker's metadata are known to be out of date. A broker that merely cannot reach the controller keeps
+    // serving, because librdkafka does not retry a rejected request.
     cx.broker.contact.awake().await;
     if cx.broker.contact.is_replaced() {
         return Err(GroupError::NotCoordinator);
@@ -165,7 +166,8 @@ async fn ask(
     }
     match group::ask(cx, group, fetch).await {
         Ok(fetched) => Ok(fetched.offsets),
-        // Consumers of before Kafka 3.9 end at any other code that is not a load (KAFKA-17267).
+        // Consumers older than Kafka 3.9 treat `COORDINATOR_NOT_AVAILABLE` as fatal here, but retry while a load is in progress
+        // (KAFKA-17267).
         Err(GroupError::NotAvailable) => Err(GroupError::LoadInProgress),
         Err(error) => Err(error),
     }
@@ -187,8 +189,9 @@ fn name_of(cx: &Context, topic: &OffsetFetchRequestTopics<'_>) -> Result<Arc<str
     }
 }
 
-/// Divides the offsets among the topics, each of which comes with its number of them. What the client may not see, or has no id
-/// any more where ids are asked for, is left out.
+/// Groups `offsets` by topic. `counts` lists the topics in order, each with its number of offsets.
+///
+/// Topics that the client may not describe are left out. Versions that use topic ids also leave out deleted topics.
 fn topics(
     cx: &Context,
     counts: Vec<(Arc<str>, usize)>,

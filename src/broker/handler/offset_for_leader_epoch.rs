@@ -1,5 +1,5 @@
-//! `OffsetForLeaderEpoch`: where a leader epoch ended in this log, so that a client or a follower
-//! finds the point up to which it agrees.
+//! `OffsetForLeaderEpoch`: returns the end offset of a leader epoch. Consumers and followers use it to detect where they have diverged from
+//! the leader's log.
 
 use ottla_storage::LeaderEpoch;
 use ottla_wire::error_code::ErrorCode;
@@ -53,7 +53,7 @@ async fn find(
     }
     let named = Named::Name(topic);
     let led = partitions::find_led(cx, named, asked.partition, asked.current_leader_epoch).await?;
-    // An epoch that this log can't tell of, or none at all, is answered as unknown, never as the end.
+    // If the epoch is missing or cannot be located in this log, report an unknown offset, never the log end offset.
     let epoch = LeaderEpoch::from_wire(asked.leader_epoch);
     let found = epoch.and_then(|epoch| led.end_offset_for(epoch));
     let mut answer = EpochEndOffset {

@@ -1,6 +1,6 @@
-//! Checks a request that names this broker's key store, trust store or directories, before it goes to the controller.
+//! Validates config changes that name this broker's key store, trust store or directories, before they are forwarded to the controller.
 //!
-//! Only this broker has the files, and only its own answer can tell the operator that they work.
+//! Only this broker has the files, so the controller cannot check that they are usable.
 
 use ottla_config::cordon::{self, CORDONED_LOG_DIRS};
 use ottla_config::tls::store_key;
@@ -18,18 +18,18 @@ const DELETE: i8 = 1;
 /// The operation that removes items from a list.
 const SUBTRACT: i8 = 3;
 
-/// What a request does to one resource.
+/// The config changes that a request makes to one resource.
 struct Change {
     kind: i8,
     name: String,
-    /// `None` deletes the key, or items of its list.
+    /// The keys and their new values. `None` means that the request deletes the key, or removes items from its list.
     values: Vec<(String, Option<String>)>,
 }
 
-/// The refusal of the whole request, if it names stores or directories that cannot be used.
+/// Returns a response that rejects the whole request, if the request names stores or directories that cannot be used.
 pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
     let changes = changes(cx, body)?;
-    // The controller denies the request, and a stranger learns nothing about this node's files.
+    // Skip the checks for an unauthorized client, so that it learns nothing about this node's files. The controller denies its request.
     if !permits(cx, Operation::AlterConfigs, Resource::Cluster) {
         return None;
     }
@@ -41,8 +41,8 @@ pub(crate) async fn refusal(cx: &Context, body: &Body) -> Option<Reply> {
     None
 }
 
-/// Holds back the answer to a change of this broker's cordon until the controller acts on it, so that a topic that is created
-/// next respects it. Returns an error to send instead if that takes too long.
+/// If the request changes this broker's cordoned directories, waits until the controller has recorded them. A topic that is created after
+/// the response then avoids those directories. Returns an error response if the wait times out.
 pub(crate) fn confirmation(
     cx: &Context,
     body: &Body,
@@ -82,7 +82,7 @@ fn check_cordon(cx: &Context, change: &Change) -> Result<(), String> {
         return cordon::check(value, &cx.broker.config.storage.dirs)
             .map_err(|error| error.to_string());
     }
-    // The controller refuses a cordon as a default for all brokers.
+    // An empty name means the default for all brokers. The controller rejects cordoned directories there.
     if cordon::has_paths(value) && !change.name.is_empty() {
         return Err(format!(
             "Unexpected broker id, expected {own}, but received {}: send paths for \
@@ -102,7 +102,7 @@ async fn check(cx: &Context, change: &Change) -> Result<(), String> {
         .any(|(key, _)| store_key(key).is_some());
     let own = cx.broker.id;
     if change.name.parse() != Ok(own.get()) {
-        // The controller refuses stores as a default for all brokers.
+        // An empty name means the default for all brokers. The controller rejects key stores and trust stores there.
         if names_stores && !change.name.is_empty() {
             return Err(format!(
                 "Unexpected broker id, expected {own}, but received {}: send a change of certificates to the broker that it is for.",
@@ -173,7 +173,7 @@ fn changes(cx: &Context, body: &Body) -> Option<Vec<Change>> {
     })
 }
 
-/// The responses of the two APIs have the same fields.
+/// Builds an error response for `AlterConfigs` or `IncrementalAlterConfigs`, whose response types have the same fields.
 macro_rules! refuse {
     ($module:ident :: $response:ident, $cx:ident, $changes:ident, $code:ident, $reason:ident) => {{
         let responses = $changes

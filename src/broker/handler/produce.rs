@@ -1,14 +1,18 @@
-//! Produce: each partition's batch, out of the request's own buffer into that partition's queue.
+//! `Produce`: validates each partition's batch, submits it to the partition's queue, and waits for the results.
 //!
-//! - A batch is never copied: the frame's buffer is cut into one piece per partition, and the leader
-//!   stamps offsets and epoch there.
-//! - It is checked before it goes to its partition, so that nobody else waits for that.
-//! - Each partition is decided for itself; the answer leaves when all are, or at the deadline. A batch that is still in
-//!   front of a log that is not open is dropped then, so that a client that tries again does not have it twice.
-//! - A broker whose metadata are outdated appends nothing, and one that was paused waits first: see [`contact`](crate::contact).
-//! - A request for a log whose disk is behind waits before it is appended, and its connection with it.
-//! - `acks=0` gets no answer, and a failure of any partition closes the connection: nothing else
-//!   would make the client look for the leader again.
+//! The request is decoded into a `Plan`, which has one `Part` for each batch. `checks` validates the batches, `schemas` checks their schema
+//! ids, and `transaction` verifies transactional batches with their coordinator.
+//!
+//! - A batch is not copied unless validation rewrites it. The request's buffer is split into one piece per partition, and the leader writes
+//!   the offset and the leader epoch into that piece.
+//! - A batch is validated before it enters the queue, so that the partition's other producers do not wait for the validation.
+//! - Each partition succeeds or fails independently. The response is sent when all have a result, or at the deadline. A batch that is still
+//!   waiting for its log to open is then dropped, so that the client's retry creates no duplicate.
+//! - A broker whose metadata are outdated appends nothing, and a broker whose process was paused first waits for the controller: see
+//!   [`contact`](crate::contact).
+//! - If a log's disk cannot keep up, the request is delayed before the append, and so are the later requests of its connection.
+//! - A request with `acks=0` gets no response. If any partition fails, the broker closes the connection, because nothing else would make
+//!   the client look up the leader again.
 
 mod checks;
 mod schemas;
@@ -54,21 +58,21 @@ use crate::transactions::Claim;
 use crate::wait::{Outcome, Wait, outcome_or_timeout};
 use checks::{Checks, ToCheck};
 
-/// A log that is being opened or made is waited for at least so long, however short the client's time is: that is about
-/// acknowledgements, and a batch would be dropped for a log that nobody has needed yet.
+/// The minimum timeout of a request whose log must first be opened or created. The client's timeout is meant for acknowledgements, and a
+/// short one would otherwise drop the first batch for such a log.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
-/// Timers count milliseconds: a shorter pause would be many times too long.
+/// Shorter write pauses are skipped. Timers have a resolution of one millisecond, so such a pause would last many times too long.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
-/// A request for more partitions than this lets the core's other connections have a turn after [`APPEND_TIME`].
+/// A request with more partitions than this yields to the data core's other connections after each [`APPEND_TIME`].
 const APPENDS_AT_ONCE: usize = 16;
 const APPEND_TIME: Duration = Duration::from_millis(2);
-/// Versions in which the client knows zstd, and topics have ids instead of names.
+/// The first version that allows zstd compression.
 const ZSTD_SINCE: i16 = 7;
 const TOPIC_IDS_SINCE: i16 = 13;
-/// The client id with which Kafka's admin tools may write them after all.
+/// The client id of Kafka's admin tools. Only clients with this id may produce to the internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// What the request asks, without its bytes.
+/// A decoded produce request with the target of each batch. It does not borrow from the request's buffer.
 #[derive(Debug)]
 struct Plan {
     acks: i16,
@@ -76,7 +80,7 @@ struct Plan {
     topics: Vec<Topic>,
     parts: Vec<Part>,
     is_behind: bool,
-    /// The transaction that batches of it belong to.
+    /// The transactional id and the producer of the request's transactional batches, if there are any.
     claim: Option<Claim>,
     schema_refusals: schemas::Refusals,
 }
@@ -92,16 +96,16 @@ struct Topic {
 struct Part {
     topic: usize,
     partition: i32,
-    /// Where its batch lies in the frame; parts ascend.
+    /// The byte range of the batch within the frame. The parts of a plan are in frame order.
     range: Range<usize>,
     target: Result<Arc<Replica>, ErrorCode>,
-    /// The first sequence of its batch, if that belongs to a transaction.
+    /// The base sequence of the batch, if the batch is transactional.
     sequence_in_transaction: Option<Sequence>,
     writer: Writer,
 }
 
 impl Plan {
-    /// The same, with nothing to append.
+    /// Fails every part that has no error yet with `code`, so that nothing is appended.
     fn refused(mut self, code: ErrorCode) -> Self {
         for part in self.parts.iter_mut().filter(|part| part.target.is_ok()) {
             part.target = Err(code);
@@ -131,7 +135,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     })
 }
 
-/// Answers the versions that are advertised for the sake of old clients and not served.
+/// Rejects versions 0 to 2, which are advertised only for compatibility with old clients.
 pub(crate) fn unsupported_version(cx: &Context, body: &Body) -> Reply {
     tracing::warn!(
         peer = %cx.connection.peer,
@@ -270,7 +274,7 @@ fn plan(cx: &Context, body: &Body) -> Result<Plan, DecodeError> {
     Ok(plan)
 }
 
-/// Whether the log has to be opened, or made, before anything can be written to it.
+/// Whether the log has to be opened or created before anything can be written to it.
 fn has_no_open_log(replica: &Replica) -> bool {
     match &**replica.view() {
         View::Closed => true,
@@ -287,7 +291,7 @@ fn topic_refusal(cx: &Context, image: &MetadataImage, name: &str) -> Option<Erro
     read_only::refusal_in(cx, image).map(|_| ErrorCode::PolicyViolation)
 }
 
-/// Cuts the frame into its batches, and checks them.
+/// Splits the frame into its batches, validates them, and appends them.
 fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
     let mut checks = Checks::new(cx.holding.clone());
     let arrival = Arrival {
@@ -299,7 +303,7 @@ fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
     let mut consumed = 0;
     let mut pause = Duration::ZERO;
     for (part, asked) in plan.parts.iter().enumerate() {
-        // Parts that hold no bytes of the frame have none to cut off.
+        // A part with null or empty records gets an empty buffer.
         let mut bytes = BytesMut::new();
         if asked.range.start >= consumed && !asked.range.is_empty() {
             rest.advance(asked.range.start - consumed);
@@ -338,13 +342,13 @@ fn begin(cx: Context, frame: BytesMut, mut plan: Plan) -> Reply {
         }
         transaction::verify(&cx, &mut plan).await;
         cx.broker.contact.awake().await;
-        // The client's time is for acknowledgements.
+        // The client's timeout is meant for acknowledgements, so extend the deadline by the time spent above.
         let deadline = plan.deadline.saturating_add(clock::mono().since(start));
         append(cx, Plan { deadline, ..plan }, checks)
     })
 }
 
-/// Submits the batches that keep the rules, each to its partition.
+/// Submits each valid batch to its partition.
 fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
     if cx.broker.contact.is_outdated() {
         plan = plan.refused(ErrorCode::NotLeaderOrFollower);
@@ -393,7 +397,7 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
         };
         transaction::submitted(&cx, asked, &wait);
         let mut submission = Submission::from(Request::Produce(produce));
-        // Without room in the queue, or time on the core, the rest waits its turn: batches of one partition keep their order.
+        // Once a queue is full or the time slice is used up, defer all remaining batches, so that each partition's batches stay in order.
         let is_in = left.is_empty()
             && turn_end.is_none_or(|end| clock::uptime() < end)
             && replica
@@ -412,7 +416,7 @@ fn append(cx: Context, mut plan: Plan, checks: Checks) -> Reply {
     })
 }
 
-/// The client for which new producer ids count. The connection remembers it, because looking it up takes the ledger's lock.
+/// The client to which the ledger charges new producer ids. The connection caches the result, because the lookup takes the ledger's lock.
 fn holder(cx: &Context) -> Option<Holder> {
     if cx.is_own_work() {
         return None;
@@ -424,13 +428,15 @@ fn holder(cx: &Context) -> Option<Holder> {
     Some(holder.clone())
 }
 
-/// A broker that is shutting down acknowledges nothing alone, because it will soon exit whether or not its followers have caught up.
+/// Whether this broker is in controlled shutdown. It then treats `acks=1` as `acks=all`, because it will soon exit whether or not its
+/// followers have caught up.
 fn is_stopping(cx: &Context, image: &MetadataImage) -> bool {
     let registration = image.brokers().find(cx.broker.id);
     registration.is_some_and(|it| it.in_controlled_shutdown)
 }
 
-/// Submits the rest in turns, as room comes. If there is no room at `deadline`, what is left has timed out.
+/// Submits the deferred batches in order, yielding to other connections regularly. If a queue is still full at `deadline`, the remaining
+/// batches time out.
 async fn submit(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
     let mut turn_end = Duration::ZERO;
     for (replica, mut submission) in left {
@@ -448,7 +454,7 @@ async fn submit(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
     }
 }
 
-/// Answers if everything is decided, or waits for it without holding up later requests.
+/// Responds once every batch has a result, or at the deadline. The wait does not hold up the connection's later requests.
 fn finish(cx: Context, plan: Plan, wait: Arc<Wait>) -> Reply {
     if wait.is_decided() {
         return answer(&cx, &plan, &wait);
@@ -549,8 +555,8 @@ fn accepted(index: i32, done: &Done, log_start_offset: i64) -> PartitionProduceR
     }
 }
 
-/// The answer for a batch that was submitted to its replica. It always has a message: by that, the HTTP listener tells a
-/// `NOT_LEADER_OR_FOLLOWER` that may follow an append from one that cannot.
+/// The error response for a batch that failed validation or was submitted to its replica. It always has a message. The HTTP listener relies
+/// on this: `NOT_LEADER_OR_FOLLOWER` without a message means that the batch was certainly not appended.
 fn failed(index: i32, error: &RequestError) -> PartitionProduceResponse<'static> {
     let record_errors = match error {
         RequestError::Prepare(PrepareError::Invalid(
@@ -580,7 +586,7 @@ fn record_error(record: &RejectedRecord) -> BatchIndexAndErrorMessage<'static> {
     }
 }
 
-/// Tells the client where to go instead, and remembers how to get there.
+/// Returns the partition's current leader as a hint for the client, and adds that leader's endpoint to `leaders`.
 fn current_leader(
     cx: &Context,
     image: &MetadataImage,

@@ -1,4 +1,4 @@
-//! `PurgeTopic`: removes a kept topic for good. An operator asks for it, or a broker whose disk is filling up.
+//! `PurgeTopic`: permanently removes a kept topic. The request comes from an operator, or from a broker whose disk is filling up.
 
 use ottla_controller::command::{AlterKeptTopics, KeptTopicError};
 use ottla_metadata::TopicId;

@@ -1,4 +1,4 @@
-//! `PushTelemetry`: a client's metrics.
+//! `PushTelemetry`: receives a client's metrics.
 
 use ottla_storage::batch::Compression;
 use ottla_wire::error_code::ErrorCode;

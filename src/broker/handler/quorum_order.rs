@@ -1,4 +1,5 @@
-//! What the requests that change the quorum share: their checks in Kafka's order, and the error codes for the leader's refusals.
+//! Shared code of the APIs that change the quorum. It validates a request in the same order as Kafka, and maps the quorum's errors to
+//! Kafka's error codes.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -18,7 +19,7 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 /// The error code and the message of a response.
 pub(super) type Outcome = (ErrorCode, Option<Cow<'static, str>>);
 
-/// The voter that a request names, or what is wrong with it.
+/// Parses the node id and the directory id of a voter. The error is a message for the client.
 pub(super) fn voter(id: i32, directory: Uuid) -> Result<(NodeId, Option<DirectoryId>), String> {
     match u64::try_from(id) {
         Ok(id) if !directory.is_nil() => {
@@ -63,7 +64,7 @@ pub(super) async fn carry_out(
     };
     match result {
         Ok(()) => (ErrorCode::None, None),
-        // The quorum's crate does not know the feature levels.
+        // The raft crate does not know the feature levels, so the message is supplied here.
         Err(error @ OrderError::Unsupported) => {
             refused(code(order, error), Feature::Nodes.refusal().to_string())
         }
@@ -77,7 +78,7 @@ fn code(order: Order, error: OrderError) -> ErrorCode {
         E::NotLeader => ErrorCode::NotLeaderOrFollower,
         E::Unsupported => ErrorCode::UnsupportedVersion,
         E::InProgress | E::OutcomeUnknown | E::Behind(_) => ErrorCode::RequestTimedOut,
-        // To Kafka, a new voter that it has never heard from is one that has not caught up yet.
+        // Kafka treats an unknown new voter as a voter that has not caught up yet, and reports a timeout.
         E::NotAMember(_) | E::OtherDirectory(_) if matches!(order, Order::Add { .. }) => {
             ErrorCode::RequestTimedOut
         }

@@ -1,4 +1,4 @@
-//! `ReadProducers`: the producers that a follower cannot learn from its log, because it skips the tiered records.
+//! `ReadProducers`: returns producer state to a follower that skips the tiered records, and so cannot rebuild that state from its log.
 
 use ottla_storage::Offset;
 use ottla_storage::producer_state::ProducerStates;
@@ -9,7 +9,8 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::partitions::{self, Named};
 
-/// The most producers in a response, which then has 1 MB. Only those that have written lately can still repeat a batch.
+/// The maximum number of producers in a response, which limits it to about 1 MB. Only recently active producers can still retry a batch, so
+/// the others can be left out.
 const PRODUCERS_MAX: usize = 20_000;
 
 pub(crate) async fn handle(
@@ -41,7 +42,7 @@ async fn read(cx: &Context, request: &ReadProducersRequest) -> Result<Vec<u8>, E
         .producers()
         .await
         .ok_or(ErrorCode::OffsetNotAvailable)?;
-    // It sorts all producers, of which there may be millions.
+    // Encode on a worker thread, because encoding sorts all producers, and there may be millions.
     let encode = move |_| {
         let all = std::mem::take(&mut producers);
         Some(ProducerStates::encode_below(all, below, PRODUCERS_MAX))

@@ -1,8 +1,9 @@
-//! What a request names more than once is refused once, before it is authorised or counted.
+//! Finds the items that a request names more than once. Handlers reject such an item with a single error, before they authorize it or
+//! charge it to a quota.
 
 use std::collections::BTreeMap;
 
-/// The items whose key is there once, and the first item of each other key.
+/// Returns two lists: the items with a unique key, and the first item of each repeated key.
 pub(super) fn split<T, K: Ord>(items: Vec<T>, key: impl Fn(&T) -> K) -> (Vec<T>, Vec<T>) {
     let mut counts = BTreeMap::new();
     for item in &items {

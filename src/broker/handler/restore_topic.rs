@@ -38,7 +38,7 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> Outcome {
         cx.note_unauthorized();
         return kept::refusal(&KeptTopicError::NotKept);
     };
-    // Under another name, this copies the records from one name's ACLs to another's.
+    // A new name puts the records under different ACLs, so it needs the same permissions as copying them.
     let may_copy = || {
         authorize(cx, Operation::Read, Resource::Topic(&old))
             && authorize(cx, Operation::Write, Resource::Topic(&request.name))
@@ -49,7 +49,8 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> Outcome {
     let name = request.name.to_string();
     let change = AlterKeptTopics::Restore { id, name };
     let outcome = kept::alter(cx, request.timeout_ms, change).await;
-    // The restored copy of a deleted mirror becomes writable a moment later, and a producer would be refused for good until then.
+    // If the topic's mirror has been deleted, the topic becomes writable only a moment after it is restored. Wait for that, because a
+    // producer would get a fatal error until then.
     let is_orphan = || {
         cx.broker
             .metadata

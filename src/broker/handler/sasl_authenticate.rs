@@ -1,4 +1,4 @@
-//! `SaslAuthenticate` where no login is under way. `net` answers those that belong to one.
+//! Rejects a `SaslAuthenticate` request that arrives outside a login. During a login, the `net` crate handles this API.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};

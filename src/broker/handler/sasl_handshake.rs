@@ -1,4 +1,4 @@
-//! `SaslHandshake` where no login is due: on a listener without SASL, or after the login. `net` answers those that begin one.
+//! Rejects a `SaslHandshake` request on a listener without SASL, or after the login. The `net` crate handles handshakes that start a login.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};

@@ -1,4 +1,4 @@
-//! What the handlers of users, ACLs and quotas share: the checks in front, and the way to the controller.
+//! Helpers for the user, ACL and quota APIs: authorization, calls to the controller, and a common error type.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use crate::admin::NoAnswer;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::{Context, REQUEST_TIMEOUT_MS};
 
-/// An error as these responses have it.
+/// An error code and its message, for a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) code: ErrorCode,
@@ -39,7 +39,7 @@ impl From<SecurityError> for Failure {
     fn from(error: SecurityError) -> Self {
         let code = match error {
             SecurityError::Level(_) => ErrorCode::UnsupportedVersion,
-            // Clients try again.
+            // Clients retry after `NOT_CONTROLLER`.
             SecurityError::Incomplete => ErrorCode::NotController,
             SecurityError::NoSuchCredential => ErrorCode::ResourceNotFound,
         };
@@ -66,7 +66,7 @@ pub(super) fn check_cluster(cx: &Context, operation: Operation) -> Result<(), Fa
     Err(Failure::new(ErrorCode::ClusterAuthorizationFailed, message))
 }
 
-/// The same for requests about ACLs, which need an authorizer.
+/// Like `check_cluster`, but also fails if no authorizer is configured. The ACL APIs require one.
 pub(super) fn check_acl_access(cx: &Context, operation: Operation) -> Result<(), Failure> {
     check_cluster(cx, operation)?;
     if cx.broker.security.access.has_authorizer() {
@@ -76,12 +76,12 @@ pub(super) fn check_acl_access(cx: &Context, operation: Operation) -> Result<(),
     Err(Failure::new(ErrorCode::SecurityDisabled, message))
 }
 
-/// Whether the cluster waits for `ottla cluster upgrade` before it has users, ACLs and quotas.
+/// Whether the cluster needs `ottla cluster upgrade` before it supports users, ACLs and quotas.
 pub(crate) fn is_level_too_low(cx: &Context) -> bool {
     !is_enforced(&cx.broker.metadata.load())
 }
 
-/// The controller's answer.
+/// Waits for the controller's answer. Fails at once if the cluster's feature level is too low.
 pub(super) async fn ask<T>(
     cx: &Context,
     answer: impl Future<Output = Result<T, ControllerError>>,

@@ -1,4 +1,4 @@
-//! What the handlers of share groups have in common: asking the coordinator, and naming a partition's new leader.
+//! Helpers for the share group APIs: calls to the coordinator, and hints about a partition's new leader.
 
 use std::collections::BTreeMap;
 
@@ -51,8 +51,10 @@ pub(super) fn admit_named(
 pub(super) struct Leaders(pub(super) BTreeMap<i32, (String, i32, Option<String>)>);
 
 impl Leaders {
-    /// The id and the epoch of the partition's leader, if one of the codes sends the client to another broker. Kafka leaves both 0
-    /// otherwise. With an error they must be -1, because franz-go would move the partition to a broker 0.
+    /// Returns the leader id and leader epoch to report for a partition, and records the leader's endpoint.
+    ///
+    /// The real leader is reported only if one of `codes` redirects the client to another broker. Without an error, both values are 0, as
+    /// in Kafka. With any other error they must be -1, because franz-go would take 0 for the id of the new leader.
     pub(super) fn hint(
         &mut self,
         cx: &Context,

@@ -1,6 +1,6 @@
-//! `ShareFetch`: a member of a share group acknowledges records and borrows more. Both share one write at the coordinator.
+//! `ShareFetch`: a member of a share group acknowledges records and acquires more. One write at the coordinator saves both changes.
 //!
-//! The response names the partitions that are new in the session, were acknowledged, or have records or an error.
+//! The response lists the partitions that are new in the session, were acknowledged, or have records or an error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,8 @@ pub(crate) fn start(cx: Context, body: &Body) -> Reply {
     }
 }
 
-/// Does everything that depends on the order of a connection's requests.
+/// Updates the session and applies the acknowledgements. This is synchronous, because it must follow the order of the connection's
+/// requests.
 fn begin(cx: &Context, request: &ShareFetchRequest<'_>) -> Result<Begun, Refusal> {
     let name = share::admit_member(
         cx,

@@ -1,4 +1,4 @@
-//! `SyncGroup`: the leader of a generation brings everybody's assignment, and the others wait for theirs.
+//! `SyncGroup`: the leader of a classic group submits the assignments of all members, and each member receives its own.
 
 use bytes::Bytes;
 use ottla_coordinator::group::error::GroupError;
@@ -47,7 +47,7 @@ async fn sync(cx: &Context, request: &SyncGroupRequest<'_>) -> Result<Synced, Er
     };
     let synced = group::ask(cx, &request.group_id, sync).await;
     synced.map_err(|error| match error {
-        // Java's consumers end at that code here; told this they join again.
+        // The Java consumer treats `COORDINATOR_LOAD_IN_PROGRESS` as fatal here, but rejoins after `REBALANCE_IN_PROGRESS`.
         GroupError::LoadInProgress => ErrorCode::RebalanceInProgress,
         error => error.code(),
     })

@@ -1,4 +1,4 @@
-//! What the two APIs of clients' metrics share: who asks, and the codes of refusals. As in Kafka, they need no permission.
+//! Helpers for the two client telemetry APIs: the client's identity, and the error codes. As in Kafka, these APIs need no permission.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::client_metrics::{Client, Refusal};
 use crate::context::Context;
 
-/// What Kafka takes for the software of a client that has not named it.
+/// Kafka's placeholder for the software name and version of a client that has not sent them.
 const UNKNOWN: &str = "unknown";
 
 pub(super) fn client(cx: &Context, instance: Uuid) -> Client {

@@ -1,5 +1,4 @@
-//! The admin handlers over a controller whose quorum is in memory: requests in, answers out, each in
-//! every version that is served.
+//! Tests of the handlers, and their shared fixture: one broker with a simulated disk and a controller whose quorum is in memory.
 
 mod configs;
 mod controller;
@@ -39,7 +38,7 @@ use crate::{Broker, apply};
 
 const CLUSTER_ID: &str = "a-cluster-of-one";
 
-/// The quorum as its leader, node 1, tells of it.
+/// A quorum with fixed metrics, in which node 1 is the leader.
 #[derive(Debug)]
 struct FixedQuorum;
 
@@ -68,7 +67,7 @@ impl QuorumView for FixedQuorum {
     }
 }
 
-/// Node 1 is its own controller, and calls nobody.
+/// A transport on which every call fails. Node 1 is its own controller, so it needs no network.
 #[derive(Debug)]
 struct NoWay;
 
@@ -212,7 +211,7 @@ impl World {
     }
 }
 
-/// An answer must encode in the version it was asked in.
+/// Calls a handler and returns its response, after checking that the response can be encoded in the request's version.
 macro_rules! answered {
     ($world:expr, $api:ident, $version:expr, $handle:path, $request:expr) => {{
         let cx = $world.context(ottla_wire::api::ApiKey::$api, $version);
@@ -304,8 +303,8 @@ fn producer_ids_are_unique_across_blocks() {
     });
 }
 
-/// KAFKA-18659 and KAFKA-19444: clients derive what a broker can do from its oldest versions. Those that are not served
-/// are advertised all the same; the others are as low as Kafka's.
+/// KAFKA-18659 and KAFKA-19444: clients infer a broker's capabilities from its lowest advertised versions. These must be as low as Kafka's,
+/// even where the broker does not serve them.
 #[test]
 fn old_clients_find_the_versions_that_they_look_for() {
     use ottla_wire::messages::api_versions::ApiVersionsRequest;

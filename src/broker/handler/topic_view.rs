@@ -1,10 +1,10 @@
-//! A topic as clients see it: which of its replicas are offline.
+//! Helpers for describing a partition's replicas to clients.
 
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 
 use crate::partitions::is_shown;
 
-/// Ids as the wire has them.
+/// Converts broker ids to the protocol's integers.
 pub(crate) fn raw(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }

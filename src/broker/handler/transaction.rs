@@ -1,4 +1,4 @@
-//! What the handlers of transactions share.
+//! Authorization and error codes for the transaction APIs.
 
 use ottla_coordinator::transaction::request::TxnError;
 use ottla_wire::api::ApiKey;
@@ -8,7 +8,7 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
-/// Whether the client may do that to the transactional id.
+/// Authorizes `operation` on the transactional id.
 pub(super) fn check(cx: &Context, operation: Operation, id: &str) -> Result<(), ErrorCode> {
     if authorize(cx, operation, Resource::TransactionalId(id)) {
         Ok(())
@@ -17,7 +17,7 @@ pub(super) fn check(cx: &Context, operation: Operation, id: &str) -> Result<(), 
     }
 }
 
-/// The code of a coordinator's refusal that the request's version knows.
+/// Maps a coordinator's error to a code that the request's version supports.
 pub(super) fn code(cx: &Context, error: TxnError) -> ErrorCode {
     let fenced_since = if cx.api == ApiKey::InitProducerId {
         4

@@ -1,7 +1,7 @@
-//! `TxnOffsetCommit`: offsets that count if the producer's transaction is committed.
+//! `TxnOffsetCommit`: stores offsets that take effect only if the producer's transaction commits.
 //!
-//! The group's partition of `__consumer_offsets` is verified like any other that a transaction writes to. A producer that names
-//! its consumer's member and generation is fenced when the group has gone on without it (KIP-447).
+//! The group's partition of `__consumer_offsets` is verified like any other partition that a transaction writes to. If the producer sends
+//! its consumer's member id and generation, the commit is rejected when they are no longer current (KIP-447).
 
 use ottla_coordinator::core::TopicPartition;
 use ottla_coordinator::group::error::GroupError;
@@ -23,13 +23,13 @@ use crate::context::Context;
 use crate::partitions::{Named, find_leader_now};
 use crate::transactions::{Claim, Unverified, begin_verification, confirm};
 
-/// From here on producers survive `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
+/// The first version whose producers do not treat `COORDINATOR_LOAD_IN_PROGRESS` as fatal (KAFKA-7296).
 const LOADING_SINCE: i16 = 2;
-/// From here on they know `TRANSACTION_ABORTABLE`.
+/// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 4;
-/// From here on the commit adds the partition to the transaction.
+/// The first API version that uses transaction version 2, in which the commit implicitly adds the group's partition to the transaction.
 const VERSION_2_SINCE: i16 = 5;
-/// From here on topics have ids, and an unknown group and a stale member epoch have errors of their own.
+/// The first version with topic ids, and with specific error codes for an unknown group and a stale member epoch.
 const TOPIC_IDS_SINCE: i16 = 6;
 
 pub(crate) async fn handle<'r>(
@@ -55,7 +55,7 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// The answer as far as it is known, and the offsets that are not refused in it, in its order.
+/// Checks each partition. Returns the topics' responses with the errors found so far, and the valid offsets in the same order.
 fn check<'r>(
     cx: &Context,
     request: &TxnOffsetCommitRequest<'r>,
@@ -93,7 +93,7 @@ fn check<'r>(
     (topics.collect(), offsets)
 }
 
-/// A code for each of the offsets.
+/// Verifies the transaction and sends the offsets to the group's coordinator. Returns one error code for each offset.
 async fn commit(
     cx: &Context,
     request: &TxnOffsetCommitRequest<'_>,
@@ -133,14 +133,14 @@ async fn commit(
     };
     let results = group::ask(cx, &request.group_id, commit).await;
     let results = results.map_err(|error| match error {
-        // Java's producer takes any unexpected code here for fatal, and could then not abort its transaction.
+        // The Java producer treats any unexpected code here as fatal, and could then not abort its transaction.
         GroupError::NoRoomForGroup(_) => ErrorCode::GroupAuthorizationFailed,
         error => error.code(),
     })?;
     Ok(results.iter().map(group::code).collect())
 }
 
-/// Sees to it that the group's partition is part of the transaction.
+/// Ensures that the group's partition of `__consumer_offsets` is part of the transaction.
 async fn verify(cx: &Context, group: &str, claim: &Claim) -> Result<TxnContext, ErrorCode> {
     let elsewhere = ErrorCode::NotCoordinator;
     let partition = group::partition(cx, group).ok_or(elsewhere)?.get();
@@ -176,7 +176,7 @@ async fn verify(cx: &Context, group: &str, claim: &Claim) -> Result<TxnContext, 
     }
 }
 
-/// The nearest code that the request's version knows.
+/// Maps an error code to the closest code that the request's version supports.
 fn for_version(cx: &Context, code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::CoordinatorLoadInProgress if cx.version < LOADING_SINCE => {

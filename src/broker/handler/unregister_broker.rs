@@ -1,4 +1,4 @@
-//! `UnregisterBroker`: the cluster forgets a broker that is gone for good.
+//! `UnregisterBroker`: removes the registration of a broker that has left the cluster permanently.
 
 use ottla_controller::command::{BrokerState, ChangeBroker};
 use ottla_metadata::BrokerId;

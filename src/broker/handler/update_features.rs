@@ -1,4 +1,4 @@
-//! `UpdateFeatures`: the level that the cluster works at.
+//! `UpdateFeatures`: upgrades or downgrades the cluster's feature level.
 
 use ottla_controller::command::{FeatureChange, FeatureError, FeatureUpdate, UpdateFeatures};
 use ottla_controller::decide::update_features;
@@ -10,7 +10,7 @@ use ottla_wire::messages::update_features::{
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::{Body, Context};
 
-/// The version from which on an answer has no result of each feature.
+/// The first version whose response has no per-feature results.
 const ONE_RESULT_SINCE: i16 = 2;
 
 pub(crate) async fn handle<'r>(
@@ -50,7 +50,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Whether this broker knows already why it can't be. A controller of an older release could not say it.
+/// Whether this broker can reject the request from its own metadata, without forwarding it. A controller that runs an older release might
+/// not be able to explain the rejection.
 pub(crate) fn is_refused_here(cx: &Context, body: &Body) -> bool {
     let request = UpdateFeaturesRequest::decode(&mut body.reader(), cx.version);
     let command = request.ok().and_then(|request| command(cx, &request));
@@ -70,7 +71,7 @@ fn command(cx: &Context, request: &UpdateFeaturesRequest<'_>) -> Option<UpdateFe
     })
 }
 
-/// In Kafka's words, which name the first feature that can't be updated: none is.
+/// Rejects the whole update with Kafka's message, which names the first feature that cannot be updated.
 fn failed<'r>(error: &FeatureError) -> UpdateFeaturesResponse<'r> {
     refused(
         ErrorCode::InvalidUpdateVersion,

@@ -1,4 +1,4 @@
-//! `UpdateMirror`: a broker has the controller record what it has decided about a mirror.
+//! `UpdateMirror`: a broker asks the controller to record a change to a mirror.
 
 use ottla_controller::command::{MirrorError, UpdateMirror};
 use ottla_metadata::mirror::MirrorChange;

@@ -1,4 +1,4 @@
-//! `UpdateRemote`: a broker has the controller record an upload, a backup or the beginning of a sweep.
+//! `UpdateRemote`: a broker asks the controller to record an upload, a backup or the start of a sweep.
 
 use ottla_controller::command::RemoteError;
 use ottla_metadata::remote::RemoteChange;
@@ -25,7 +25,7 @@ pub(crate) async fn handle(
     }
 }
 
-/// Returns a version of the image that has the change.
+/// Sends the change to the controller, and returns a metadata version that includes it.
 async fn update(cx: &Context, change: &[u8]) -> Result<u64, (ErrorCode, String)> {
     if !authorize(cx, Operation::ClusterAction, Resource::Cluster) {
         return Err((

@@ -31,7 +31,7 @@ pub(crate) async fn handle<'r>(
             Ok(marker) => write_markers(&cx.broker, &marker, &partitions).await,
             Err(code) => vec![code; partitions.len()],
         };
-        // Clients look an answer up by its producer, who may have several markers.
+        // Group the results by producer id. Clients look them up by that id, and a producer may have several markers in the request.
         for (of, code) in partitions.into_iter().zip(codes) {
             outcomes
                 .entry(asked.producer_id)

@@ -1,7 +1,7 @@
-//! Turns what a fetch has read into its response.
+//! Builds the response to a fetch from the results of its reads.
 //!
-//! An incremental response names what has changed. A full one names every partition of the request, and repeats what the client
-//! was last told of those that rest.
+//! An incremental response lists only the partitions that have changed. A full response lists every partition of the request. For a resting
+//! partition, it repeats the offsets that were last sent to the client.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ pub(super) fn refuse(cx: &Context, error_code: ErrorCode) -> Reply {
     cx.respond(|writer| response.encode(writer, cx.version))
 }
 
-/// Encodes what was read, and remembers in the session what the client now knows.
+/// Encodes the response, and records in the session which offsets were sent to the client.
 pub(super) fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Reply {
     let session_id = match admitted.mode {
         Mode::Sessionless => 0,
@@ -62,7 +62,7 @@ pub(super) fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Rep
         for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
             partitions.learn(target.place, &read.answer());
         }
-        // The targets are in the order of the request, too.
+        // `targets` and `named()` are both in request order, so one pass can merge them.
         let mut awake = admitted.targets.iter().zip(reading.partitions).peekable();
         for (place, key, told) in partitions.named() {
             match awake.next_if(|(target, _)| target.place == place) {
@@ -90,7 +90,7 @@ pub(super) fn answer(cx: &Context, admitted: &Admitted, reading: Reading) -> Rep
     cx.respond_with(parts.files, |writer| response.encode(writer, cx.version))
 }
 
-/// A response in the making.
+/// The parts of a response that is being built.
 #[derive(Default)]
 struct Parts<'a> {
     responses: Vec<FetchableTopicResponse<'a>>,
@@ -100,7 +100,7 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Names a partition. One that rests has no target.
+    /// Adds a partition to the response. `target` is `None` for a resting partition.
     fn add(
         &mut self,
         cx: &Context,
@@ -129,7 +129,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Counts what leaves of a partition, for its throttle and for the metrics.
+/// Adds the read of one partition to the replication throttle and to the metrics.
 fn count(target: &Target, read: &PartitionRead, is_follower: bool) {
     let bytes = read.range.as_ref().map_or(0, FileRange::len);
     if let Some(throttle) = &target.throttle {
@@ -215,7 +215,7 @@ fn partition_data(
     }
 }
 
-/// Whether it is more than what clients meet in a healthy cluster.
+/// Whether the code counts as a failed fetch in the metrics. Errors that are normal in a healthy cluster do not count.
 fn is_failure(code: ErrorCode) -> bool {
     use ErrorCode::{OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch};
     let is_usual = matches!(

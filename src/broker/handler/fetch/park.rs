@@ -1,8 +1,9 @@
-//! A fetch that waits for its turn, or for more records.
+//! Makes a fetch wait for its turn in the session, or for more records.
 //!
-//! Its partitions are watched already. It takes their news first and reads after that: what changed before is in that reading,
-//! and what changes later counts towards its next wake-up. Woken, it reads every partition that is awake anew.
-//! The client chooses how long it waits, so an ACL of a topic that was taken back meanwhile counts for its answer.
+//! The session already watches the fetch's partitions. The fetch first collects their change notifications, and then reads every awake
+//! partition. No change is missed: the read sees earlier changes, and later changes count towards the next wake-up.
+//!
+//! The client chooses how long the fetch waits. Topic ACLs are therefore checked again after the wait, in case a permission was revoked.
 
 use std::task::Poll;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::context::Context;
 use crate::purgatory::Place;
 use crate::reply::Reply;
 
-/// A consumer that would get nothing waits at least so long for a log that is being opened.
+/// The minimum time that a consumer's fetch waits for a log to open, if the response would otherwise be empty.
 const OPENING_WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// Waits until the follower's earlier fetches are answered and its window has room.
@@ -41,7 +42,7 @@ pub(super) async fn wait_in_line(cx: Context, mut admitted: Admitted) -> Reply {
     take_turn(cx, admitted)
 }
 
-/// Waits for more than `first`, which the fetch has just read.
+/// Waits until the response is due or the fetch times out, and then answers. `first` is the result of the initial read.
 pub(super) async fn wait(
     cx: Context,
     mut admitted: Admitted,
@@ -69,7 +70,8 @@ pub(super) async fn wait(
     answer(&cx, &admitted, reading)
 }
 
-/// Sleeps until another look may find more than `reading`. Returns false at once if the wait, which began at `start`, is over.
+/// Sleeps until a new read may find more than `reading`, and returns true. Returns false without sleeping if the fetch must stop waiting.
+/// The timeout is measured from `start`.
 async fn sleep(
     cx: &Context,
     admitted: &Admitted,
@@ -117,7 +119,7 @@ async fn sleep(
     .await
 }
 
-/// Reads again, also the partitions that have woken meanwhile.
+/// Reads all awake partitions again, including any that have woken since the last read.
 async fn look(cx: &Context, admitted: &mut Admitted) -> Reading {
     let unknown = |admitted: &Admitted| admitted.targets.iter().filter(|it| it.is_unknown).count();
     let unknown_before = unknown(admitted);
@@ -129,7 +131,7 @@ async fn look(cx: &Context, admitted: &mut Admitted) -> Reading {
         admitted.find_targets(cx);
     }
     let mut reading = steps::read(cx, admitted).await;
-    // A partition that is deleted during the wait ends it.
+    // Stop waiting if a partition was deleted during the wait.
     reading.is_urgent |= unknown(admitted) > unknown_before;
     reading
 }

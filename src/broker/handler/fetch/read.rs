@@ -1,4 +1,6 @@
-//! One look at a fetch's partitions: what each has for this reader, from one view each.
+//! Reads the partitions of a fetch, and reports a follower's progress to the leader replicas.
+//!
+//! Each partition is read from a single immutable view, so its offsets and its records are consistent.
 
 mod tiered;
 
@@ -16,7 +18,7 @@ use crate::ToErrorCode as _;
 use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk, Sent};
 use crate::partitions::check_epoch;
 
-/// What a partition has for the reader, in the wire's terms (-1: none).
+/// The result of reading one partition. As in the protocol, an offset of -1 means that there is no value.
 #[derive(Debug)]
 pub struct PartitionRead {
     pub error_code: ErrorCode,
@@ -29,17 +31,17 @@ pub struct PartitionRead {
     pub aborted: Vec<AbortedTransaction>,
     /// Another replica that the consumer should read from.
     pub nearby: Option<BrokerId>,
-    /// The follower has to hear of the log start, also if its fetch session has told it before.
+    /// Whether the response must send the log start offset to the follower, even if the session has sent it before.
     must_tell_start: bool,
-    /// The reader has everything that it may read.
+    /// Whether the fetch offset has reached the end of the range that the client may read.
     is_at_end: bool,
-    /// Where the records end, if they belong to a stream.
+    /// The end of the returned records, at which a follower's next in-flight fetch continues. It is set only if the fetch has a stream id.
     sent: Option<Sent>,
-    /// There are records for the reader, but this look has not read them.
+    /// Whether the read was deferred, although the partition has records for the client.
     pub(super) is_put_off: bool,
 }
 
-/// What a partition shows to readers, whether this broker leads it or follows.
+/// A snapshot of a partition's log and offsets, taken from either a leader's or a follower's view.
 #[derive(Debug)]
 struct Moment<'v> {
     leader_epoch: LeaderEpoch,
@@ -73,38 +75,39 @@ impl<'v> From<&'v Followed> for Moment<'v> {
     }
 }
 
-/// Who reads a partition, and how much.
+/// The kind of client that reads a partition, and the size limits of the read.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader {
-    /// A replica: it gets what is not committed, too.
+    /// Whether the client is a follower, which also gets uncommitted records.
     pub is_follower: bool,
-    /// A consumer that waits for transactions to end.
+    /// Whether the client uses the isolation level `read_committed`.
     pub is_read_committed: bool,
-    /// Bytes that the whole answer may still take.
+    /// The number of bytes that still fit into the response.
     pub bytes_left: u64,
-    /// Whether the first batch comes whole, however long it is.
+    /// Whether the first batch is returned even if it exceeds the size limits.
     pub is_one_batch_due: bool,
 }
 
-/// What the partitions have that are awake.
+/// The results of one pass over the awake partitions of a fetch.
 #[derive(Debug)]
 pub(super) struct Reading {
     pub(super) partitions: Vec<PartitionRead>,
     pub(super) bytes: u64,
-    /// Partitions that may have more later.
+    /// The number of partitions that may receive records while the fetch waits, including the resting partitions.
     awaited_count: usize,
-    /// Some partition has an answer for which waiting brings nothing better.
+    /// Whether the fetch must be answered at once, because waiting cannot improve some partition's result.
     pub(super) is_urgent: bool,
     /// Some partition's log is not open yet.
     pub(super) is_opening: bool,
-    /// Some partition waits for the object store. The number counts the downloads that had ended before the first miss.
+    /// Set if some partition waits for a download from the object store. The value is the number of downloads that had finished before the
+    /// first cache miss.
     pub(super) missed_at: Option<u64>,
     /// Some read has waited for the disk.
     pub(super) has_needed_disk: bool,
 }
 
 impl Reading {
-    /// A reading that has not looked at any partition yet.
+    /// Starts a pass in which no partition has been read yet.
     pub(super) fn new(admitted: &Admitted) -> Self {
         Self {
             partitions: Vec::with_capacity(admitted.targets.len()),
@@ -129,12 +132,12 @@ impl Reading {
         self.unread(admitted).is_empty()
     }
 
-    /// Takes in what the next partition has.
+    /// Adds the result of the next partition.
     pub(super) fn add(&mut self, target: &Target, found: PartitionRead) {
         if !target.is_unknown {
             self.awaited_count += 1;
             self.bytes += found.range.as_ref().map_or(0, FileRange::len);
-            // Waiting brings no more of a partition whose answer is as full as it gets.
+            // If the read had to leave records behind, waiting for new records cannot add anything to this partition's result.
             self.is_urgent |=
                 found.is_put_off || found.range.as_ref().is_some_and(FileRange::has_more);
             self.is_urgent |= found.error_code.is_error() && !is_opening(&found)
@@ -150,24 +153,23 @@ impl Reading {
             .filter_map(|read| read.range.as_ref())
     }
 
-    /// Whether this is what the client wants to hear now.
+    /// Whether the response should be sent now, instead of waiting for more records.
     pub(super) fn is_due(&self, fetch: &Fetch) -> bool {
         let is_enough = self.bytes >= fetch.min_bytes || fetch.max_wait.is_zero();
         let is_worth_more = self.waits_to_open(fetch);
         self.is_urgent || self.awaited_count == 0 || (is_enough && !is_worth_more)
     }
 
-    /// Whether the answer is worth more time than the client gives: there is nothing yet for a consumer, and a log
-    /// that is being opened may have it.
+    /// Whether the fetch should wait for a log to open, even beyond its `max_wait`. This applies to a consumer that has no records yet.
     ///
-    /// Never a follower's: its next fetch acknowledges its other partitions, so `acks=all` waits there.
+    /// A follower never waits for this. Its next fetch acknowledges its other partitions, so a delay would hold up `acks=all` producers.
     pub(super) fn waits_to_open(&self, fetch: &Fetch) -> bool {
         self.is_opening && self.bytes == 0 && fetch.viewpoint.follower.is_none()
     }
 }
 
 impl PartitionRead {
-    /// What the reader's session needs to know of it.
+    /// Summarizes this result for the client's fetch session.
     pub fn answer(&self) -> PartitionAnswer {
         let is_diverging = self.diverging_epoch != EpochEndOffset::default();
         PartitionAnswer {
@@ -219,10 +221,10 @@ impl PartitionRead {
     }
 }
 
-/// Reads a log as [`LogView::read`] does, or puts the read off by returning `None`.
+/// Reads a log as [`LogView::read`] does, or defers the read by returning `None`.
 pub(super) type Look = fn(&LogView, Offset, ReadLimits) -> Result<Option<FileRange>, ReadError>;
 
-/// The answer to a wait that ends before the log is open: retriable, and not a change of leader.
+/// The error for a partition whose log is not open yet. Clients retry it, and it does not signal a change of leader.
 const OPENING: ErrorCode = ErrorCode::OffsetNotAvailable;
 
 fn is_opening(read: &PartitionRead) -> bool {
@@ -244,7 +246,7 @@ pub(super) fn read_target(
         is_follower: fetch.viewpoint.follower.is_some(),
         is_read_committed: fetch.viewpoint.is_read_committed,
         bytes_left: fetch.max_bytes.saturating_sub(reading.bytes),
-        // The first records of a response come whole, however long their batch is.
+        // The first batch of a response is returned even if it exceeds the size limits.
         is_one_batch_due: reading.bytes == 0,
     };
     let ask = target.ask.continued();
@@ -258,14 +260,16 @@ pub(super) fn read_target(
     match &**replica.view() {
         View::Led(led) => {
             let mut read = read_tiers(led.into());
-            // Whoever is in sync has all that is committed, but for what it has deleted before others did.
+            // Redirect the consumer only for an offset that every in-sync replica has. They all have the committed records, but some may
+            // have advanced their log start earlier than others.
             let start = led.state.common_start.get();
             let is_there = (start..=read.high_watermark).contains(&target.ask.fetch_offset);
             if target.nearby.is_some() && is_there && !read.error_code.is_error() {
                 read.nearby = target.nearby;
                 read.range = None;
             }
-            // A follower that has everything with this answer may be let in for it, and producers wait for it from then on.
+            // Do not throttle the response that lets a follower catch up. The follower may then join the ISR, and producers would wait for
+            // it.
             let is_far_behind = read.range.as_ref().is_some_and(FileRange::has_more);
             let throttle = target.throttle.as_ref().filter(|_| is_far_behind);
             if throttle.is_some_and(|throttle| throttle.closed_for(clock::mono()).is_some()) {
@@ -284,11 +288,10 @@ pub(super) fn read_target(
     }
 }
 
-/// What a leader has for a reader. Everything in the answer comes from this one view: what it says of the offsets belongs
-/// to the records in it.
+/// Reads a partition that this broker leads. The offsets and the records all come from the view `led`, so they are consistent.
 ///
 /// # Errors
-/// The code that the fetch of the partition is answered with.
+/// Returns the error code for this partition in the fetch response.
 pub fn read_led(led: &Led, ask: &PartitionAsk, reader: Reader) -> Result<PartitionRead, ErrorCode> {
     let look: Look = |log, offset, limits| log.read(offset, limits).map(Some);
     read_moment(&led.into(), &ask.continued(), reader, look)
@@ -343,7 +346,8 @@ fn read_moment(
         }
         Ok(Some(range))
     });
-    // A follower waits at the leader's hole. The answer tells it that its log agrees so far, so it may lend what it has.
+    // A follower that reaches a hole in the leader's log gets an empty response and waits. The response confirms that the two logs agree up
+    // to this offset, which allows the follower to supply records for repairs.
     if reader.is_follower && matches!(found, Err(ReadError::Lost { .. })) {
         return Ok(read);
     }
@@ -363,10 +367,10 @@ fn read_moment(
     Ok(read)
 }
 
-/// Tells the leaders how far the follower is, by where it goes on: once per fetch, before it is read. The
-/// leaders of the partitions that rest know it already.
+/// Reports a follower's fetch offsets to the leader replicas, before the fetch reads anything. Resting partitions are skipped, because
+/// their leaders already know the follower's offset.
 ///
-/// A fetch that asks for what the leader does not have, or whose log parts from the leader's, shows nothing.
+/// Nothing is reported for a partition if the offset is outside the leader's log, or if the follower's log has diverged.
 pub(super) fn note_progress(admitted: &Admitted) {
     let Some(follower) = admitted.fetch.viewpoint.follower else {
         return;
@@ -388,7 +392,8 @@ pub(super) fn note_progress(admitted: &Admitted) {
     }
 }
 
-/// How far a follower's fetch shows it to be; and whether it may be in sync, by which metadata.
+/// Returns the progress that a follower's fetch proves, or `None` if it proves nothing. `is_eligible` says whether the follower may be in
+/// the ISR, according to the metadata version `judged_by`.
 pub fn progress_of(
     led: &Led,
     ask: &PartitionAsk,
@@ -414,15 +419,16 @@ pub fn progress_of(
     })
 }
 
-/// Whether a follower's records are from earlier leaders and end where this log starts. The epochs to compare them with are
-/// deleted, so they may have diverged: the follower counts once it has dropped them.
+/// Whether the follower's records are all from earlier leader epochs and end exactly at this log's start. They may have diverged, and the
+/// leader has deleted the epochs needed to check that. The follower's progress counts only after it has dropped those records.
 fn is_unverifiable(moment: &Moment<'_>, ask: &PartitionAsk) -> bool {
     ask.fetch_offset == moment.log.log_start().get()
         && (0..ask.fetch_offset).contains(&ask.log_start_offset)
         && ask.last_fetched_epoch < moment.leader_epoch.get()
 }
 
-/// Where the reader's log parts from this one, if it does: it asks with the epoch of what it has.
+/// Checks whether the client's log has diverged from this log, given the epoch of the client's last record. If so, returns the epoch and
+/// the end offset that the client needs for truncation.
 fn divergence(
     moment: &Moment<'_>,
     offset: Offset,

@@ -1,4 +1,6 @@
-//! Reads the partitions of a fetch in short steps: on the core while they need no disk, and on other threads from then on.
+//! Reads the partitions of a fetch in short steps, so that one fetch cannot block other clients.
+//!
+//! The read starts on the data core. As soon as a partition may need the disk, it continues on the `cold-read` threads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +13,17 @@ use super::read::{Look, Reading, read_target};
 use crate::cold_reads::{self, DiskReads};
 use crate::context::Context;
 
-/// Partitions that a core reads before its other connections have a turn.
+/// The maximum number of partitions that a data core reads before it yields to its other connections.
 const CORE_STEP_COUNT: usize = 2048;
-/// A core that has been reading for so long checks whether the disk is the reason. The check costs a system call.
+/// After reading for this long, a data core checks whether it has accessed the disk. The check costs a system call.
 const CHECK_AFTER: Duration = Duration::from_micros(500);
-/// After this time, a thread begins no further partition before other readers have had their turn.
+/// The time slice of a fetch on a `cold-read` thread. When it is used up, the fetch yields to other readers before its next partition.
 const THREAD_STEP_TIME: Duration = Duration::from_millis(20);
-/// A fetch that has records and has waited so long for the disk is answered, and the next fetch gets the remaining partitions.
-/// Otherwise a reader of thousands of cold partitions would time out again and again.
+/// After waiting this long for the disk, a fetch returns the records that it has, if any, and leaves the remaining partitions to the next
+/// fetch. Otherwise a client that reads thousands of cold partitions would time out again and again.
 const DISK_PATIENCE: Duration = Duration::from_secs(1);
 
-/// How a step on the core has ended.
+/// The outcome of one step on the data core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     Done,
@@ -29,21 +31,21 @@ pub(super) enum Progress {
     NeedsDisk,
 }
 
-/// Reads every partition that is awake as it is now, within the request's bytes.
+/// Reads the current state of every awake partition, within the request's byte limit.
 pub(super) async fn read(cx: &Context, admitted: &mut Admitted) -> Reading {
     let mut reading = Reading::new(admitted);
     let progress = on_core(cx, admitted, &mut reading);
     finish(cx, admitted, reading, progress).await
 }
 
-/// Completes a reading after a step that has ended with `progress`.
+/// Reads the remaining partitions. `progress` is the outcome of the previous step.
 pub(super) async fn finish(
     cx: &Context,
     admitted: &mut Admitted,
     mut reading: Reading,
     mut progress: Progress,
 ) -> Reading {
-    // A reading that starts again gets no more time, because a follower replaces a connection that stays silent.
+    // The deadline is not reset when the read restarts, because a follower replaces a connection that stays silent for too long.
     let mut deadline = None;
     loop {
         match progress {
@@ -62,7 +64,7 @@ pub(super) async fn finish(
     }
 }
 
-/// Reads further partitions, until one may need the disk.
+/// Reads up to `CORE_STEP_COUNT` more partitions on the data core. Stops at the first partition that may need the disk.
 pub(super) fn on_core(cx: &Context, admitted: &Admitted, reading: &mut Reading) -> Progress {
     if reading.is_complete(admitted) {
         return Progress::Done;
@@ -101,7 +103,8 @@ pub(super) fn on_core(cx: &Context, admitted: &Admitted, reading: &mut Reading) 
     progress
 }
 
-/// S9: what the core has found may have come from the disk, so it must be verified, however lately it was written.
+/// Discards the results so far, because the data core has accessed the disk. The records may have come from the disk instead of the page
+/// cache, so they must be verified even if they were written recently (S9).
 fn start_again(admitted: &Admitted, reading: &mut Reading) -> Progress {
     reading.ranges().for_each(FileRange::distrust);
     *reading = Reading::new(admitted);
@@ -147,7 +150,7 @@ fn load(log: &LogView, offset: Offset, limits: ReadLimits) -> Result<Option<File
     cold_reads::load(log, offset, limits).map(Some)
 }
 
-/// Puts off every read that would open a file.
+/// Defers every read that would open a file.
 fn read_if_at_end(
     log: &LogView,
     offset: Offset,

@@ -1,4 +1,4 @@
-//! Finds, by the metadata, the replica that answers for each partition of a fetch, and what this reader may do there.
+//! Looks up each partition of a fetch in the metadata, to find its local replica and check that the client may read it.
 
 use std::sync::Arc;
 
@@ -21,23 +21,23 @@ pub(super) struct Target {
     pub(super) place: Place,
     pub(super) key: PartitionKey,
     pub(super) ask: PartitionAsk,
-    /// The topic's id if it is known, for hints at its leader.
+    /// The topic's id, if it is known. The response needs it to look up the partition's current leader.
     pub(super) topic: Option<TopicId>,
-    /// Whether the metadata lets the follower that asks be in sync.
+    /// Whether the metadata allow the fetching follower to be in the ISR.
     pub(super) is_eligible: bool,
     pub(super) replica: Result<Arc<Replica>, ErrorCode>,
-    /// The metadata have nothing that this client could wait for.
+    /// Whether the partition is unknown, or the consumer may not read it. This is always false for a follower's fetch.
     pub(super) is_unknown: bool,
-    /// Another broker leads, and this consumer may read here all the same.
+    /// Whether the local replica is a follower from which this consumer may read.
     pub(super) is_followed: bool,
-    /// The replica in the consumer's rack, if that does not lead.
+    /// The follower in the consumer's rack to which the consumer should be redirected, if any.
     pub(super) nearby: Option<BrokerId>,
-    /// What holds the follower's copy back, if anything does.
+    /// The replication throttle that applies to this follower and partition, if any.
     pub(super) throttle: Option<Arc<Throttle>>,
 }
 
 impl Admitted {
-    /// Takes the news and finds the targets. Returns whether this broker is behind what the metadata say.
+    /// Collects the session's change notifications, and then calls `find_targets` and returns its result.
     pub(super) fn begin(&mut self, cx: &Context) -> bool {
         if let Some(mut session) = self.visit.open() {
             session.partitions.begin();
@@ -54,10 +54,10 @@ impl Admitted {
                 .is_some_and(|it| it.partitions.begun_count() != self.begun_count)
     }
 
-    /// Finds the replicas of the partitions that are awake. Returns whether this broker is behind what the metadata say.
+    /// Finds the replicas of the awake partitions. Returns true if this broker has not yet applied the metadata of one of them.
     pub(super) fn find_targets(&mut self, cx: &Context) -> bool {
         let Some(mut session) = self.visit.open() else {
-            // A later fetch speaks for the client now.
+            // A later fetch of the same client has superseded this fetch.
             self.targets.clear();
             return false;
         };
@@ -73,7 +73,7 @@ impl Admitted {
         let mut is_behind = false;
         let (follower, is_refused) = (viewpoint.follower, viewpoint.is_refused);
         let (reads_anywhere, rack) = (viewpoint.reads_anywhere, viewpoint.rack.as_str());
-        // Older releases send consumers back from a follower.
+        // The feature level is required because followers of older releases send consumers back to the leader.
         let sends_nearby = cx.broker.config.broker.reads_nearby
             && !rack.is_empty()
             && image.supports(Feature::Reassignments);
@@ -152,10 +152,10 @@ fn is_throttled(
     partition.zip(follower).is_some_and(is_it)
 }
 
-/// Whether a follower may be in sync, or why its fetch does not count as one.
+/// Validates a follower's fetch of one partition, and returns whether the follower may be in the ISR.
 ///
 /// # Errors
-/// The code that its fetch of the partition is answered with.
+/// Returns the partition's error code if the follower holds no replica of it, or if the follower's broker epoch is stale.
 pub fn standing(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -166,7 +166,7 @@ pub fn standing(
     let found = partitions::find_partition(topic, partition).ok();
     let directory = found.and_then(|(_, partition)| partition.directory_of(follower.id));
     let Some(directory) = directory else {
-        // This broker may be behind: the follower tries again.
+        // This broker's metadata may be out of date, so return an error that the follower retries.
         return Err(if ask.current_leader_epoch >= 0 {
             ErrorCode::UnknownLeaderEpoch
         } else {
@@ -176,7 +176,7 @@ pub fn standing(
     let Some(registration) = image.brokers().find(follower.id) else {
         return Ok(false);
     };
-    // An earlier process of that broker, whose log may be another one by now.
+    // A stale broker epoch means that an earlier process sent the fetch. The broker's log may have changed since then.
     let is_older = |epoch| epoch < registration.epoch;
     if follower.epoch.is_some_and(is_older) {
         return Err(ErrorCode::NotLeaderOrFollower);
@@ -184,7 +184,7 @@ pub fn standing(
     if found.is_some_and(|(_, partition)| image.is_kept_out(topic.id(), partition, follower.id)) {
         return Ok(false);
     }
-    // A follower that names no broker epoch may read, but is never in sync (KIP-903); nor is one whose data directory is offline.
+    // A follower may read, but cannot be in the ISR, if it sends no broker epoch (KIP-903) or if its data directory is offline.
     let is_that_process = follower.epoch == Some(registration.epoch);
     Ok(registration.is_active() && is_that_process && registration.is_online(directory))
 }

@@ -13,7 +13,7 @@ use ottla_telemetry::clock;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
-/// The file loses its name as soon as it is open.
+/// The name of the probe's file, which is unlinked as soon as it is open.
 const NAME: &str = ".fsync-probe";
 const SYNCS_MAX: usize = 10;
 /// No further sync starts after this time.

@@ -29,7 +29,7 @@ use crate::handler::access_status::entry;
 use crate::members;
 use crate::peers::CLIENT_ID;
 
-// Both are shorter than the time after which `ottla cluster health` calls a broker unreachable.
+// Both timeouts are shorter than the time after which `ottla cluster health` reports a broker as unreachable.
 const SURVEY_WITHIN: Duration = Duration::from_secs(1);
 const CONTROLLER_WITHIN: Duration = Duration::from_millis(1500);
 
@@ -42,7 +42,7 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
     }
     let mut listing = match name.strip_prefix(OF_NODE) {
         Some(id) if id.parse() == Ok(cx.broker.id.get()) => of_node(cx).await,
-        // Another broker advertises an address that leads here.
+        // The request was meant for another broker, whose advertised address leads to this node.
         Some(_) => return Err(ErrorCode::BrokerNotAvailable),
         None => of_controllers(cx).await,
     };
@@ -77,7 +77,7 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
 
 fn may_see(cx: &Context, problem: &Problem) -> bool {
     let operation = match problem.known_code() {
-        // These quote the configuration, and so may a problem of a newer controller.
+        // These problems quote config values. A problem with an unknown code, from a newer controller, may do so too.
         None
         | Some(
             Code::SettingUnsafe
@@ -133,7 +133,8 @@ async fn of_controllers(cx: &Context) -> Listing {
     all
 }
 
-/// Asks in the node's name. This broker applies the user's permissions, because a controller need not have an authorizer.
+/// Fetches the problems of a dedicated controller, as the node's principal. This broker then filters them by the user's permissions,
+/// because the controller may have no authorizer.
 async fn of_controller(cx: Context, id: BrokerId) -> Option<Listing> {
     let (api, version) = (
         ApiKey::DescribeConfigs,

@@ -1,7 +1,7 @@
-//! The checks of a request's batches, before they go to their partitions.
+//! Validates the batches of a produce request before they are submitted to their partitions.
 //!
-//! A core does what it has time for, and leaves the rest to the broker's [workers](crate::workers). Later requests
-//! of the connection wait, so batches keep their order.
+//! The data core does a limited amount of this work, and leaves the rest to the broker's [workers](crate::workers). Later requests of the
+//! connection wait, so batches keep their order.
 
 use bytes::{Bytes, BytesMut};
 use ottla_replica::request::Holding;
@@ -9,19 +9,19 @@ use ottla_storage::validate::{Arrival, Check, Checked, Policy, ValidateError, ch
 
 use crate::workers::{CORE_WORK, Workers};
 
-/// The batches of a request, in its order.
+/// The batches of a request in their original order, and the progress of their validation.
 #[derive(Debug)]
 pub(super) struct Checks {
     batches: Vec<ToCheck>,
     checked_count: usize,
-    /// What their bytes count for, also when nobody waits for them any more.
+    /// Keeps the batches charged to the memory budget, even if the request is abandoned while a worker still holds them.
     _holding: Option<Holding>,
 }
 
-/// A batch and what was found.
+/// A batch and the result of its validation.
 #[derive(Debug)]
 pub(super) struct ToCheck {
-    /// Which part of the request it is.
+    /// The index of the batch in `Plan::parts`.
     pub(super) part: usize,
     pub(super) bytes: BytesMut,
     pub(super) policy: Policy,
@@ -42,12 +42,12 @@ impl Checks {
         self.batches.push(batch);
     }
 
-    /// Checks what the core has time for; whether that is all.
+    /// Validates as many batches as the data core's work limit allows. Returns whether all batches were checked.
     pub(super) fn begin(&mut self) -> bool {
         self.go_on(CORE_WORK)
     }
 
-    /// Checks the rest on other threads.
+    /// Validates the remaining batches on the worker threads.
     pub(super) async fn finish(self, workers: &Workers) -> Self {
         if self.checked_count == self.batches.len() {
             return self;
@@ -60,14 +60,14 @@ impl Checks {
         workers.finish(go_on).await
     }
 
-    /// The batches that have passed.
+    /// The batches that have passed validation.
     pub(super) fn passed(&mut self) -> impl Iterator<Item = &mut ToCheck> {
         self.batches
             .iter_mut()
             .filter(|it| matches!(it.result, Some(Ok(_))))
     }
 
-    /// The batches, each with a result if all were checked.
+    /// Returns the batches. Each has a result once validation has finished.
     pub(super) fn into_batches(self) -> Vec<ToCheck> {
         self.batches
     }

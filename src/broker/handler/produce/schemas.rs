@@ -1,6 +1,7 @@
-//! Refuses the batches that lack a valid schema id, for the topics that require one. A null key or value needs no id.
+//! Rejects batches that lack a valid schema id, for topics that require one. A null key or value needs no id.
 //!
-//! If a batch has to be sent again, so have its producer's later ones. A log that does not know the producer would take any sequence.
+//! If a batch fails with a retriable error, the producer's later batches for that partition must fail too. A log accepts any sequence from
+//! a producer that it does not know yet, so a later batch could otherwise overtake the retry.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -23,12 +24,12 @@ const PARTS: [&str; 2] = ["key", "value"];
 const RECORDS_BYTES_MAX: usize = 64 << 20;
 const IDS_MAX: usize = 1000;
 
-/// The strategies of a topic's keys and values.
+/// The subject name strategies for a topic's keys and values, in that order. `None` means that no schema id is required.
 pub(super) type Required = [Option<Strategy>; 2];
-/// The answers for the refused parts of a request.
+/// The responses for the rejected batches, keyed by their index in `Plan::parts`.
 pub(super) type Refusals = BTreeMap<usize, PartitionProduceResponse<'static>>;
 
-/// An id, with the first record that has it in this part.
+/// A schema id in a batch, with the index of the first record that uses it. `part` is "key" or "value".
 struct Use {
     part: &'static str,
     strategy: Strategy,
@@ -63,7 +64,7 @@ pub(super) fn is_required(cx: &Context, plan: &Plan) -> bool {
         || !cx.connection.learned.first_unchecked.borrow().is_empty()
 }
 
-/// The place of an idempotent producer's batch among its other batches.
+/// Returns the producer, epochs and sequence by which an idempotent batch is ordered among its producer's other batches.
 fn place(cx: &Context, topic: &str, partition: i32, batch: &[u8]) -> Option<Unsent> {
     let header = *BatchView::parse(batch).ok()?.header();
     let image = cx.broker.metadata.load();
@@ -124,7 +125,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
             "The topic {} requires valid schema ids. {reason}",
             topic.name
         );
-        // librdkafka shows its user only the error code.
+        // Log the reason, because librdkafka shows its user only the error code.
         tracing::warn!(peer = %cx.connection.peer, client_id = cx.client_id.as_deref(), topic = &*topic.name, reason, "rejected \
             a batch for a topic that requires valid schema ids");
         if code.is_retriable() {

@@ -1,10 +1,11 @@
-//! The batches of a produce request that belong to a transaction: those that begin it in their partition are verified first.
+//! Verifies transactional batches. Before a batch opens a transaction in a partition, the coordinator must confirm that the partition
+//! belongs to the transaction. Later requests of the connection wait for that, so batches keep their order.
 //!
-//! Later requests of the connection wait, so batches keep their order. If a first batch has to be sent again, so have the ones
-//! behind it: a log that does not know the producer would take any sequence, and the first batch would be out of order for ever.
+//! If this first batch fails with a retriable error, the batches after it must fail too. A log accepts any sequence from a producer that it
+//! does not know yet. If it accepted a later batch, every retry of the first batch would be out of order.
 //!
-//! A first batch may also be with its partition and not in the log yet, because the log is being made, repaired or moved, or because
-//! another thread is writing to it. The batches behind it then wait for its outcome instead of being refused.
+//! The first batch may also be queued but not appended yet, because the log is being created, repaired or moved, or because another thread
+//! is writing to the log. The later batches then wait for its outcome instead of being rejected.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -29,20 +30,22 @@ use crate::purgatory::WakeCell;
 use crate::transactions::{Claim, Unverified, begin_verification, confirm};
 use crate::wait::Wait;
 
-/// From here on producers know `TRANSACTION_ABORTABLE`.
+/// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 11;
-/// From here on a batch adds its partition to the transaction.
+/// The first API version that uses transaction version 2, in which a batch implicitly adds its partition to the transaction.
 const VERSION_2_SINCE: i16 = 12;
-/// How often a waiting batch checks whether the first one was refused. A refusal changes no view, so it wakes no watcher.
+/// How often a waiting batch checks whether the first batch was rejected. It has to poll, because a rejection does not change the
+/// partition's view and so wakes no watcher.
 const REFUSAL_CHECK: Duration = Duration::from_millis(20);
 
-/// The header of a batch that belongs to a transaction.
+/// Returns the batch's header if the batch is transactional.
 pub(super) fn header_of(batch: &[u8]) -> Option<BatchHeader> {
     let header = *BatchView::parse(batch).ok()?.header();
     header.attributes().is_transactional().then_some(header)
 }
 
-/// The one producer of a request's transactional batches. Batches that name none are refused by their checks.
+/// Identifies the producer of a request's transactional batches, and fails if they name different producers. Batches without a producer are
+/// ignored here, because validation rejects them.
 pub(super) fn claim(
     cx: &Context,
     transactional_id: &str,
@@ -69,7 +72,7 @@ pub(super) fn claim(
     }))
 }
 
-/// The partition and the first sequence of a transactional batch that is to be appended.
+/// Returns the part's replica and base sequence, if its batch is transactional and has not been rejected.
 fn transactional(part: &Part) -> Option<(&Arc<Replica>, Sequence)> {
     part.target.as_ref().ok().zip(part.sequence_in_transaction)
 }
@@ -87,7 +90,8 @@ fn is_open(replica: &Replica, claim: &Claim) -> bool {
     matches!(&**replica.view(), View::Led(led) if led.log.has_open_transaction(claim.producer, claim.epoch))
 }
 
-/// Gives each transactional batch what its log will ask for, or refuses it.
+/// Verifies each transactional batch, asking the coordinator where necessary. A batch is either rejected, or marked `Writer::Verified` so
+/// that its log accepts it.
 pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
     let Some(claim) = &plan.claim else { return };
     let mut asked = Vec::new();
@@ -100,7 +104,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan) {
         let verification = match begin_verification(cx, &replica, claim).await {
             Ok(verification) => verification,
             Err(code) => {
-                // A log that takes long to open: producers do not know the consumers' code for that.
+                // `OFFSET_NOT_AVAILABLE` means that the log is still opening. Producers do not know that code, so send one that they retry.
                 let is_opening = code == ErrorCode::OffsetNotAvailable;
                 part.target = Err(if is_opening {
                     ErrorCode::NotEnoughReplicas
@@ -176,7 +180,7 @@ async fn await_first_batch(
     .await;
 }
 
-/// Notes which request carries a batch, if that is the first one of its transaction in the partition.
+/// If the batch is the first of its transaction in the partition, records its request so that later batches can wait for the outcome.
 pub(super) fn submitted(cx: &Context, part: &Part, request: &Arc<Wait>) {
     let Some((replica, sequence)) = transactional(part) else {
         return;
@@ -189,7 +193,7 @@ pub(super) fn submitted(cx: &Context, part: &Part, request: &Arc<Wait>) {
     }
 }
 
-/// A batch is answered with `code`. Unless the client sends it again, nothing has to wait for it any more.
+/// Called when a batch is answered with `code`. Unless the client will retry the batch, later batches no longer have to wait for it.
 pub(super) fn answered(cx: &Context, part: &Part, code: ErrorCode) {
     if let Some((replica, _)) = transactional(part).filter(|_| !code.is_retriable()) {
         let first_unsent = &cx.connection.learned.first_unsent;
@@ -202,7 +206,7 @@ fn code(cx: &Context, why: Unverified) -> ErrorCode {
         Unverified::Concurrent if cx.version >= VERSION_2_SINCE => {
             ErrorCode::ConcurrentTransactions
         }
-        // Every producer sends the batch again after this one, without looking for another leader.
+        // Every producer retries after `NOT_ENOUGH_REPLICAS`, without looking for another leader.
         Unverified::NoAnswer | Unverified::Concurrent => ErrorCode::NotEnoughReplicas,
         Unverified::NotAdded if cx.version >= ABORTABLE_SINCE => ErrorCode::TransactionAbortable,
         Unverified::NotAdded => ErrorCode::InvalidTxnState,

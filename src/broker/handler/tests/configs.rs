@@ -1,4 +1,4 @@
-//! Looking at configs and changing them.
+//! Tests of the APIs that describe and change configs.
 
 use ottla_wire::messages::alter_configs::{self as legacy, AlterConfigsRequest};
 use ottla_wire::messages::describe_configs::{
@@ -344,7 +344,7 @@ fn loggers_are_those_of_the_broker_that_is_asked() {
     });
 }
 
-/// kafka-configs.sh said "Completed updating config" of keys that are read at a start, and of keys that nobody reads.
+/// Regression: kafka-configs.sh reported "Completed updating config" for keys that are read only at startup, or never.
 #[test]
 fn what_would_not_take_effect_is_refused_with_the_reason() {
     with_world(&[], |world| async move {
@@ -472,7 +472,7 @@ fn the_feature_level_is_told_and_changed() {
     });
 }
 
-/// A tool changed a retention and a number of threads in one request, which failed as a whole.
+/// Regression: a request that changed both a retention time and an unused thread count failed as a whole.
 #[test]
 fn a_dynamic_key_without_use_is_stored_and_described_as_unused() {
     with_world(&[], |world| async move {

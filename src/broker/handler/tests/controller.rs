@@ -1,4 +1,4 @@
-//! What a broker asks the controller, over a controller whose quorum is in memory and that node 1 leads.
+//! Tests of a broker's calls to the controller. The controller runs on node 1, with its quorum in memory.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -26,7 +26,7 @@ use crate::reply::{CloseReason, Reply, Service as _};
 const CLUSTER: Uuid = Uuid::from_u128(7);
 const VERSION: i16 = 1;
 
-/// Whoever is called says always the same.
+/// A transport that counts its calls, and answers each with the same bytes.
 #[derive(Debug, Default)]
 struct Parrot {
     says: &'static [u8],
@@ -40,11 +40,11 @@ impl Carry for Parrot {
     }
 }
 
-/// A controller that registers everybody and lets them in, and keeps what it is told.
+/// A fake controller that registers and unfences every broker, and records the heartbeats that it receives.
 #[derive(Clone, Debug, Default)]
 struct Clerk {
     told: Arc<Mutex<Vec<BrokerHeartbeatRequest>>>,
-    /// What it says to heartbeats.
+    /// The error code with which heartbeats are answered.
     code: Arc<Mutex<ErrorCode>>,
 }
 
@@ -53,11 +53,11 @@ impl Clerk {
         self.told.lock().last().cloned()
     }
 
-    /// Returns when a heartbeat that was begun from now on has been answered.
+    /// Waits until a heartbeat that was sent after this call has been answered.
     async fn answered(&self) {
         let count = || self.told.lock().len();
         let before = count();
-        // One may have been on its way, and the last shows only that the one before is over.
+        // Wait for three heartbeats: the first may already be in flight, and the third proves that the second was answered.
         while count() < before + 3 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -95,7 +95,7 @@ impl Carry for Clerk {
     }
 }
 
-/// A quorum that another node leads, if anybody does.
+/// A quorum with the given leader, or with no leader.
 #[derive(Debug)]
 struct LedBy(Option<NodeId>);
 
@@ -186,7 +186,7 @@ fn a_heartbeat_is_answered_and_vouches_for_its_registration() {
     });
 }
 
-/// M1: a node whose image is another one at the same version must not go on.
+/// M1: a node must stop if its image differs from the controller's image at the same version.
 #[test]
 fn strangers_and_diverged_nodes_are_told_so() {
     with_world(&[], |world| async move {
@@ -230,8 +230,9 @@ fn strangers_and_diverged_nodes_are_told_so() {
     });
 }
 
-/// W1: what is no call is answered as such, and harms nobody. It had no answer once, and its sender took that for a node
-/// that does not serve yet: it asked 300 times more.
+/// W1: a malformed call gets an explicit rejection and does no harm.
+///
+/// Regression: such a call got no answer, so its sender assumed that the node was still starting and retried 300 times.
 #[test]
 fn what_is_no_call_is_told_so() {
     with_world(&[], |world| async move {
@@ -248,7 +249,7 @@ fn what_is_no_call_is_told_so() {
     });
 }
 
-/// The way to node 2, which leads.
+/// Returns a channel that reaches the quorum's leader, node 2, through `carry`.
 fn way_to(world: &World, carry: impl Carry + 'static) -> ControllerChannel {
     let led_by = || LedBy(Some(NodeId(2)));
     let runtime = tokio::runtime::Handle::current();
@@ -256,7 +257,8 @@ fn way_to(world: &World, carry: impl Carry + 'static) -> ControllerChannel {
     ControllerChannel::new(service(world, led_by()), quorum, Box::new(carry), runtime)
 }
 
-/// Nobody tells a node of a leader that was decommissioned while it was cut off: it went on, and never learned of it.
+/// Regression: a node that was decommissioned while it was cut off knew no leader to ask, so it kept running and never learned of its
+/// removal.
 #[test]
 fn who_knows_of_no_leader_asks_any_member() {
     with_world(&[], |world| async move {
@@ -270,7 +272,7 @@ fn who_knows_of_no_leader_asks_any_member() {
     });
 }
 
-/// Begins the life of the world's broker, which must not end.
+/// Starts the broker's lifecycle task, which panics if it decides to stop the node.
 fn begin_life(world: &World, clerk: &Clerk) -> Lifecycle {
     let channel = way_to(world, clerk.clone());
     let registration = Registration {
@@ -288,7 +290,7 @@ fn begin_life(world: &World, clerk: &Clerk) -> Lifecycle {
     )
 }
 
-/// Its heartbeats alone kept a broker whose cores hang in the cluster, with leaderships that nobody could reach.
+/// Regression: a broker whose data cores hung kept sending heartbeats, so it remained the leader of partitions that no client could reach.
 #[test]
 fn a_core_that_does_not_answer_has_the_broker_ask_to_be_fenced_until_it_does() {
     let flags = [
@@ -314,8 +316,8 @@ fn a_core_that_does_not_answer_has_the_broker_ask_to_be_fenced_until_it_does() {
     });
 }
 
-/// A controller that was paused with its broker, and whose quorum went on without it, said that it could not tell: the
-/// broker took that for word of what it led, and appended for producers.
+/// Regression: a controller was paused together with its broker, and the quorum went on without it. After the pause, the broker took that
+/// controller's inconclusive answer as confirmation of its leaderships, and accepted writes.
 #[test]
 fn after_a_pause_only_an_answer_that_proves_something_ends_the_doubt() {
     let interval = ("broker.heartbeat.interval.ms", "20");
@@ -344,7 +346,7 @@ fn after_a_pause_only_an_answer_that_proves_something_ends_the_doubt() {
     });
 }
 
-/// It was told with the next heartbeat, and until then nobody led the partitions that were in it.
+/// Regression: a failed directory was reported only with the next regular heartbeat, and its partitions had no leader until then.
 #[test]
 fn a_lost_directory_is_told_at_once() {
     let interval = ("broker.heartbeat.interval.ms", "60000");
@@ -377,11 +379,11 @@ fn a_lost_directory_is_told_at_once() {
     });
 }
 
-/// What the controller said, or could not say, it will say again.
+/// A retry is pointless, because the controller would send the same answer again.
 #[test]
 fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
     with_world(&[], |world| async move {
-        // An answer without its version, one that there is none, and one that only a later build knows.
+        // The cases are an answer that lacks its image version, `Answer::Unanswerable`, and an answer that only a later release knows.
         for says in [&b"\0"[..], b"\x04", b"\x7f"] {
             let parrot = Parrot {
                 says,
@@ -394,7 +396,7 @@ fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
             assert_eq!(answered, Err(Unanswered::OutcomeUnknown), "{says:?}");
             assert_eq!(calls.load(Ordering::Relaxed), 1, "{says:?}");
         }
-        // A node that does not serve yet will.
+        // An empty answer means that the node is still starting, so the call is retried.
         let parrot = Parrot::default();
         let calls = parrot.calls.clone();
         let request = heartbeat(&world, epoch(&world).get());
@@ -415,7 +417,7 @@ fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
     });
 }
 
-/// A body that is none closes the connection, wherever the controller is.
+/// A malformed request body closes the connection, even if the controller is on another node.
 #[test]
 fn a_request_that_is_none_is_passed_on_once() {
     with_world(&[], |world| async move {
@@ -446,7 +448,7 @@ fn a_request_that_is_none_is_passed_on_once() {
             correlation_id: 9,
             client_id: Some("test".into()),
         };
-        // One topic is announced, and the frame ends.
+        // The body announces one topic, but the frame ends before that topic.
         let frame = ottla_wire::frame::encode_request(&header, |writer| writer.i8(2));
         let bytes = frame.unwrap().into_bytes().unwrap();
         let reply = dispatcher
@@ -486,7 +488,7 @@ fn a_node_asks_itself_without_a_socket_and_gives_up_where_nobody_leads() {
     });
 }
 
-/// All nodes stop at once: the last one waited half a minute for a controller, for the sake of a client's request.
+/// Regression: when all nodes stopped at once, the last node waited half a minute for a controller to answer a client's request.
 #[test]
 fn a_node_that_stops_waits_for_no_controller() {
     with_world(&[], |world| async move {

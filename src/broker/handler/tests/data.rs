@@ -1,4 +1,4 @@
-//! The data path over a real log on a simulated disk: frames in, frames out, in every version.
+//! Tests of the data path. They send encoded requests to a broker that has real logs on a simulated disk, and decode its responses.
 
 mod cold;
 mod fetch;
@@ -71,7 +71,7 @@ impl World {
         assert_eq!(self.try_append().await, ErrorCode::None);
     }
 
-    /// The same, whatever comes of it.
+    /// Like `append`, but returns the error code instead of asserting success.
     pub(in crate::handler) async fn try_append(&self) -> ErrorCode {
         let answer = produce::produce(self, &self.client(), 9, &batch_of(1, 10)).await;
         answer.error_code
@@ -89,7 +89,7 @@ impl World {
     }
 }
 
-/// How a request ended: with an answer's bytes, silently, or with the connection closed.
+/// The outcome of a request: the bytes of its response, no response, or a closed connection.
 type Ended = Result<Option<Bytes>, CloseReason>;
 
 impl Client {
@@ -143,7 +143,7 @@ async fn ended(mut reply: Reply) -> Ended {
     }
 }
 
-/// Decodes an answer and sees that all of it was read.
+/// Decodes a response, and asserts that no bytes are left over.
 fn decoded<R: Request>(bytes: &Bytes, version: i16) -> R::Response<'_> {
     let mut reader = Reader::new(&bytes[4..]);
     assert_eq!(decode_response_header(&mut reader, R::API, version), Ok(9));

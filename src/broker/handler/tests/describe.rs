@@ -1,4 +1,4 @@
-//! Describing topics page by page, the cluster and the quorum.
+//! Tests of `DescribeTopicPartitions`, `DescribeCluster` and `DescribeQuorum`.
 
 use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
 use ottla_wire::messages::describe_quorum::{

@@ -1,4 +1,4 @@
-//! A broker with two directories and its controller: what lies where, and what a directory that is gone or hangs costs.
+//! Tests of a broker with two data directories: the placement of replicas, and the effects of a directory that fails or hangs.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::lifecycle::{Lifecycle, Registration};
 const TWO: &[(&str, &str)] = &[("log.dirs", "/data0,/data1")];
 
 impl World {
-    /// Tells the controller where replicas lie from now on.
+    /// Starts the task that reports each replica's directory to the controller.
     fn report(&self) {
         let channel = self.broker.admin.channel().clone();
         let epoch = self
@@ -35,7 +35,7 @@ impl World {
         tokio::task::spawn_local(assign_replicas::run(self.broker.clone(), channel));
     }
 
-    /// Where the metadata say that the partitions of "t" lie, and who leads each.
+    /// The directory and the leader of each partition of "t", according to the metadata.
     fn shown(&self) -> Vec<(DirectoryId, Option<BrokerId>)> {
         let image = self.broker.metadata.image();
         let topic = image.topics().by_name("t").unwrap();
@@ -91,7 +91,7 @@ fn the_metadata_show_where_replicas_lie_and_what_a_hanging_directory_costs() {
     });
 }
 
-/// Clients that ask are told the same as the controller.
+/// Clients see the same offline replicas that the broker reports to the controller.
 #[test]
 fn a_directory_that_is_gone_is_shown_with_its_replicas_offline() {
     with_world(TWO, |world| async move {
@@ -178,7 +178,7 @@ fn a_replica_that_is_to_move_is_shown_in_both_directories() {
         assert_eq!(shown.len(), 3);
         assert!(shown.contains(&(0, other.to_owned(), true)));
         assert!(shown.contains(&(0, home.clone(), false)));
-        // Back to where it is: the move is over.
+        // Moving the replica to its current directory cancels the move.
         let home: &'static str = if other == "/data0" {
             "/data1"
         } else {
@@ -191,7 +191,7 @@ fn a_replica_that_is_to_move_is_shown_in_both_directories() {
     });
 }
 
-/// Topics come and go while their replicas are told of: what is left is told all the same.
+/// If a topic is deleted before its replicas' directories are reported, the other topics are still reported.
 #[test]
 fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
     with_world(TWO, |world| async move {
@@ -209,7 +209,7 @@ fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
     });
 }
 
-/// The quorum's leader hung in the sync of its own log: it decided nothing, and went on telling the others that it leads.
+/// Regression: the quorum's leader hung while syncing its own log. It could commit nothing, but kept asserting its leadership.
 #[test]
 fn a_node_whose_part_of_the_quorum_hangs_for_good_ends() {
     for (at, must_end) in [(0, true), (1, false)] {

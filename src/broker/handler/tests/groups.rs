@@ -1,11 +1,11 @@
-//! What handlers of groups answer without asking a coordinator.
+//! Tests of the group requests that the handlers answer without a coordinator.
 
 use ottla_wire::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use ottla_wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 
 use super::*;
 
-/// `group.coordinator.rebalance.protocols` without `consumer`.
+/// The protocol is disabled if `group.coordinator.rebalance.protocols` does not list `consumer`.
 #[test]
 fn the_new_protocol_is_refused_where_it_is_switched_off() {
     let flags = [("group.coordinator.rebalance.protocols", "classic")];

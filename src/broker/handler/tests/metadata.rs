@@ -1,4 +1,4 @@
-//! What clients learn at the beginning.
+//! Tests of the `Metadata` API.
 
 use ottla_controller::testing::registration;
 use ottla_wire::Uuid;
@@ -89,7 +89,7 @@ fn a_missing_topic_is_created_where_client_and_cluster_allow_it() {
             .collect();
         assert_eq!(codes, [ErrorCode::None, ErrorCode::InvalidTopicException]);
         assert_eq!(response.topics[0].partitions[0].leader_id, 1);
-        // The cluster's own topics are not made by asking for them.
+        // A metadata request does not create internal topics.
         let internal = request(Some(vec![named("__consumer_offsets")]), true);
         let response = answered!(world, Metadata, 12, handle, internal);
         assert_eq!(
@@ -180,7 +180,7 @@ fn operations_are_shown_on_request() {
             ..request(None, false)
         };
         let response = answered!(world, Metadata, 8, handle, request);
-        // The bits of Kafka's operation numbers, all that apply to the resource.
+        // One bit is set for each operation that applies to the resource, at the position of Kafka's code for that operation.
         assert_eq!(response.cluster_authorized_operations, 0b1_1111_1010_0000);
         assert_eq!(
             response.topics[0].topic_authorized_operations,
@@ -189,7 +189,7 @@ fn operations_are_shown_on_request() {
     });
 }
 
-/// librdkafka forgets all brokers when it hears of none, and asks nobody for five minutes.
+/// After an empty broker list, librdkafka forgets all brokers and sends no request for five minutes.
 #[test]
 fn a_broker_that_is_fenced_like_all_others_names_itself() {
     with_world(&[], |world| async move {
@@ -206,7 +206,7 @@ fn a_broker_that_is_fenced_like_all_others_names_itself() {
     });
 }
 
-/// KAFKA-15220 and KAFKA-15390: not as a broker, a leader or a controller, and not as a hint of where to go instead.
+/// KAFKA-15220 and KAFKA-15390: a fenced broker must not appear as a broker, a leader or the controller, or in a leader hint.
 #[test]
 fn fenced_brokers_are_not_handed_to_clients() {
     with_world(&[], |world| async move {
@@ -244,7 +244,7 @@ fn fenced_brokers_are_not_handed_to_clients() {
     });
 }
 
-/// librdkafka waited another second when the old leader was missing from the answer that named the new one.
+/// Regression: librdkafka waited an extra second if the response that named a new leader no longer listed the old leader.
 #[test]
 fn librdkafka_hears_of_a_dead_broker_for_a_moment() {
     use ottla_controller::command::CreateTopics;
@@ -310,7 +310,7 @@ fn a_leader_without_the_clients_listener_is_told_apart() {
     });
 }
 
-/// Only the number of topics counted, so a core described any number of partitions in one step.
+/// Regression: only the number of topics was limited, so a data core described any number of partitions in one step.
 #[test]
 fn a_short_request_about_many_partitions_is_long() {
     with_world(&[], |world| async move {

@@ -1,4 +1,4 @@
-//! What is read while the partition moves on.
+//! Tests reads of a partition that changes during the fetch.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use super::*;
 use crate::handler::tests::with_world;
 
-/// KAFKA-9807 and KAFKA-9835: the last stable offset was looked at before the high watermark and the records, and what had
-/// come in between went to consumers that must not see it.
+/// Guards against KAFKA-9807 and KAFKA-9835. Kafka read the last stable offset before the high watermark and the records, so records
+/// appended in between reached consumers that must not see them.
 #[test]
 fn what_an_answer_says_and_the_records_in_it_come_from_one_view() {
     with_world(&[], |world| async move {

@@ -1,7 +1,7 @@
 //! Reads a partition that may have records in the object store.
 //!
-//! A consumer sees the start of both tiers, and a follower only the local one. A partition whose chunk is not cached yet has no records
-//! and no error, so the other partitions of the fetch do not wait for the store.
+//! Consumers see the log start offset that covers both tiers, while followers see the local start. If a chunk is not cached yet, its
+//! partition returns no records and no error, so the other partitions of the fetch do not wait for the store.
 
 use ottla_replica::Replica;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -22,7 +22,7 @@ pub(super) fn read(
     let is_local = offset >= moment.log.log_start();
     let Some(log) = remote.log(replica.key()) else {
         if !is_local && moment.led.is_none() && replica.is_tiered() {
-            // A follower can hear of its leader's local start before it hears of the upload.
+            // This follower may have learned its leader's local start before its metadata show the upload.
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         return read_moment(moment, ask, reader, look);
@@ -43,7 +43,8 @@ pub(super) fn read(
         if let Some(chunk) = remote.view_at(replica.key(), offset) {
             // More records follow the chunk, so waiting would only slow the reader down.
             reading.is_urgent = true;
-            // A chunk knows only its own epochs. They can still show that a mirror has copied a record that was replaced before the upload.
+            // A chunk has only its own leader epochs, so the full divergence check is impossible. Run the check only if the client's last
+            // epoch is too old, which shows that a mirror has copied a record that was replaced before the upload.
             let before = chunk.epoch_at(offset.saturating_sub(1));
             let is_replaced = ask.last_fetched_epoch < LeaderEpoch::to_wire(before);
             read_moment(

@@ -1,4 +1,4 @@
-//! Records that were not lately written are read by another thread.
+//! Tests that a fetch reads records outside the data core unless they were written recently.
 
 use std::pin::pin;
 
@@ -38,7 +38,7 @@ fn cool(world: &World, index: i32) {
     led.log.distrust();
 }
 
-/// The bytes of records that each partition of an answer has.
+/// The size of each partition's records in a fetch response, in bytes.
 async fn sizes(answer: impl Future<Output = Ended>) -> Vec<usize> {
     let bytes = answer.await.unwrap().unwrap();
     let response = decoded::<FetchRequest<'_>>(&bytes, 12);
@@ -47,7 +47,7 @@ async fn sizes(answer: impl Future<Output = Ended>) -> Vec<usize> {
     records.map(|it| it.unwrap().len()).collect()
 }
 
-/// The core verified small partitions itself, and waited for the disk once for each of them.
+/// Regression: the data core verified small partitions itself, and blocked on the disk once for each of them.
 #[test]
 fn a_fetch_goes_on_from_its_first_cold_partition_on_another_thread() {
     with_world(&[], |world| async move {

@@ -1,4 +1,4 @@
-//! Fetch in every version: what a consumer sees, how it waits, and how its session goes on.
+//! Tests of `Fetch`: the records that it returns, how it waits, and its sessions.
 
 use std::pin::pin;
 
@@ -42,7 +42,7 @@ async fn fetch_one(client: &Client, request: &FetchRequest<'_>, version: i16) ->
     Seen::of(&response.responses[0].partitions[0])
 }
 
-/// What a partition's answer says.
+/// The fields of a partition's response that the tests compare.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Seen {
     code: ErrorCode,
@@ -73,7 +73,7 @@ fn every_version_returns_what_was_produced() {
             produce(&world, &client, 9, &sent).await.error_code,
             ErrorCode::None
         );
-        // Stamped by the leader: the epoch in bytes 12 to 16.
+        // The leader writes its epoch into bytes 12 to 16 of the batch.
         sent[12..16].copy_from_slice(&0_i32.to_be_bytes());
         for version in 4..=18 {
             let ask = request(&world, vec![partition(0, 0)]);
@@ -123,13 +123,13 @@ fn leader_epochs_are_checked() {
         assert_eq!((seen.code, seen.diverging), (ErrorCode::None, (-1, -1)));
         let seen = fetch_one(&client, &request(&world, vec![with_epoch(1, -1)]), 12).await;
         assert_eq!(seen.code, ErrorCode::UnknownLeaderEpoch);
-        // An epoch that this log has never heard of can't be placed.
+        // The leader cannot look up an epoch that is newer than all epochs in its log.
         let seen = fetch_one(&client, &request(&world, vec![with_epoch(0, 5)]), 12).await;
         assert_eq!(seen.code, ErrorCode::OffsetOutOfRange);
     });
 }
 
-/// The first batch of a response comes whole however long it is; after it the limits count.
+/// The first batch of a response is returned whatever its size. The size limits apply to the batches after it.
 #[test]
 fn limits_count_from_the_second_batch_on() {
     with_world(&[], |world| async move {
@@ -187,7 +187,7 @@ fn unknown_topics_and_partitions_are_answered_at_once() {
     });
 }
 
-/// A fetch waits until enough has come, and one byte too few is not enough.
+/// A fetch keeps waiting until `min_bytes` are available.
 #[test]
 fn a_fetch_waits_for_its_bytes() {
     with_world(&[], |world| async move {
@@ -212,7 +212,7 @@ fn a_fetch_waits_for_its_bytes() {
     });
 }
 
-/// A consumer of an idle topic and of one that was deleted was answered at once, for ever.
+/// Regression: a consumer of one idle topic and one deleted topic got an immediate response to every fetch, and so never waited.
 #[test]
 fn what_nobody_knows_does_not_end_the_wait_for_the_others() {
     with_world(&[], |world| async move {
@@ -232,7 +232,7 @@ fn what_nobody_knows_does_not_end_the_wait_for_the_others() {
                 },
             );
             is_waiting(&mut pin!(ended(client.start(&ask, version)))).await;
-            // What the log itself does not have is another matter.
+            // In contrast, an offset that is out of range ends the wait at once.
             ask.topics[1].partitions[0].fetch_offset = 7;
             let bytes = client.call(&ask, version).await;
             let response = decoded::<FetchRequest<'_>>(&bytes, version);
@@ -255,8 +255,8 @@ fn what_nobody_knows_does_not_end_the_wait_for_the_others() {
     });
 }
 
-/// A follower heard of a new topic before its leader did. Its fetch waited for the other partitions, and the topic's first
-/// producers with it.
+/// Regression: a follower learned of a new topic before its leader did. Its fetch waited for records in the other partitions, which delayed
+/// the new topic's first producers.
 #[test]
 fn a_follower_hears_at_once_that_a_topic_is_unknown() {
     with_world(&[], |world| async move {
@@ -275,7 +275,7 @@ fn a_follower_hears_at_once_that_a_topic_is_unknown() {
     });
 }
 
-/// Polls a waiting request for a while; it must not end.
+/// Polls a request for a short time, and asserts that it does not complete.
 pub(super) async fn is_waiting(waiting: &mut (impl Future<Output = Ended> + Unpin)) {
     let some_time = Duration::from_millis(30);
     assert!(
@@ -298,8 +298,8 @@ fn a_fetch_that_waited_long_enough_returns_what_there_is() {
     });
 }
 
-/// A fetch that had its bytes was held back for 2 s, each time, by one partition whose log could not be opened; a
-/// follower's next fetch, and with it the acknowledgement of its other partitions, as long.
+/// Regression: one partition whose log could not be opened delayed every fetch by 2 s, even a fetch that had enough bytes. For a follower,
+/// this also delayed the acknowledgement of its other partitions.
 #[test]
 fn a_log_that_is_not_open_holds_nothing_back() {
     with_world(&[], |world| async move {
@@ -322,7 +322,7 @@ fn a_log_that_is_not_open_holds_nothing_back() {
     });
 }
 
-/// What a log that is being opened holds is worth a moment to a consumer that would get nothing, and none to a follower.
+/// A consumer that would get an empty response waits briefly for a log to open. A follower does not wait.
 #[test]
 fn only_a_consumer_waits_for_a_log_to_be_opened() {
     with_world(&[], |world| async move {
@@ -356,7 +356,7 @@ fn who_waits_when_the_node_stops_is_answered() {
     });
 }
 
-/// A topic that is deleted while somebody waits for it is told of at once.
+/// A waiting fetch is answered at once when its topic is deleted.
 #[test]
 fn a_deleted_topic_ends_the_wait() {
     with_world(&[], |world| async move {
@@ -425,7 +425,7 @@ fn a_session_names_only_what_changed() {
             let wrong = decoded::<FetchRequest<'_>>(&wrong, version);
             assert_eq!(wrong.error_code, ErrorCode::InvalidFetchSessionEpoch);
 
-            // What is forgotten is not read any more; what is left closes with an empty session.
+            // Forgotten partitions are no longer read, and a session that has no partitions left is closed.
             next.session_epoch = 3;
             next.forgotten_topics_data = vec![ForgottenTopic {
                 topic: "t".into(),
@@ -442,7 +442,7 @@ fn a_session_names_only_what_changed() {
     }
 }
 
-/// It could only be refused at the end of its wait.
+/// A superseded fetch is rejected at once, because it would be rejected at the end of its wait anyway.
 #[test]
 fn a_fetch_whose_session_has_moved_on_waits_no_more() {
     with_world(&[], |world| async move {
@@ -488,7 +488,7 @@ fn no_other_broker_is_a_replica_here() {
     });
 }
 
-/// KIP-903: the process that sent it is gone, and its log may be another one by now.
+/// KIP-903: the process that sent the fetch has exited, and the broker's log may have changed since then.
 #[test]
 fn a_fetch_of_an_older_process_of_a_broker_is_refused() {
     with_world(&[], |world| async move {
@@ -523,7 +523,7 @@ fn a_fetch_of_an_older_process_of_a_broker_is_refused() {
     });
 }
 
-/// KIP-516: who reads or writes a topic by its id never meets another one of its name.
+/// KIP-516: a client that reads or writes a topic by id never reaches a newer topic with the same name.
 #[test]
 fn a_topic_made_anew_is_not_the_one_that_was_asked_for() {
     with_world(&[], |world| async move {
@@ -547,7 +547,7 @@ fn a_topic_made_anew_is_not_the_one_that_was_asked_for() {
         let anew = request(&world, vec![partition(0, 0)]);
         assert_ne!(anew.topics[0].topic_id, old);
         assert_eq!(fetch_one(&client, &anew, 17).await.code, ErrorCode::None);
-        // Without a session, and in the one that knows the old topic.
+        // Fetch the old id, first without a session and then in the session that contains the old topic.
         (ask.session_id, ask.session_epoch) = (0, -1);
         let found = fetch_one(&client, &ask, 17).await;
         assert_eq!((found.code, found.bytes), (ErrorCode::UnknownTopicId, 0));
@@ -555,7 +555,7 @@ fn a_topic_made_anew_is_not_the_one_that_was_asked_for() {
         ask.topics.clear();
         let found = fetch_one(&client, &ask, 17).await;
         assert_eq!((found.code, found.bytes), (ErrorCode::UnknownTopicId, 0));
-        // Nor does the session go over to names.
+        // A session that uses topic ids cannot switch to topic names.
         ask.session_epoch = 2;
         let bytes = client.call(&ask, 12).await;
         let refused = decoded::<FetchRequest<'_>>(&bytes, 12);

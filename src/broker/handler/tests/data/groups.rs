@@ -1,4 +1,4 @@
-//! Groups over a real log: the way to the coordinator, and offsets in every version.
+//! Tests of the group APIs with a real coordinator and log.
 
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -16,7 +16,7 @@ use ottla_wire::messages::offset_fetch::{
 
 use super::*;
 
-/// Asks until there is a coordinator that serves: its log has to be opened and read.
+/// Finds the coordinator, and polls until it has loaded its log.
 async fn serving(client: &Client) {
     let request = FindCoordinatorRequest {
         key: "g".into(),
@@ -57,7 +57,7 @@ async fn commit(world: &World, client: &Client, version: i16, offset: i64) -> Er
     response.topics[0].partitions[0].error_code
 }
 
-/// The code of the group or of its partition, and the offset.
+/// Fetches the committed offset, and returns it with the error code of the group or of the partition.
 async fn fetch(world: &World, client: &Client, version: i16) -> (ErrorCode, i64) {
     let request = OffsetFetchRequest {
         group_id: "g".into(),
@@ -109,7 +109,7 @@ fn what_is_committed_in_any_version_is_fetched_in_every_version() {
     });
 }
 
-/// The coordinator answered `NOT_COORDINATOR`, after which a librdkafka consumer never read again.
+/// Regression: the coordinator answered `NOT_COORDINATOR`, after which a librdkafka consumer never read again.
 #[test]
 fn a_coordinator_without_a_controller_goes_on_telling_offsets() {
     with_world(&[("broker.session.timeout.ms", "200")], async |world| {
@@ -127,7 +127,7 @@ fn a_coordinator_without_a_controller_goes_on_telling_offsets() {
     });
 }
 
-/// C2: the successor may have acknowledged newer offsets.
+/// C2: a new coordinator may have acknowledged newer offsets.
 #[test]
 fn a_stale_coordinator_tells_no_offsets_and_sends_clients_away_once_it_is_fenced() {
     with_world(&[], async |world| {
@@ -270,7 +270,7 @@ fn a_consumer_group_refuses_in_the_words_of_kafka() {
             (joined.error_code, &*joined.member_id),
             (ErrorCode::InconsistentGroupProtocol, "")
         );
-        // An epoch without a member id is not a tool's request.
+        // A request with a member epoch is checked as a member's request, even if its member id is empty.
         let groups = vec![OffsetFetchRequestGroup {
             group_id: "g".into(),
             member_id: Some("".into()),

@@ -76,7 +76,7 @@ fn special_timestamps_give_the_ends_of_the_log() {
     });
 }
 
-/// Looking at a partition needs no space: it has no log before its first record.
+/// Reading an empty partition needs no disk space, because its log is created only for the first record.
 #[test]
 fn a_partition_without_records_is_served_from_a_full_disk() {
     with_world(&[], |world| async move {
@@ -225,8 +225,8 @@ fn log_directories_tell_their_bytes() {
     });
 }
 
-/// KIP-207: the high watermark that a new leader knows may lie below what the one before has told of. A consumer that
-/// reset to it would go back.
+/// KIP-207: a new leader's high watermark may be lower than the one that the previous leader reported. A consumer that reset to it would
+/// move backwards.
 #[test]
 fn a_new_leader_tells_no_end_before_what_it_took_over_is_committed() {
     with_world(&[("min.insync.replicas", "2")], |world| async move {
@@ -244,7 +244,8 @@ fn a_new_leader_tells_no_end_before_what_it_took_over_is_committed() {
         let ask = produce::request("t", world.topic_id("t"), 1, &records);
         client.call(&ask, 9).await;
         assert_eq!(list(&client, 5, -1).await, (ErrorCode::None, 0, 0));
-        // Alone, and below the minimum, the leader commits nothing; then its next leader epoch begins at 3.
+        // With the ISR below `min.insync.replicas`, the leader commits nothing. It is then re-elected, and its new epoch starts at offset
+        // 3.
         world.change_of(2, BrokerState::Fenced).await;
         world.change(BrokerState::Fenced).await;
         world.change(BrokerState::Unfenced).await;
@@ -259,8 +260,8 @@ fn a_new_leader_tells_no_end_before_what_it_took_over_is_committed() {
     });
 }
 
-/// This broker led, another one did, and this one leads again. The metadata knew of the last election and the partition did not
-/// yet: it answered as the leader that it had been, and told less than the leader in between may have.
+/// Regression: a broker lost a leadership and regained it, and its metadata showed the new epoch before its replica did. The replica
+/// answered from its old epoch, with an offset that could be lower than one that the intervening leader had reported.
 #[test]
 fn an_earlier_leader_epoch_of_the_same_broker_is_not_asked() {
     with_world(&[], |world| async move {
@@ -279,7 +280,7 @@ fn an_earlier_leader_epoch_of_the_same_broker_is_not_asked() {
         assert!(early.is_err(), "{early:?}");
         world.change(BrokerState::Fenced).await;
         world.change(BrokerState::Unfenced).await;
-        // Between the two nobody leads, and who looks just then is told so.
+        // The partition has no leader between the two changes, so a lookup at that moment fails and is repeated.
         let led = match led.await {
             Ok(led) => led,
             Err(code) => {
@@ -307,7 +308,7 @@ fn a_follower_checks_the_epoch_and_tells_a_debugger_where_its_log_ends() {
         controller.create_topics(command).await.unwrap()[0]
             .as_ref()
             .unwrap();
-        // Broker 2 takes over in epoch 1.
+        // Broker 2 becomes the leader in epoch 1.
         world.change(BrokerState::Fenced).await;
         world.change(BrokerState::Unfenced).await;
         let client = world.client();

@@ -1,4 +1,4 @@
-//! Produce in every version: what is accepted, and what each kind of bad batch is answered.
+//! Tests of `Produce`: the batches that it accepts, and the error for each kind of invalid batch.
 
 use std::task::Poll;
 
@@ -71,7 +71,7 @@ fn every_served_version_appends() {
     });
 }
 
-/// W3's only exception: advertised for old clients' sake, and refused.
+/// An exception to W3: these versions are advertised for compatibility with old clients, but rejected.
 #[test]
 fn produce_before_version_three_is_refused_per_partition() {
     with_world(&[], |world| async move {
@@ -140,7 +140,7 @@ fn each_kind_of_bad_batch_has_its_error() {
     });
 }
 
-/// A batch whose CRC is right and whose records are not what its codec writes.
+/// A batch with a valid CRC whose records cannot be decompressed with `codec`.
 fn garbage(codec: Compression) -> Vec<u8> {
     let mut bytes = batch_of(1, 10);
     let mut batch = BatchMut::parse(&mut bytes).unwrap();
@@ -148,7 +148,7 @@ fn garbage(codec: Compression) -> Vec<u8> {
     bytes
 }
 
-/// Garbage was acknowledged, and no consumer got past it.
+/// Regression: a batch that could not be decompressed was acknowledged, and no consumer could read past it.
 #[test]
 fn what_is_acknowledged_can_be_read() {
     with_world(&[], |world| async move {
@@ -167,7 +167,7 @@ fn what_is_acknowledged_can_be_read() {
     });
 }
 
-/// Who trusts its producers says so.
+/// An operator who trusts the producers can turn off the validation of compressed records.
 #[test]
 fn compressed_records_are_looked_at_where_the_settings_say_so() {
     for (value, code) in [
@@ -200,8 +200,8 @@ fn each_record_that_is_wrong_is_named() {
     });
 }
 
-/// A few bytes that stood for gigabytes held up everybody on their core. Later requests of the connection still wait, so
-/// that batches keep their order.
+/// Regression: a small batch that decompressed to gigabytes blocked every connection on its data core. Only later requests of the same
+/// connection must wait, so that batches keep their order.
 #[test]
 fn a_long_check_is_not_for_the_core() {
     with_world(&[], |world| async move {
@@ -244,7 +244,7 @@ fn stamp(sequence: i32) -> ProducerStamp {
     }
 }
 
-/// A batch that its producer sends again is not appended again, and is answered as the first time.
+/// A retried batch is not appended again, and gets the same response as the original.
 #[test]
 fn a_batch_sent_twice_is_appended_once() {
     with_world(&[], |world| async move {
@@ -295,7 +295,7 @@ fn unknown_names_ids_and_partitions_are_refused() {
     });
 }
 
-/// The timeout is about acknowledgements: a log that nobody has needed yet is waited for.
+/// The request's timeout applies to acknowledgements, so even a timeout of zero leaves time to open the log.
 #[test]
 fn without_any_time_a_batch_still_opens_its_log() {
     with_world(&[], |world| async move {
@@ -310,8 +310,8 @@ fn without_any_time_a_batch_still_opens_its_log() {
     });
 }
 
-/// Whoever looked at a new partition took its next producer's first batch away: the log was not closed any more, and not made
-/// yet either.
+/// Regression: reading a new partition left its log open but not yet created on disk. The first batch then got no extra time for the
+/// creation, and was dropped.
 #[test]
 fn without_any_time_a_batch_still_makes_the_log_of_a_partition_that_was_looked_at() {
     with_world(&[], |world| async move {
@@ -397,7 +397,7 @@ fn the_brokers_time_is_told_where_it_counts() {
     );
 }
 
-/// S7: nobody hears of success after a failed flush.
+/// S7: a write whose flush has failed is never acknowledged.
 #[test]
 fn a_failed_flush_is_answered_as_a_storage_error() {
     with_world(&[("flush.on.ack", "true")], |world| async move {
@@ -411,7 +411,7 @@ fn a_failed_flush_is_answered_as_a_storage_error() {
     });
 }
 
-/// A disk that hangs costs the deadline, and the batch may still be appended: the answer says so.
+/// If the disk hangs, the request gets `REQUEST_TIMED_OUT` at its deadline. That error means that the batch may still be appended.
 #[test]
 fn a_deadline_is_kept_while_a_disk_hangs() {
     with_world(&[("flush.on.ack", "true")], |world| async move {
@@ -451,7 +451,7 @@ fn bytes_behind_a_request_are_ignored() {
     });
 }
 
-/// The requests that waited in the sockets of a paused leader must not overtake the news that it was replaced.
+/// After a pause, a leader must learn whether it was replaced before it handles the requests that have queued up in its sockets.
 #[test]
 fn after_a_pause_a_write_waits_for_the_news() {
     for (is_replaced, expected) in [
@@ -481,8 +481,8 @@ fn after_a_pause_a_write_waits_for_the_news() {
     }
 }
 
-/// A client's time is about acknowledgements. One with little of it, which has heard of a new partition before its leader
-/// has, lost its batch to a log that was just being opened.
+/// Regression: a client with a short timeout learned of a new partition before its leader did. Its batch timed out while the log was being
+/// opened, although the timeout should apply only to acknowledgements.
 #[test]
 fn a_partition_that_was_made_a_moment_ago_has_time_to_open_its_log() {
     with_world(&[], |world| async move {
@@ -498,7 +498,7 @@ fn a_partition_that_was_made_a_moment_ago_has_time_to_open_its_log() {
                     .by_name("t")
                     .is_some()
             };
-            // Its turn comes again before that of whoever hears of the topic later.
+            // Busy-poll, so that this task sees the new topic before the broker applies it to its replicas.
             std::future::poll_fn(|task| {
                 if is_known() {
                     return Poll::Ready(());

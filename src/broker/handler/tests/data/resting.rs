@@ -1,4 +1,4 @@
-//! Partitions that rest between fetches: they cost nothing, and no change of theirs is missed.
+//! Tests that a fetch skips resting partitions, and yet misses no change to them.
 
 use std::pin::pin;
 
@@ -9,7 +9,7 @@ use super::fetch::{is_waiting, named, partition, request};
 use super::produce::produce;
 use super::*;
 
-/// Enough for the logs to be opened, for the partitions to be watched, and for them to rest.
+/// The number of fetches after which the logs are open, and the partitions are watched and resting.
 const SETTLING_COUNT: usize = 4;
 
 /// A consumer of the three partitions of `t`, with or without a session.
@@ -47,7 +47,7 @@ fn named_in(bytes: &Bytes) -> Vec<(i32, usize)> {
     named(&decoded::<FetchRequest<'_>>(bytes, 17))
 }
 
-/// How often a fetch has looked at a partition.
+/// The total number of partition reads that fetches have made.
 fn look_count(world: &World) -> u64 {
     world.broker.replicas.counters().traffic.total.fetches.get()
 }

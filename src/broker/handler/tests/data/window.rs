@@ -51,7 +51,7 @@ impl Follower {
     }
 }
 
-/// The stream of an answer, the offset from which it was read, and the number of its batches.
+/// Returns a response's stream id, the offset from which it was read, and its number of batches.
 fn sent(answer: Ended) -> (i32, i64, usize) {
     let bytes = answer.unwrap().unwrap();
     let response = decoded::<FetchRequest<'_>>(&bytes, 18);
