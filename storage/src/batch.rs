@@ -1,10 +1,11 @@
-//! Record batches (magic 2), viewed in the bytes they arrived in. Pure.
+//! Reads, checks and builds record batches (magic 2). Pure.
 //!
-//! - A batch is never decoded into objects to be stored: its header is viewed in place, its records
-//!   are walked only where somebody must look at them.
-//! - Parsing checks what framing needs (length, magic, completeness). What a header *claims* about
-//!   its records is a claim until [`crate::validate`] or [`LogOrder`] has looked at it.
-//! - Nothing in here panics or allocates by the word of the bytes it reads.
+//! A batch is stored as the bytes in which it arrived, and is never converted into objects for that. Most callers read only its header. The
+//! records are decoded only when a caller needs them.
+//!
+//! - Parsing checks only the framing: length, magic and completeness. Do not trust the other header fields until [`crate::validate`] or
+//!   [`LogOrder`] has checked them.
+//! - No input can cause a panic, and no length or count from the input is used unchecked as the size of an allocation.
 //!
 //! The layout is in docs/formats/record-batch.md.
 

@@ -1,8 +1,8 @@
 //! Kafka's text checkpoints: a version line, a count line, and one line per entry.
 //!
-//! They are written for others (Kafka's tools, and Kafka itself) and read when a directory that
-//! Kafka wrote is opened; a file that is not exactly right is refused as a whole. Writing them
-//! durably (aside, sync, rename, sync the directory) is the caller's part.
+//! ottla uses these formats so that it can share files with Kafka and Kafka's tools. A file with any error is rejected as a whole. This
+//! module only encodes and decodes. The caller makes a file durable by writing a temporary file, syncing it, renaming it, and syncing the
+//! directory.
 //!
 //! The formats are in docs/formats/checkpoints.md.
 
@@ -13,26 +13,26 @@ use std::str::{FromStr, SplitAsciiWhitespace};
 use crate::epoch_cache::{EpochCache, EpochEntry};
 use crate::ids::{LeaderEpoch, Offset};
 
-/// Per partition: its leader epochs.
+/// The file in a partition's directory that lists its leader epochs.
 pub const LEADER_EPOCH_FILE: &str = "leader-epoch-checkpoint";
-/// Per directory: up to where each log is on stable storage.
+/// The file in a data directory that lists the recovery point of each log.
 pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
-/// Per directory: where each log starts, if that is above its first segment's base.
+/// The file in a data directory that lists the start offset of each log that starts above its first segment's base offset.
 pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
-/// Per directory: the high watermark of each log.
+/// The file in a data directory that lists the high watermark of each log.
 pub const REPLICATION_FILE: &str = "replication-offset-checkpoint";
-/// Per directory: up to where each compacted log is clean.
+/// The file in a data directory that lists the first dirty offset of each compacted log.
 pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 
 const VERSION: u32 = 0;
 
-/// Why a file is not a checkpoint. Lines count from 1.
+/// Why a checkpoint file is invalid. Line numbers start at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {
-    /// The bytes are not text.
+    /// The file is not valid UTF-8.
     #[error("checkpoint is not UTF-8")]
     Encoding,
-    /// The last line has no end: a cut number would read as another number.
+    /// The last line has no newline, so its last number may have been truncated to a different value.
     #[error("checkpoint ends within a line")]
     Unterminated,
     /// The first line is not a version that this code reads.
@@ -44,12 +44,12 @@ pub enum CheckpointError {
     /// There are more or fewer entries than the second line says.
     #[error("checkpoint holds {found} entries and states {stated}")]
     Entries {
-        /// The second line.
+        /// The count on the second line.
         stated: usize,
-        /// The lines that follow.
+        /// The number of entries in the file.
         found: usize,
     },
-    /// A line is not an entry.
+    /// A line cannot be parsed as an entry.
     #[error("checkpoint line {line} is malformed")]
     Line {
         /// The line's number.
@@ -57,7 +57,7 @@ pub enum CheckpointError {
     },
 }
 
-/// Which log an offset belongs to, in Kafka's words: the storage itself does not know topics.
+/// The topic name and partition index by which Kafka's checkpoint files identify a log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogName {
     /// The topic.
@@ -76,11 +76,10 @@ pub fn encode_epochs(cache: &EpochCache) -> String {
     out
 }
 
-/// Reads a leader epoch checkpoint. Entries that contradict later ones are dropped, as when they
-/// are assigned.
+/// Decodes a leader epoch checkpoint. An entry that conflicts with a later entry is dropped, as in `EpochCache::assign`.
 ///
 /// # Errors
-/// See [`CheckpointError`]: the epochs are then to be read from the batches again.
+/// See [`CheckpointError`]. The caller must then rebuild the epochs from the batches.
 pub fn decode_epochs(bytes: &[u8]) -> Result<EpochCache, CheckpointError> {
     let entry = |mut fields: SplitAsciiWhitespace<'_>| {
         let epoch = LeaderEpoch::from_wire(number(&mut fields)?)?;
@@ -93,7 +92,7 @@ pub fn decode_epochs(bytes: &[u8]) -> Result<EpochCache, CheckpointError> {
     Ok(EpochCache::from_entries(decode(bytes, entry)?))
 }
 
-/// The bytes of an offset checkpoint: recovery points, log starts, high watermarks.
+/// Encodes an offset checkpoint, such as that of recovery points, log start offsets or high watermarks.
 pub fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
     let mut out = head(offsets.len());
     for (LogName { topic, partition }, offset) in offsets {

@@ -1,10 +1,11 @@
 //! The file `checksums`, which guards the files in its directory whose formats have no checksum of their own.
 //!
-//! - All guarded files can be rebuilt from the log (S8). A file that does not match its entry is rebuilt, never believed.
-//! - A file without an entry is believed, because earlier releases write no entries. A damaged `checksums` file has no entries.
-//! - A crash between the two writes, or a run of an earlier release, leaves a mismatch. That costs only the rebuild.
-//! - A large file takes its changes as additional lines. Earlier releases take such a file for damaged, so it is consolidated when
-//!   its log is closed.
+//! - All guarded files can be rebuilt from the log (S8). A file that does not match its entry is rebuilt instead of used.
+//! - A file without an entry is trusted, because earlier releases write no entries. A damaged `checksums` file counts as empty.
+//! - A crash between writing a file and writing its entry leaves a mismatch, and so may running an earlier release. The only cost is the
+//!   rebuild.
+//! - Changes to a large `checksums` file are appended as additional lines. Earlier releases treat such a file as damaged, so it is
+//!   rewritten as one table when its log is closed.
 //!
 //! The format is described in docs/formats/log-directory.md.
 
@@ -24,7 +25,7 @@ use crate::fs::{Fs, OpenMode, read_all, write_all_at};
 pub(crate) const FILE: &str = "checksums";
 /// Room for the entries of a million segments, and for as many outdated lines.
 const FILE_BYTES_MAX: u64 = 512 << 20;
-/// A file with no more entries fits a block of the disk, so appending to it would save nothing.
+/// A file with at most this many entries fits in one disk block, so appending to it is no cheaper than rewriting it.
 const SMALL_ENTRIES_MAX: usize = 64;
 
 /// The checksums of one directory, read on first use. Only one thread at a time writes a directory's files.
@@ -44,8 +45,8 @@ struct State {
 }
 
 impl State {
-    /// Whether `count` more lines may be appended. A rewrite is due when half of the lines are outdated, which spreads its cost over
-    /// the changes that outdated them.
+    /// Whether `count` more lines may be appended. The file is rewritten once half of its lines are outdated, which keeps the amortized
+    /// cost of a change constant.
     fn has_room_for(&self, count: usize) -> bool {
         self.contents.extent.lines + count <= 2 * self.contents.entries.len()
     }
@@ -118,7 +119,7 @@ impl Checksums {
         self.note(files)
     }
 
-    /// Stores the entries of files that already have these contents.
+    /// Records the checksums of files that have already been written with these contents.
     pub(crate) fn note(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
         let changes = files.iter().map(|(name, bytes)| Change {
             name: (*name).to_owned(),
@@ -132,7 +133,7 @@ impl Checksums {
         self.change(vec![Change::removal(name)])
     }
 
-    /// Drops the entries of files that no longer exist. The next change removes them from the file.
+    /// Drops the entries of deleted files from memory. The next write removes them from the `checksums` file.
     pub(crate) fn forget(&self, names: impl IntoIterator<Item = String>) -> io::Result<()> {
         self.with(|state| {
             for name in names {
@@ -143,7 +144,8 @@ impl Checksums {
         })
     }
 
-    /// Rewrites a file that has additional lines in the form that every release reads. Either form is valid after a crash.
+    /// Merges any appended lines into the table, so that every release can read the file. A crash leaves either the old or the new file,
+    /// and both are valid.
     pub(crate) fn consolidate(&self) -> Result<(), Fault> {
         let has_additions = self.with(|state| state.contents.extent.has_additions);
         if has_additions.map_err(Fault::of_call)? {
@@ -181,7 +183,7 @@ impl Checksums {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             opened => opened.map_err(Fault::of_call)?,
         };
-        // A crash or a failed write has left a part of a line.
+        // A different length means that a crash or a failed write has left a partial line.
         if file.stat().map_err(Fault::of_call)?.len != extent.bytes {
             return Ok(false);
         }

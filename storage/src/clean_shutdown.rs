@@ -1,8 +1,7 @@
-//! The marker of a directory that was closed in order: `.kafka_cleanshutdown`.
+//! The marker file `.kafka_cleanshutdown`, whose presence shows that a data directory was shut down cleanly.
 //!
-//! Its presence is what counts. It is read and *deleted* at start, before anything is served: a
-//! marker left in place would make the next crash look clean. The broker epoch in it proves to the
-//! controller that the incarnation before this one lost nothing.
+//! The node reads and *deletes* the marker at startup, before it serves anything. Otherwise the next crash would look like a clean
+//! shutdown. The broker epoch in the marker proves to the controller that the previous incarnation lost no data.
 
 use std::io;
 use std::path::Path;
@@ -14,12 +13,12 @@ use crate::fs::{Fs, read_all};
 /// The file's name in the data directory.
 pub const FILE: &str = ".kafka_cleanshutdown";
 
-/// The file's text.
+/// Encodes a marker in Kafka's format.
 pub fn encode(broker_epoch: i64) -> String {
     json!({ "version": 0, "brokerEpoch": broker_epoch }).to_string()
 }
 
-/// What a marker says.
+/// The contents of a clean shutdown marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanStop {
     pub(crate) broker_epoch: Option<i64>,
@@ -49,8 +48,8 @@ impl CleanStop {
     }
 }
 
-/// The broker epoch in a marker. `None` if it names none: earlier brokers wrote empty markers, and
-/// an unreadable one proves nothing to the controller.
+/// Returns the broker epoch in a marker. Returns `None` if the marker is malformed or has no epoch, like the empty markers of older
+/// brokers. Such a marker proves nothing to the controller.
 pub fn decode(bytes: &[u8]) -> Option<i64> {
     let value: Value = serde_json::from_slice(bytes).ok()?;
     let is_known = value.get("version").and_then(Value::as_i64) == Some(0);

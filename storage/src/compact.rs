@@ -1,18 +1,18 @@
-//! Log compaction, "the cleaner": of the records of a key only the latest stays.
+//! Log compaction. The *cleaner* removes all records of a key except the latest.
 //!
-//! A *round* cleans one log. It reads the dirty part (what no round has seen) into an offset map, copies all segments
-//! below it without the records that a later one has superseded, and has the log's writer put the copies in place of
-//! the originals, group by group.
+//! A *round* cleans one log. First it reads the *dirty* part, which no earlier round has processed, and builds a map from each key to its
+//! latest offset. Then it copies the segments up to the end of that part, leaving out the superseded records. Each *group* of adjacent
+//! segments becomes one copy, and the log's writer replaces the originals with that copy.
 //!
-//! - Only sealed segments are cleaned, and only below the high watermark, the last stable offset, and the recovery
-//!   point that the journal holds: no later truncation, no aborted transaction and no recovery scan can meet them.
+//! - Only sealed segments are cleaned, and only below the high watermark, the last stable offset and the recovery point in the journal. No
+//!   later truncation, transaction abort or recovery scan is expected to reach those segments.
 //! - Offsets, epochs, sequences and the order of records never change. A copy ends at the offset at which its originals
 //!   end, so that a gap between two segments still means that something is lost.
-//! - Every leader epoch keeps its first batch, empty if need be: where an epoch begins can be found in the batches.
-//! - The latest value of each key is served throughout. The copies appear at once in the view, and on the disk in steps
-//!   after each of which a crash leaves either the originals or the copies (`swap`).
+//! - Every leader epoch keeps its first batch, even if that batch becomes empty, so the epoch's start can be rebuilt from the batches.
+//! - Readers can always read the latest value of each key. A copy replaces its originals atomically in the log's view. On disk this takes
+//!   several steps, and a crash after any of them leaves either the originals or the copy (see `swap`).
 //! - A round that is due only for expired tombstones or markers (`deletes`) leaves the dirty part alone.
-//! - A log that can not be cleaned is left as it is, with the reason; the others go on.
+//! - If a log cannot be cleaned, the cleaner logs the reason and continues with the other logs.
 //!
 //! The choices are explained in docs/decisions/0018-the-cleaner.md.
 

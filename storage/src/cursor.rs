@@ -1,7 +1,6 @@
-//! A reader of bytes that somebody else wrote.
+//! A bounds-checked reader for untrusted bytes.
 //!
-//! Every read is checked against what remains: a short or lying input ends in `None`, never in a
-//! panic, and never in an allocation. Integers are big-endian, as in every Kafka format.
+//! A read beyond the end of the input returns `None`. No read panics or allocates. Integers are big-endian, as in every Kafka format.
 
 /// The unread rest of a buffer.
 #[derive(Clone, Copy, Debug)]

@@ -1,9 +1,10 @@
-//! Which leader epochs wrote which part of a log: the memory that truncation is decided by. Pure.
+//! The leader epoch cache, which records the offset at which each leader epoch of a log starts. Pure.
 //!
-//! - Epochs rise strictly, and so do their start offsets.
-//! - R6: a log is cut where two histories part, and this is the history. An entry that is missing
-//!   is worse than one too many, so entries are taken from elections *and* from batch headers.
-//! - An epoch that nobody knows is answered with "unknown", never with the log's end.
+//! R6: replicas compare these histories to find the offset at which their logs diverge, and the follower truncates there.
+//!
+//! - Both the epochs and their start offsets are strictly increasing.
+//! - A missing entry is worse than an extra entry, so entries are added both at elections and from batch headers.
+//! - A lookup of an epoch above all known epochs returns "unknown", never the log end offset.
 
 use crate::ids::{LeaderEpoch, Offset};
 
@@ -21,7 +22,7 @@ pub struct EpochEntry {
 pub struct EpochEnd {
     /// The epoch asked for, or the largest known one below it.
     pub epoch: LeaderEpoch,
-    /// The offset after the last of that epoch.
+    /// The offset after the last record of that epoch.
     pub end: Offset,
 }
 
@@ -32,7 +33,7 @@ pub struct EpochCache {
 }
 
 impl EpochCache {
-    /// No epoch is known.
+    /// Creates an empty cache.
     pub const fn new() -> Self {
         Self {
             entries: Vec::new(),
@@ -48,8 +49,8 @@ impl EpochCache {
         cache
     }
 
-    /// Notes that `epoch` begins at `start`, and forgets what contradicts it. True if anything
-    /// changed: the checkpoint is then to be written.
+    /// Records that `epoch` begins at `start`, and removes conflicting entries. Returns true if the cache changed, in which case the caller
+    /// must write the checkpoint.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if self
             .entries
@@ -58,7 +59,7 @@ impl EpochCache {
         {
             return false;
         }
-        // A later or equal epoch, or an equal or later start, belongs to a history that was cut.
+        // An entry whose epoch or start offset is not below the new entry's describes records that have been truncated.
         while self
             .entries
             .last()
@@ -70,8 +71,7 @@ impl EpochCache {
         true
     }
 
-    /// Where `epoch` ends in a log that ends at `log_end`. `None`: this log can't tell, because it
-    /// has no epoch as high.
+    /// Returns where `epoch` ends in a log that ends at `log_end`. Returns `None` if the cache is empty or has only lower epochs.
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<EpochEnd> {
         let latest = self.latest()?;
         if epoch == latest.epoch {
@@ -81,7 +81,7 @@ impl EpochCache {
             });
         }
         let higher = self.entries.partition_point(|entry| entry.epoch <= epoch);
-        // Nothing higher is known: the asker's epoch is news to this log.
+        // If no entry is higher, the requested epoch is newer than this log, and its end is unknown.
         let end = self.entries.get(higher)?.start;
         let floor = higher.checked_sub(1).and_then(|i| self.entries.get(i));
         Some(EpochEnd {
@@ -90,7 +90,7 @@ impl EpochCache {
         })
     }
 
-    /// The epoch that wrote `offset`, or will. `None` below the first entry.
+    /// The epoch in which `offset` was or will be written. Returns `None` for an offset below the first entry.
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let end = self.entries.partition_point(|entry| entry.start <= offset);
         self.entries
@@ -98,8 +98,10 @@ impl EpochCache {
             .map(|entry| entry.epoch)
     }
 
-    /// Forgets the epochs that start at or above `end`. To be called even if the log itself needed
-    /// no cut: a leader that failed at once left an entry at the log's end. True if it changed.
+    /// Removes the epochs that start at or above `end`, and returns true if there were any.
+    ///
+    /// Call this even if the log itself needs no truncation. A leader that failed before its first append leaves an entry at the log end
+    /// offset.
     pub fn truncate_from_end(&mut self, end: Offset) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start < end);
         let is_change = kept < self.entries.len();
@@ -107,8 +109,8 @@ impl EpochCache {
         is_change
     }
 
-    /// Forgets the epochs that ended at or below the new log start; the one that reaches into the
-    /// log starts at `start` from now on. True if it changed.
+    /// Removes the epochs that end at or below the new log start offset `start`. The epoch that contains `start` then begins there. Returns
+    /// true if the cache changed.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
         let below = self.entries.partition_point(|entry| entry.start <= start);
         let Some(index) = below.checked_sub(1) else {
@@ -122,7 +124,7 @@ impl EpochCache {
         is_change
     }
 
-    /// Forgets everything.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries.clear();
     }
@@ -132,7 +134,7 @@ impl EpochCache {
         self.entries.last().copied()
     }
 
-    /// The entries, lowest epoch first: what the checkpoint holds.
+    /// The entries in ascending order of epoch, as the checkpoint file stores them.
     pub fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }
@@ -164,7 +166,7 @@ mod tests {
         Some((end.epoch.get(), end.end.get()))
     }
 
-    /// KAFKA-6857: a follower that asked for an epoch unknown here was told the log's end, and truncated nothing.
+    /// Regression in Kafka (KAFKA-6857): a follower that asked for an unknown epoch got the log end offset, and truncated nothing.
     #[test]
     fn an_unknown_epoch_is_never_answered_with_the_end() {
         assert_eq!(end_of(&EpochCache::new(), 0, 9), None);
@@ -176,8 +178,8 @@ mod tests {
         assert_eq!(end_of(&cache, 1, 30), Some((1, 10)));
     }
 
-    /// Two elections in a row without data left entries at the log's end that no cut of the log
-    /// removed, and truncation never converged.
+    /// Regression: consecutive elections without appends left entries at the log end offset. No truncation removed them, so the follower
+    /// never converged with its leader.
     #[test]
     fn an_entry_at_the_log_end_goes_with_a_cut_that_cuts_nothing() {
         let mut cache = cache(&[(1, 0), (2, 10)]);
@@ -229,7 +231,7 @@ mod tests {
         ]
     }
 
-    /// A log as the epoch of every record, and of the epoch that leads now.
+    /// A model of a log, which stores the epoch of every record and the current leader's epoch.
     #[derive(Debug, Default)]
     struct Model {
         records: Vec<u16>,
@@ -238,7 +240,7 @@ mod tests {
     }
 
     impl Model {
-        /// The end of `asked` by looking at every record.
+        /// Finds the end offset of the epoch `asked` by scanning all records.
         fn end_of(&self, asked: u16) -> usize {
             let higher = self
                 .records
@@ -250,7 +252,7 @@ mod tests {
     }
 
     proptest! {
-        /// The cache answers what a scan of the whole log answers.
+        /// The cache gives the same answers as a scan of the whole log.
         #[test]
         fn it_agrees_with_the_log(steps in vec(step(), 1..60)) {
             let mut model = Model::default();

@@ -1,11 +1,11 @@
-//! The port to the file system: everything that `storage/` asks of a disk, and nothing else.
+//! The file system interface of the storage crate.
 //!
-//! - A write is in the live image at once and on stable storage only after [`File::sync`]; a name (create, rename,
-//!   remove) is on stable storage only after [`Fs::sync_dir`] of the directory that holds it. A new directory is the
-//!   exception: [`Fs::create_dir`] returns when its name is safe, because whatever is synced below it relies on that.
-//! - An implementation never retries a failed sync: the caller decides, and it decides "offline" (S7).
+//! - A write is visible immediately, but durable only after [`File::sync`].
+//! - Creating, renaming or removing a file is durable only after [`Fs::sync_dir`] on its directory.
+//! - [`Fs::create_dir`] is durable when it returns, because every file that is later synced in the new directory depends on that.
+//! - An implementation never retries a failed sync. It returns the error, and the caller takes the data directory offline (S7).
 //!
-//! Besides [`StdFs`] there are an in-memory disk and a wrapper over real files that forgets what was not synced.
+//! [`StdFs`] is the real implementation. Tests also use an in-memory disk, and a wrapper over real files that can discard unsynced writes.
 
 #![expect(
     clippy::missing_errors_doc,
@@ -33,13 +33,13 @@ pub enum OpenMode {
     Read,
     /// An existing file.
     Existing,
-    /// The file, made empty if there was none.
+    /// An existing file with its contents, or else a new empty file.
     Create,
     /// A new empty file; `AlreadyExists` if the name is taken.
     New,
 }
 
-/// One name in a directory.
+/// One entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirEntry {
     /// The name, without the directory.
@@ -48,7 +48,7 @@ pub struct DirEntry {
     pub is_dir: bool,
 }
 
-/// What is known of an open file without reading it.
+/// The metadata of an open file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStat {
     /// Length in bytes.
@@ -57,12 +57,12 @@ pub struct FileStat {
     pub modified: WallMillis,
 }
 
-/// Room on the volume that holds a directory, in bytes.
+/// The capacity and free space of a volume, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     /// Size of the volume.
     pub total: u64,
-    /// What an unprivileged process may still write.
+    /// The free space that an unprivileged process can use.
     pub available: u64,
 }
 
@@ -73,7 +73,7 @@ pub trait File: Debug + Send + Sync {
 
     /// Writes the buffers one after the other at `position` with one system call; may write less than asked.
     ///
-    /// Writing at the end extends the file. `StorageFull` is reported as such.
+    /// Writing at the end extends the file. A full disk causes the error `StorageFull`.
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
 
     /// Brings data and length to stable storage (`fdatasync`). An error is final for the directory (S7).
@@ -86,7 +86,7 @@ pub trait File: Debug + Send + Sync {
         Ok(())
     }
 
-    /// Cuts or extends (with zeros) to `len` bytes.
+    /// Truncates the file to `len` bytes, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
     /// Reserves room for the first `len` bytes. Outside Linux, this also extends a shorter file to that length.
@@ -110,8 +110,8 @@ pub trait Fs: Debug + Send + Sync {
     /// The names in a directory, sorted.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
-    /// Makes the directory and its missing parents, each name on stable storage before the next is made. Fine if it
-    /// is there: then its name is synced, because a process that was killed may have left it unsynced.
+    /// Creates the directory and its missing parents, making each durable before creating the next. If the directory already exists, its
+    /// entry is still synced, because a killed process may have left it unsynced.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Renames a file or a directory, replacing a file of the new name atomically.
@@ -120,8 +120,8 @@ pub trait Fs: Debug + Send + Sync {
     /// Removes a file, or a directory with all that it holds. `NotFound` if there is none.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Brings the names in `dir` to stable storage. An error that tells of a lack of descriptors or memory says that no sync
-    /// was tried; any other is final for the directory (S7).
+    /// Makes the entries of `dir` durable. An error for lack of file descriptors or memory means that the sync was not attempted. Any other
+    /// error takes the data directory offline (S7).
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Creates `path` if needed and locks it against other processes until the returned file is dropped.
@@ -129,7 +129,7 @@ pub trait Fs: Debug + Send + Sync {
     /// `WouldBlock` if another process holds it.
     fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
-    /// Room on the volume that holds `dir`.
+    /// The capacity and free space of the volume that holds `dir`.
     fn space(&self, dir: &Path) -> io::Result<Space>;
 
     /// Free bytes on the volume that holds `dir` which an unprivileged process may not use.
@@ -190,7 +190,7 @@ pub(crate) fn read_from_disk(file: &dyn File, buf: &mut [u8], position: u64) -> 
     Ok(count)
 }
 
-/// Reads a file from its start on.
+/// Reads a file sequentially from its start.
 #[derive(Debug)]
 pub(crate) struct FromStart<'a> {
     file: &'a dyn File,
@@ -224,7 +224,7 @@ pub fn write_all_at(file: &dyn File, mut bytes: &[u8], mut position: u64) -> io:
     Ok(())
 }
 
-/// Writes `bytes` as the whole content of `path`: aside, synced, renamed, and the directory synced.
+/// Atomically replaces the contents of `path`. Writes and syncs a temporary file, renames it, and syncs the directory.
 ///
 /// After a crash the file holds either what it held before or all of `bytes`.
 pub fn replace(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -238,7 +238,7 @@ pub fn replace(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), |dir| fs.sync_dir(dir))
 }
 
-/// The whole content of `path`, refused with `FileTooLarge` above `limit` bytes.
+/// Reads the whole file. Fails with `FileTooLarge` if it has more than `limit` bytes.
 pub fn read_all(fs: &dyn Fs, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = fs.open(path, OpenMode::Read)?;
     let len = file.stat()?.len;

@@ -1,8 +1,8 @@
-//! What holds up the retention or the compaction of a directory's logs just now.
+//! Tracks *holdups*, the conditions that currently delay retention or compaction of the logs in a data directory.
 //!
-//! - The writer, retention and the cleaner note a holdup when they meet it, and take it back when it is over. Reading the list
-//!   therefore visits no other log, and never waits for the disk.
-//! - Most holdups are ordinary and end by themselves. The reader decides which ones have lasted too long.
+//! - The writer, retention and the cleaner record a holdup when they encounter it, and clear it when it is over. Listing the holdups
+//!   therefore needs no scan of the logs and no disk I/O.
+//! - Most holdups are normal and end by themselves. The caller that lists them decides which have lasted too long.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,36 +22,36 @@ const USUAL_LEAD: Duration = Duration::from_hours(1);
 pub enum Holdup {
     /// The log's oldest open transaction.
     Transaction {
-        /// Who began it.
+        /// The transaction's producer.
         producer: ProducerId,
-        /// Its first record.
+        /// The offset of the transaction's first record.
         first_offset: Offset,
-        /// When it became the oldest, or when the log was opened. Its timestamps say nothing, because clients choose them.
+        /// When the transaction became the oldest, or when the log was opened. Record timestamps are not used, because clients choose them.
         since: MonoMillis,
     },
-    /// The first segment is too young for `retention.ms`.
+    /// A timestamp in the future keeps `retention.ms` from expiring the first segment.
     RetentionTimestamp(Postdated),
-    /// The next segment to clean is too young for `min.compaction.lag.ms`.
+    /// A timestamp in the future keeps the next segment to clean within `min.compaction.lag.ms`.
     CompactionTimestamp(Postdated),
     /// A round of compaction is under way.
     Round {
-        /// When it last read or wrote anything.
+        /// When the round last read or wrote anything.
         advanced_at: MonoMillis,
     },
-    /// The log is due, and its rounds have failed.
+    /// The log is due for compaction, but its latest rounds have failed.
     Failures {
-        /// When the first of them failed.
+        /// The time of the first failure.
         first_at: MonoMillis,
-        /// When the last of them failed.
+        /// The time of the latest failure.
         last_at: MonoMillis,
-        /// How many failed.
+        /// The number of consecutive failures.
         count: u32,
-        /// Why the last one failed.
+        /// The error of the latest failure.
         reason: String,
     },
     /// R10: expired tombstones or markers stay, because another replica has not cleaned past them.
     Deletes {
-        /// When the first of them expired.
+        /// When the earliest tombstone or marker expired.
         horizon: WallMillis,
         /// `delete.retention.ms`.
         delete_retention: Duration,
@@ -61,16 +61,16 @@ pub enum Holdup {
 /// A segment with a timestamp in the future.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Postdated {
-    /// Its highest timestamp.
+    /// The segment's highest timestamp.
     pub timestamp: WallMillis,
-    /// The offset after its last record.
+    /// The offset after the segment's last record.
     pub end: Offset,
     /// How long the segment has to wait after that timestamp.
     pub wait: Duration,
 }
 
 impl Postdated {
-    /// Whether the timestamp makes the segment wait more than twice as long as configured, and is no ordinary difference of clocks.
+    /// Whether the timestamp is so far ahead that it more than doubles the configured wait, even after allowing for normal clock skew.
     pub fn is_far_ahead(&self, now: WallMillis) -> bool {
         self.timestamp > now.saturating_add(self.wait).saturating_add(USUAL_LEAD)
     }
@@ -138,7 +138,8 @@ impl LogShared {
         self.update_holdup(kind, |_| holdup);
     }
 
-    /// The cleaner may be late. Nobody would take back what it notes about a log that is closed or no longer compacted.
+    /// Ignores updates for a closed log, and the cleaner's updates for a log that is no longer compacted. The cleaner may still send such
+    /// updates, and nothing would ever clear them.
     pub(crate) fn update_holdup(
         &self,
         kind: Kind,

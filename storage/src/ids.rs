@@ -1,9 +1,8 @@
-//! The numbers that a partition's log gives meaning to, one type each.
+//! Types for the offsets, epochs, sequence numbers and ids in a log.
 //!
-//! - A value of one of these types is in its legal range: the negatives that the wire uses for
-//!   "none", "earliest" or "unknown" are `Option`s or enums at the edge, never values in here.
-//! - Arithmetic states what happens at the upper end: it is checked, it saturates, or (sequences
-//!   only, because the protocol says so) it wraps from `i32::MAX` to 0.
+//! - Every value is within its legal range. The protocol's negative values for "none", "earliest" or "unknown" are converted to `Option`s
+//!   or enums when they are decoded.
+//! - Arithmetic is either checked or saturating. Only sequence numbers wrap from `i32::MAX` to 0, as the protocol requires.
 
 use std::fmt;
 use std::str::FromStr;
@@ -23,12 +22,12 @@ macro_rules! non_negative {
             /// The highest value.
             pub const MAX: Self = Self(<$raw>::MAX);
 
-            /// `None` for the negatives, which mean "none", "unknown" or a special request.
+            /// Returns `None` for a negative number, which means "none", "unknown" or a special request.
             pub const fn from_wire(raw: $raw) -> Option<Self> {
                 if raw >= 0 { Some(Self(raw)) } else { None }
             }
 
-            /// The number as it stands on the wire and on disk.
+            /// The raw number, as used on the wire and on disk.
             pub const fn get(self) -> $raw {
                 self.0
             }
@@ -57,12 +56,12 @@ macro_rules! non_negative {
 }
 
 non_negative! {
-    /// The position of a record in one partition: ascending from 0; a big-endian `i64` on the wire.
+    /// The number of a record within its partition, starting at 0. It is a big-endian `i64` on the wire.
     Offset(i64)
 }
 
 non_negative! {
-    /// Counts the leaderships of a partition: an `i32` from 0, rising with every election.
+    /// A number that starts at 0 and increases with each leader election of a partition.
     LeaderEpoch(i32)
 }
 
@@ -72,12 +71,12 @@ non_negative! {
 }
 
 non_negative! {
-    /// The incarnation of a producer: an `i16` from 0; a higher one fences the lower ones.
+    /// The epoch of a producer id, starting at 0. A higher epoch fences all lower epochs.
     ProducerEpoch(i16)
 }
 
 non_negative! {
-    /// The number a producer gives a record of one partition: an `i32` from 0 that wraps.
+    /// The number that a producer assigns to each of its records in a partition. It starts at 0 and wraps after `i32::MAX`.
     Sequence(i32)
 }
 
@@ -109,7 +108,7 @@ impl Offset {
         self.saturating_add(1)
     }
 
-    /// How many offsets lie in `earlier..self`; `None` if `earlier` is the later one.
+    /// The number of offsets in `earlier..self`, or `None` if `earlier` is greater than `self`.
     pub const fn since(self, earlier: Self) -> Option<u64> {
         if self.0 >= earlier.0 {
             Some(self.0.abs_diff(earlier.0))
@@ -145,7 +144,7 @@ impl Sequence {
     /// The sequence `count` records later, wrapping from `i32::MAX` to 0 as the protocol does.
     #[must_use]
     pub const fn wrapping_add(self, count: u32) -> Self {
-        // The sum of 31 and 32 bits fits 33; the mask brings it back to the 31 of a sequence.
+        // The mask reduces the sum modulo 2^31, so an overflow of the `u32` does not affect the result.
         #[expect(clippy::cast_possible_wrap, reason = "the mask clears the sign bit")]
         Self((self.0.unsigned_abs().wrapping_add(count) & 0x7fff_ffff) as i32)
     }
@@ -169,7 +168,7 @@ impl Sequence {
 #[error("not a base64url uuid of 22 characters")]
 pub struct ParseIdError;
 
-/// Declares a 16-byte identity whose text is Kafka's: URL-safe base64 without padding.
+/// Declares a 16-byte id with Kafka's text form, which is URL-safe base64 without padding.
 macro_rules! uuid_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -177,7 +176,7 @@ macro_rules! uuid_id {
         pub struct $name(Uuid);
 
         impl $name {
-            /// Wraps 16 bytes; all-zero is a legal value here and "none" only at the edge.
+            /// Wraps a UUID. The all-zero UUID is accepted, so callers must handle it where it means "none".
             pub const fn new(uuid: Uuid) -> Self {
                 Self(uuid)
             }
@@ -205,18 +204,18 @@ macro_rules! uuid_id {
 }
 
 uuid_id! {
-    /// One data directory, named in its `meta.properties`.
+    /// The id of a data directory, which is stored in its `meta.properties`.
     DirectoryId
 }
 
 uuid_id! {
-    /// What one log belongs to: the topic id that stands in its `partition.metadata`.
+    /// The id of a log's topic, which is stored in the log's `partition.metadata`.
     LogId
 }
 
 const BASE64URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// 128 bits are 21 sextets and two bits: the last character holds those two and four zeros.
+/// Encodes 128 bits as 22 characters of six bits each. The last character holds two data bits and four zero bits.
 fn base64url(raw: u128) -> impl Iterator<Item = char> {
     let sextet = move |i: u32| {
         if i < 21 {
@@ -244,7 +243,7 @@ fn parse_base64url(text: &str) -> Option<u128> {
         .try_fold(0_u128, |raw, c| Some((raw << 6) | sextet(c)?))?;
     let [last] = last else { return None };
     let low = sextet(last)?;
-    // The four spare bits must be zero, or two texts would name one id.
+    // The four spare bits must be zero, so that each id has only one text form.
     (low.trailing_zeros() >= 4).then_some((high << 2) | (low >> 4))
 }
 
@@ -279,7 +278,7 @@ mod tests {
         assert_eq!(Offset::ZERO.checked_add(u64::MAX), None);
     }
 
-    /// The text of Kafka's `Uuid.METADATA_TOPIC_ID` (a one) and of an all-ones id.
+    /// Checks the text of Kafka's `Uuid.METADATA_TOPIC_ID`, whose value is 1, and of an id with all bits set.
     #[test]
     fn ids_read_as_kafka_writes_them() {
         assert_eq!(

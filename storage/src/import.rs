@@ -1,9 +1,9 @@
-//! Makes a closed, clean log out of a partition's directory that Apache Kafka wrote (decision 0038).
+//! Imports a partition directory that Apache Kafka wrote. The result is a cleanly closed ottla log (decision 0038).
 //!
 //! - Kafka's files are only read. Every batch is read once and checked (S2, S3, S4).
-//! - Indexes, producers and aborted transactions are derived from the batches, because Kafka's files of them follow other rules.
-//! - A gap between two segments gets a segment of its own that holds a filler, so no segment is ever padded.
-//! - A segment is linked only if Kafka will not change it either: it is sealed, synced and committed.
+//! - Indexes, producer state and aborted transactions are rebuilt from the batches, because Kafka maintains those files by different rules.
+//! - An offset gap between two segments is covered by a new segment with an empty batch (a filler), so no imported segment is modified.
+//! - A segment is hard-linked only if it is sealed, synced and committed, so that Kafka will not change it either. Others are copied.
 
 mod files;
 mod read;
@@ -38,9 +38,9 @@ pub struct KafkaLog {
     pub id: LogId,
     /// The first offset that may be read, if it is above the first segment's base.
     pub log_start: Offset,
-    /// Everything below it was committed.
+    /// The offset below which all records were committed.
     pub high_watermark: Offset,
-    /// Everything below it was synced.
+    /// The offset below which all records were synced.
     pub recovery_point: Offset,
     /// Whether the broker closed its logs, so that no write can be torn.
     pub is_clean: bool,
@@ -51,7 +51,7 @@ pub struct KafkaLog {
 pub struct ImportOptions<'a> {
     /// The directory to create for the log. With `None`, nothing is written.
     pub to: Option<&'a Path>,
-    /// The device of that directory, or `None` if all segments are to be copied.
+    /// The device id of `to`. Segments on that device may be hard-linked. With `None`, all segments are copied.
     pub links_on: Option<u64>,
     /// The present time.
     pub now: WallMillis,
@@ -59,10 +59,10 @@ pub struct ImportOptions<'a> {
     pub producer_expiry: Duration,
 }
 
-/// What became of a log.
+/// The result of importing a log.
 #[derive(Clone, Debug, Default)]
 pub struct ImportedLog {
-    /// What the journal has to say. It is `None` if no file was written.
+    /// The log's entry for the partition journal, or `None` if no file was written.
     pub state: Option<LogState>,
     /// The offset after the last record.
     pub log_end: Offset,
@@ -70,7 +70,7 @@ pub struct ImportedLog {
     pub linked_bytes: u64,
     /// The size of the segments that are copies.
     pub copied_bytes: u64,
-    /// The bytes from a torn write on, which were left out.
+    /// The number of bytes that were left out, from a torn write to the end of the log.
     pub torn_bytes: u64,
     /// The first range of offsets that lies between two segments.
     pub first_gap: Option<Range<Offset>>,
@@ -90,7 +90,7 @@ pub enum ImportError {
         "{0} is damaged at byte {1}. Let Kafka copy this replica again from another node, or restore the file from a backup"
     )]
     Damaged(PathBuf, u64),
-    /// The cleaner was interrupted.
+    /// Kafka's cleaner was interrupted while it was replacing segments.
     #[error(
         "Kafka stopped while it was putting {0} in place. Start Kafka once, and stop it cleanly"
     )]
@@ -103,16 +103,17 @@ pub enum ImportError {
     Write(PathBuf, #[source] io::Error),
 }
 
-/// What the batches that were read so far say about the log.
+/// The state of the log, as rebuilt from the batches read so far.
 struct Replay {
     log_start: Offset,
     order: LogOrder,
-    /// Kafka's checkpoint, until a batch contradicts it. Unlike the batches, it knows the epochs that compaction has emptied.
+    /// The epochs from Kafka's checkpoint, or `None` once a batch contradicts them. They are preferred to `seen_epochs`, because they
+    /// include epochs whose batches compaction has removed.
     listed_epochs: Option<EpochCache>,
     seen_epochs: EpochCache,
     producers: ProducerStates,
     aborted: AbortedIndex,
-    /// Each with the epoch of the batch before it.
+    /// The offset gaps between segments, each with the leader epoch of the preceding batch.
     gaps: Vec<(Range<Offset>, Option<LeaderEpoch>)>,
 }
 
@@ -129,7 +130,7 @@ impl Replay {
         }
     }
 
-    /// Continues at `offset`, if the log has not reached it.
+    /// If the log ends below `offset`, records the gap and continues at `offset`.
     fn skip_to(&mut self, offset: Offset) {
         let (end, epoch) = (self.order.next_offset(), self.order.last_epoch());
         if end < offset {
@@ -161,7 +162,7 @@ impl Replay {
 }
 
 impl KafkaLog {
-    /// Checks the log, shows its batches to `each`, and writes the new log durably.
+    /// Checks the log, calls `each` for every batch, and writes the new log durably.
     ///
     /// # Errors
     /// [`ImportError`]. The caller removes what was written.
@@ -200,7 +201,7 @@ impl KafkaLog {
             let is_final =
                 next.is_some_and(|next| next <= self.high_watermark.min(self.recovery_point));
             if let Some(new) = new.as_ref().filter(|_| !is_final && base > log_start) {
-                // A follower that truncates this segment then need not read the earlier ones.
+                // With this snapshot, a follower that truncates this segment need not replay the earlier segments.
                 new.write_snapshot(base, &replay.producers)?;
             }
             let (segment, end) = read_segment(&path, (base, next), &mut replay, each)?;

@@ -1,11 +1,11 @@
-//! The two sparse indexes of a segment, in Kafka's layout. Pure.
+//! The sparse offset index and time index of a segment, in Kafka's layout. Pure.
 //!
-//! - S8: an index is a cache. It may be lost, rebuilt or refused; no answer depends on it. A lookup
-//!   may return a place that is too early, never one that is too late.
-//! - Entries only rise: offsets and positions strictly, timestamps strictly with offsets that do
-//!   not fall. An append that would break this is refused, and bytes that break it are corrupt.
-//! - The active segment's index is in memory, appended to by one writer and read by anybody who
-//!   holds a snapshot; a sealed segment's is in its files.
+//! - S8: an index is only a cache. Losing, rebuilding or rejecting it changes the result of no request. A lookup may return a position
+//!   before its target, but never after it.
+//! - In the offset index, offsets and positions strictly increase. In the time index, timestamps strictly increase and offsets never
+//!   decrease. An append that violates this order is rejected, and a file that violates it is corrupt.
+//! - The active segment's indexes are in memory, where one writer appends to them and readers use snapshots. A sealed segment's indexes are
+//!   read from its files.
 //!
 //! The layout is in docs/formats/indexes.md.
 
@@ -32,18 +32,18 @@ pub use time::{ActiveTimeIndex, TimeEntry, TimeIndexBytes, TimeIndexSnapshot};
 
 use crate::ids::Offset;
 
-/// No index file is larger.
+/// The maximum size of an index file.
 pub(crate) const INDEX_BYTES_MAX: u64 = 1 << 30;
 
 /// Why an entry or an index file is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IndexError {
-    /// The index holds as many entries as it may.
+    /// The index has reached its maximum number of entries.
     #[error("index of segment {base} is full with {entries} entries")]
     Full {
         /// The segment's base offset.
         base: Offset,
-        /// How many it holds.
+        /// The number of entries in the index.
         entries: usize,
     },
     /// The offset is not within `i32::MAX` of the segment's base.
@@ -54,15 +54,15 @@ pub enum IndexError {
         /// The entry's offset.
         offset: Offset,
     },
-    /// The entry does not lie behind the last one.
+    /// The entry is invalid, or out of order relative to the previous entry.
     #[error("entry {entry} of the index of segment {base} is out of order")]
     NotRising {
         /// The segment's base offset.
         base: Offset,
-        /// The entry's place.
+        /// The entry's number in the index, starting at 0.
         entry: usize,
     },
-    /// The file's size is no multiple of the entry's.
+    /// The file size is not a multiple of the entry size.
     #[error("index of segment {base} has {size} bytes, which is not a multiple of {entry_size}")]
     Size {
         /// The segment's base offset.
@@ -74,7 +74,7 @@ pub enum IndexError {
     },
 }
 
-/// How far `offset` lies behind the segment's base, if the format can express it.
+/// Returns `offset - base`. Fails if the result is negative or exceeds `i32::MAX`.
 fn relative(base: Offset, offset: Offset) -> Result<u32, IndexError> {
     let distance = offset
         .since(base)

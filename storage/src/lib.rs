@@ -1,4 +1,4 @@
-//! The log of one partition. It knows nothing of topics, brokers or the quorum.
+//! The storage engine: partition logs and the data directories that hold them. It does not depend on the broker or the quorum.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

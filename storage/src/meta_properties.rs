@@ -1,7 +1,7 @@
-//! `meta.properties`: whose data a directory holds.
+//! The file `meta.properties`, which names the cluster and the node that a data directory belongs to.
 //!
-//! It is what keeps a disk of another cluster, another node or a newer format from being served.
-//! Keys that this code does not know are kept, because somebody put them there.
+//! It keeps a node from serving a disk of another cluster or node, or a disk in a newer format. Unknown keys are preserved, because an
+//! operator or another release may have added them.
 
 pub(crate) mod guard;
 
@@ -15,25 +15,25 @@ pub const FILE: &str = "meta.properties";
 
 const VERSION: i32 = 1;
 
-/// Why a file does not say whose data this is.
+/// Why a `meta.properties` file is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaPropertiesError {
-    /// It is not a properties file.
+    /// The file is not a valid properties file, or its version is not a number.
     #[error("meta.properties is malformed")]
     Malformed,
-    /// It names no version.
+    /// The file has no `version` key.
     #[error("meta.properties has no version")]
     NoVersion,
-    /// It was written by a version that this code does not know.
+    /// The file has an unsupported version.
     #[error("meta.properties has version {version}, only {VERSION} is known")]
     Version {
         /// The version found.
         version: i32,
     },
-    /// The node's id is not a number from 0.
+    /// `node.id` is not a non-negative number.
     #[error("meta.properties has no valid node.id")]
     NodeId,
-    /// The directory's id is not an id.
+    /// `directory.id` is not a valid base64url UUID.
     #[error("meta.properties has no valid directory.id")]
     DirectoryId(#[from] ParseIdError),
 }
@@ -41,13 +41,13 @@ pub enum MetaPropertiesError {
 /// The identity of a data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// The cluster; `None` until the node has joined one.
+    /// The cluster id, or `None` until the node has joined a cluster.
     pub cluster_id: Option<String>,
-    /// The node.
+    /// The id of the node that owns the directory.
     pub node_id: Option<i32>,
-    /// The directory itself.
+    /// The id of this directory.
     pub directory_id: Option<DirectoryId>,
-    /// Keys without a meaning here.
+    /// All other keys, which this type does not interpret.
     pub other: BTreeMap<String, String>,
 }
 
@@ -71,7 +71,7 @@ impl MetaProperties {
         out
     }
 
-    /// Whether [`MetaProperties::encode`] wrote the file: Java has the date on its second line.
+    /// Whether [`MetaProperties::encode`] wrote the file. In a file that Kafka wrote, the second line holds a date instead of the version.
     pub fn is_of_ottla(bytes: &[u8]) -> bool {
         bytes.starts_with(b"#\nversion=")
     }
@@ -79,7 +79,7 @@ impl MetaProperties {
     /// Reads the file.
     ///
     /// # Errors
-    /// See [`MetaPropertiesError`]: the directory is not to be used.
+    /// See [`MetaPropertiesError`]. The directory must not be used without a valid file.
     pub fn decode(bytes: &[u8]) -> Result<Self, MetaPropertiesError> {
         let text = std::str::from_utf8(bytes).map_err(|_| MetaPropertiesError::Malformed)?;
         let pairs = properties::read(text).ok_or(MetaPropertiesError::Malformed)?;
@@ -115,7 +115,7 @@ impl MetaProperties {
 mod tests {
     use super::*;
 
-    /// Written by Kafka 4.4.0's `PropertiesUtils`, with a key of our own among the others.
+    /// Written by Kafka 4.4.0's `PropertiesUtils`, with one extra key that needs escaping.
     const KAFKA: &str = "#\n#Mon Nov 23 16:31:07 UTC 2026\nnode.id=1\n\
         odd\\ key\\:x=\\ spaced \\= value\\\\\\t\u{e9}\ndirectory.id=6vqwWuVFTgiWvyWXgV8mYg\n\
         version=1\ncluster.id=vPeOCWypqUOSepEvx0cbog\n";

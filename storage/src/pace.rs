@@ -1,5 +1,5 @@
-//! The arithmetic of waiting, which all components share. It lies in this crate for the same reason as [`crate::time`]: they all
-//! depend on it. Pure.
+//! Exponential back-off and a token bucket, for use by all components. Like [`crate::time`], this module is in the storage crate because
+//! all of them depend on that crate. Pure.
 
 use std::time::Duration;
 
@@ -47,7 +47,8 @@ impl Backoff {
     }
 }
 
-/// A token bucket that can go into debt: the caller does its work first, and then waits for what the work cost beyond the balance.
+/// A token bucket whose balance can be negative. The caller does its work first, takes the tokens for it, and then waits until any debt is
+/// paid off.
 ///
 /// `now` is a reading of any steady clock. `rate` is the number of tokens that arrive each second, and may change between calls.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +60,8 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Creates a bucket that holds `tokens`. It saves up the tokens of at most `saved_max`, and owes at most `debt_max` tokens.
+    /// Creates a bucket with an initial balance of `tokens`. Unused tokens accumulate for at most `saved_max`, and the debt is limited to
+    /// `debt_max` tokens.
     pub const fn new(now: Duration, tokens: f64, saved_max: Duration, debt_max: f64) -> Self {
         Self {
             tokens,

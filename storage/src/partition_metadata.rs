@@ -1,31 +1,31 @@
-//! `partition.metadata`: the topic id that a log belongs to.
+//! The file `partition.metadata`, which holds the id of a log's topic.
 //!
-//! It is on disk before the first byte of the log, so a log without it has no records that anybody
-//! was told of, and a topic created anew under an old name is never given the old one's records.
+//! The file is durable before the log's first record is written, so a crash cannot leave acknowledged records without it. It ensures that a
+//! topic recreated under the same name never gets the old topic's records.
 
 use crate::ids::LogId;
 
 /// The file's name in the partition's directory.
 pub const FILE: &str = "partition.metadata";
 
-/// Why a file does not name a topic.
+/// Why a `partition.metadata` file is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionMetadataError {
-    /// It is not the two lines that are written.
+    /// The file does not begin with valid `version` and `topic_id` lines.
     #[error("partition.metadata is malformed")]
     Malformed,
-    /// It was written by a version that this code does not know.
+    /// The file has an unsupported version.
     #[error("partition.metadata has the unsupported version {version}")]
     Version {
         /// The version found.
         version: u32,
     },
-    /// The id is the one that means "none".
+    /// The topic id is the all-zero UUID, which means "no topic".
     #[error("partition.metadata names no topic")]
     NoTopic,
 }
 
-/// The file's text. As Kafka writes it: the last line has no end.
+/// Encodes the file. As in Kafka, the last line has no newline.
 pub fn encode(id: LogId) -> String {
     format!("version: 0\ntopic_id: {id}")
 }
@@ -33,7 +33,7 @@ pub fn encode(id: LogId) -> String {
 /// Reads the file.
 ///
 /// # Errors
-/// See [`PartitionMetadataError`]: the log is then offline, never empty.
+/// See [`PartitionMetadataError`]. The caller must not conclude from an error that the log is empty.
 pub fn decode(bytes: &[u8]) -> Result<LogId, PartitionMetadataError> {
     let malformed = PartitionMetadataError::Malformed;
     let text = std::str::from_utf8(bytes).map_err(|_| malformed)?;

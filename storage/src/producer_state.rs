@@ -1,12 +1,13 @@
-//! What one partition remembers of its idempotent producers, so that a retry is not a second copy. Pure.
+//! The state of a partition's idempotent producers, which lets the leader recognise retries instead of appending them again. Pure.
 //!
-//! - Property 10: each (producer, epoch, sequence) stands at most once in the log, in order.
-//! - A check changes nothing. What passes it is *staged*; a group of appends is staged together, so
-//!   that a check sees the appends prepared before it; the group is committed after its write, or
-//!   dropped, and then nothing has happened.
-//! - The state is a function of the log: replaying the log from a snapshot gives the same state. A snapshot keeps only a producer's
-//!   last batch, so the ones before it are *recalled* from the log when a retry needs them.
-//! - A producer expires by when the broker last saw it, because the timestamps of its records may be of any age.
+//! The invariant is that each (producer, epoch, sequence) appears at most once in the log, and in sequence order.
+//!
+//! The leader writes appends in groups. It checks each batch without changing the state, and *stages* the accepted batches so that later
+//! checks in the same group see them. After the write, it commits the staged changes. If the write fails, it drops them.
+//!
+//! - The state is derived from the log, so replaying the log from a snapshot gives the same state. A snapshot keeps only the last batch of
+//!   each producer. Earlier batches are read back from the log (*recalled*) when a retry needs them.
+//! - A producer's expiry counts from when the broker last saw it, because its record timestamps may be arbitrarily old.
 //!
 //! ```text
 //! check(staged, append) -> New ---> staged.add(..) ---> write ---> commit(staged)
@@ -36,7 +37,7 @@ use crate::batch::{BatchHeader, BatchView, EndTxnMarker, RecordError, RecordsErr
 use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
-/// Where an append comes from: it decides what is checked.
+/// The origin of an append, which determines the checks that apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A client's produce request: epoch and sequence are checked.
@@ -48,34 +49,34 @@ pub enum AppendOrigin {
 /// Why an append is refused. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerError {
-    /// The producer's epoch is over (`INVALID_PRODUCER_EPOCH`).
+    /// The producer has been fenced by a newer epoch (`INVALID_PRODUCER_EPOCH`).
     #[error("producer {id} sent epoch {found}, but its current epoch is {current}")]
     InvalidEpoch {
         /// The producer.
         id: ProducerId,
         /// The epoch sent.
         found: ProducerEpoch,
-        /// The epoch that the log knows.
+        /// The producer's current epoch in this log.
         current: ProducerEpoch,
     },
-    /// A sequence is missing or came twice (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
+    /// The batch does not start with the next expected sequence number (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
     #[error("producer {id} sent sequence {found} out of order; expected {expected}")]
     OutOfOrderSequence {
         /// The producer.
         id: ProducerId,
         /// The first sequence sent.
         found: Sequence,
-        /// The one that must follow.
+        /// The sequence number that must come next.
         expected: Sequence,
     },
-    /// A plain batch while the producer's transaction is open (`INVALID_TXN_STATE`).
+    /// The producer sent a non-transactional batch while its transaction is open (`INVALID_TXN_STATE`).
     #[error("producer {id} sent a batch outside of its open transaction")]
     InvalidTxnState {
         /// The producer.
         id: ProducerId,
     },
-    /// The batch would begin a transaction, and the coordinator has not confirmed it, or a marker has come since. Sent again,
-    /// it is verified again.
+    /// The batch would begin a transaction that the coordinator has not confirmed, or a marker was appended after the confirmation was
+    /// requested. If the client retries, the broker verifies the transaction again.
     #[error("producer {id} has no transaction open here, and none was verified")]
     NotVerified {
         /// The producer.
@@ -90,17 +91,17 @@ pub enum ProducerError {
         id: ProducerId,
         /// The coordinator epoch in the marker.
         found: i32,
-        /// The one that the log knows.
+        /// The coordinator epoch of the producer's last marker in this log.
         current: i32,
     },
 }
 
-/// What a check found.
+/// The result of checking a batch against the producer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// To be appended and staged.
+    /// The batch is new. The caller stages and appends it.
     New,
-    /// It is in the log already, or staged before: answer with these offsets and append nothing.
+    /// The batch is already in the log or staged. The caller responds with these offsets and appends nothing.
     Duplicate(AppendedBatch),
 }
 
@@ -113,7 +114,7 @@ pub struct CompletedTxn {
     pub first_offset: Offset,
     /// The marker's offset.
     pub last_offset: Offset,
-    /// Committed, or aborted.
+    /// True for a commit, false for an abort.
     pub is_commit: bool,
 }
 
@@ -138,10 +139,10 @@ pub enum ReplayError {
     },
 }
 
-/// A control batch is one small record.
+/// The size limit for decoding a control batch. A valid control batch holds one small record.
 const CONTROL_SIZE_MAX: usize = 1 << 20;
 
-/// The pages of the table that one slice of an expiry looks at: up to 8 000 producers.
+/// The maximum number of table pages that one call of `expire_some` processes. They hold up to about 8 000 producers.
 const EXPIRY_PAGES_MAX: usize = 64;
 
 /// The producers of one partition as of the end of its log. A clone shares their entries until they change.
@@ -156,7 +157,7 @@ pub struct ProducerStates {
 }
 
 impl ProducerStates {
-    /// No producer is known in a log that ends at `end`.
+    /// Creates an empty state for a log that ends at `end`.
     pub const fn new(end: Offset) -> Self {
         Self {
             entries: Table::new(),
@@ -169,7 +170,7 @@ impl ProducerStates {
     /// The state that a snapshot file holds, without the producers that have expired by `now`.
     ///
     /// # Errors
-    /// [`SnapshotError`]: an earlier file is to be tried.
+    /// [`SnapshotError`]. The caller should fall back to an earlier snapshot.
     pub fn decode(
         snapshot: &[u8],
         end: Offset,
@@ -185,7 +186,7 @@ impl ProducerStates {
         })
     }
 
-    /// As [`Self::decode`], for a file of so many bytes.
+    /// Like [`Self::decode`], but streams a file of `size` bytes. `received` bounds the times at which its producers count as last seen.
     pub(crate) fn read(
         (snapshot, size): (impl Read, u64),
         end: Offset,
@@ -204,17 +205,18 @@ impl ProducerStates {
         Ok(states)
     }
 
-    /// The snapshot file of this state. Of each producer only the last batch is kept.
+    /// Encodes this state as a snapshot file, which keeps only the last batch of each producer.
     pub fn encode(&self) -> Vec<u8> {
         snapshot::encode(self.len(), self.iter())
     }
 
-    /// The length of [`Self::encode`].
+    /// The number of bytes that [`Self::encode`] would return.
     pub(crate) fn snapshot_size(&self) -> u64 {
         snapshot::size(self.len()) as u64
     }
 
-    /// A snapshot of the latest `count` producers whose batches all lie below `offset`. A replica that begins there cannot learn of them from its log.
+    /// Encodes a snapshot of the `count` most recent producers whose batches are all below `offset`. A replica whose log starts at `offset`
+    /// needs it, because its own log has no trace of those producers.
     pub fn encode_below(
         mut producers: Vec<(ProducerId, ProducerEntry)>,
         offset: Offset,
@@ -235,7 +237,7 @@ impl ProducerStates {
         snapshot::encode(latest.len(), latest.iter().map(|(id, entry)| (*id, entry)))
     }
 
-    /// Adds the producers that are not known here.
+    /// Copies the producers from `earlier` that this state does not have.
     pub(crate) fn inherit(&mut self, earlier: &Self) {
         for (id, entry) in earlier.iter() {
             if self.get(id).is_none() {
@@ -244,20 +246,20 @@ impl ProducerStates {
         }
     }
 
-    /// Says when the broker has received the batches that follow. Until then, their timestamps are believed.
+    /// Sets when the broker received the batches that are applied next. Before the first call, their own timestamps are used.
     pub(crate) fn date_by(&mut self, received: Received) {
         self.entries.received = received;
     }
 
-    /// Lets a known producer count as seen at `moment`, unless it was seen later.
+    /// Advances the time at which a known producer was last seen to `moment`, unless it is already later.
     pub(crate) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
         self.entries.postpone_expiry(id, moment);
     }
 
-    /// Whether `append` may be appended, behind what is staged. Nothing is changed.
+    /// Checks whether `append` may follow the log and the staged batches. Changes nothing.
     ///
     /// # Errors
-    /// See [`ProducerError`]; each is final for this batch.
+    /// See [`ProducerError`]. The caller must reject the batch.
     pub fn check(
         &self,
         staged: &StagedProducers,
@@ -279,8 +281,8 @@ impl ProducerStates {
         Ok(Verdict::New)
     }
 
-    /// Completes the last batches of a producer that came from a snapshot, once. `search` lists the log's batches in a range of
-    /// offsets, the latest first.
+    /// Reads back from the log the recent batches of a producer that its snapshot left out. This happens at most once for each producer.
+    /// `search` must return the batch headers in an offset range, newest first.
     pub(crate) fn recall<I: Iterator<Item = BatchHeader>>(
         &mut self,
         staged: &mut StagedProducers,
@@ -296,7 +298,7 @@ impl ProducerStates {
         }
     }
 
-    /// The producer as what is staged will leave it.
+    /// The producer's state, including any staged changes.
     fn latest<'a>(
         &'a self,
         staged: &'a StagedProducers,
@@ -305,7 +307,7 @@ impl ProducerStates {
         staged.entries.get(&id).or_else(|| self.entries.get(id))
     }
 
-    /// Takes over what was staged, once it is in the log, which now ends at `end`.
+    /// Applies the staged changes after their batches have been written. `end` is the new log end offset.
     pub fn commit(&mut self, staged: StagedProducers, end: Offset) {
         for (id, entry) in staged.entries {
             self.put(id, entry);
@@ -313,8 +315,8 @@ impl ProducerStates {
         self.advance_to(end);
     }
 
-    /// Takes over a batch that is in the log: at recovery, on a follower, and for markers. Nothing
-    /// is checked but that a control record can be read.
+    /// Applies a batch that is already in the log, such as during recovery or on a follower. Epochs and sequences are not checked. If the
+    /// batch is a marker, returns the transaction that it ends.
     ///
     /// # Errors
     /// See [`ReplayError`]; the state is then unchanged.
@@ -332,7 +334,7 @@ impl ProducerStates {
         Ok(completed)
     }
 
-    /// As [`Self::replay`], for a batch that is no control batch: its header says everything.
+    /// Like [`Self::replay`], for a data batch, of which only the header is needed.
     pub fn replay_data(&mut self, header: &BatchHeader) {
         if let Some(id) = header.producer_id() {
             self.update(id, |entry| entry.append(header));
@@ -340,13 +342,12 @@ impl ProducerStates {
         self.advance_to(header.next_offset());
     }
 
-    /// Notes that the log now ends at `end`, by batches without a producer.
+    /// Advances the log end offset to `end` without changing any producer.
     pub fn advance_to(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
-    /// Forgets the producers without an open transaction that were last seen `expiration` ago.
-    /// Returns how many.
+    /// Removes the producers that have no open transaction and have been idle for at least `expiration`. Returns their number.
     pub fn expire(&mut self, now: WallMillis, expiration: Duration) -> usize {
         self.entries.expire(now, expiration, usize::MAX)
     }
@@ -356,13 +357,13 @@ impl ProducerStates {
         self.entries.expire(now, expiration, EXPIRY_PAGES_MAX)
     }
 
-    /// No producer that can expire has been idle for longer.
+    /// A lower bound on the time at which any producer without an open transaction was last seen.
     pub(crate) fn idle_since(&self) -> WallMillis {
         self.entries.idle_since()
     }
 
-    /// Forgets what the batches below `offset` have left of the producers with ids below `id`. Another cluster wrote those batches,
-    /// so a producer of this one may have the same id.
+    /// Forgets the batches below `offset` for all producer ids below `id`. Another cluster wrote those batches, so a producer of this
+    /// cluster may have the same id.
     pub(crate) fn forget_foreign(&mut self, offset: Offset, id: i64) {
         self.own_from = offset;
         self.entries.retain_below(id, |entry| {
@@ -372,7 +373,7 @@ impl ProducerStates {
         });
     }
 
-    /// The end of the log that this is the state of; a snapshot is named after it.
+    /// The log end offset that this state reflects. A snapshot file is named after it.
     pub const fn end(&self) -> Offset {
         self.end
     }
@@ -393,12 +394,12 @@ impl ProducerStates {
         self.entries.len()
     }
 
-    /// Whether none is known.
+    /// Whether no producer is known.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What is known of one producer.
+    /// The state of one producer, if it is known.
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.entries.get(id)
     }
@@ -417,7 +418,7 @@ impl ProducerStates {
         let base = header.base_offset();
         let records = batch.records(CONTROL_SIZE_MAX);
         let records = records.map_err(|source| ReplayError::Records { base, source })?;
-        // Compaction leaves an empty batch where a marker was.
+        // Compaction may have removed the marker and left an empty batch.
         let Some(record) = records.iter().next() else {
             return Ok(None);
         };
@@ -457,21 +458,21 @@ impl ProducerStates {
     }
 }
 
-/// The producers as a group of appends will leave them, if it is written.
+/// The changes to the producer state that take effect if a group of appends is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StagedProducers {
     entries: BTreeMap<ProducerId, ProducerEntry>,
 }
 
 impl StagedProducers {
-    /// Nothing is staged.
+    /// Creates an empty set of changes.
     pub const fn new() -> Self {
         Self {
             entries: BTreeMap::new(),
         }
     }
 
-    /// Stages a batch that was found [`Verdict::New`] in `states`, at the offsets it will have.
+    /// Stages a batch for which the check returned [`Verdict::New`]. `at` holds the offsets that the batch will get.
     pub fn add(&mut self, states: &ProducerStates, append: &ProducerAppend, at: AppendedBatch) {
         self.entry(states, append.id).append_at(append, at);
     }

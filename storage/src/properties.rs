@@ -1,4 +1,4 @@
-//! The format of Java's `Properties`, as far as bytes go: keys, values, escapes, continued lines.
+//! Reads and writes the text format of Java's `Properties`, including escapes and continuation lines.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ pub(crate) fn write(out: &mut String, key: &str, value: &str) {
     out.push('\n');
 }
 
-/// Reads the pairs in the order of the text. `None` if an escape is not one.
+/// Returns the key-value pairs in file order, or `None` if an escape sequence is invalid.
 pub(crate) fn read(text: &str) -> Option<Vec<(String, String)>> {
     logical_lines(text)
         .iter()
@@ -29,7 +29,7 @@ fn escape(out: &mut String, text: &str, is_key: bool) {
                 out.push('\\');
                 out.push(c);
             }
-            // A value's first space would be taken for the separator's.
+            // Unescaped, a space would end a key, and a value's leading space would be skipped as part of the separator.
             ' ' if is_key || index == 0 => out.push_str("\\ "),
             c if c.is_control() => {
                 let _ = write!(out, "\\u{:04x}", u32::from(c));
@@ -41,7 +41,7 @@ fn escape(out: &mut String, text: &str, is_key: bool) {
 
 const BLANK: [char; 3] = [' ', '\t', '\x0c'];
 
-/// Lines without comments and blank ones, continued lines joined.
+/// Splits the text into lines. Joins continuation lines, and drops comments and blank lines.
 fn logical_lines(text: &str) -> Vec<String> {
     let mut lines = Vec::new();
     let mut open: Option<String> = None;
@@ -80,7 +80,7 @@ fn read_pair(line: &str) -> Option<(String, String)> {
     Some((unescape(key)?, unescape(value)?))
 }
 
-/// Escapes are of UTF-16 units: a character may take two of them.
+/// A Unicode escape holds one UTF-16 code unit, so a single character may take two escapes.
 fn unescape(text: &str) -> Option<String> {
     let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();

@@ -1,9 +1,9 @@
-//! One segment of a log: a file of batches from a base offset on, and its index.
+//! One segment of a log, which consists of a file of batches and its indexes.
 //!
-//! - The file is only ever appended to. What lies below a size that somebody was told never changes (S5), so readers
-//!   share the segment with the one writer and never wait for it.
-//! - The index is a cache (S8): a lookup may lead too early, never too late, and every lookup goes on in the log.
-//! - The last segment's size is the view's business; a sealed segment knows its own.
+//! - The writer only appends to the file. Bytes below a size that has been published to readers never change (S5), so readers share the
+//!   segment with the writer and never wait for it.
+//! - The index is a cache (S8). A lookup returns a position at or before its target, and the search then continues in the log file.
+//! - A sealed segment stores its own size. The size of the active segment is stored in each view of the log.
 
 use std::io;
 use std::path::PathBuf;
@@ -78,7 +78,7 @@ impl FileKind {
         format!("{:020}.{}", base.get(), self.extension())
     }
 
-    /// Takes a name apart; `None` if it is no segment's file.
+    /// Parses a file name into its base offset and kind. Returns `None` if it is not the name of a segment file.
     pub(crate) fn parse(name: &str) -> Option<(Offset, Self)> {
         let (digits, extension) = name.split_once('.')?;
         if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -91,12 +91,12 @@ impl FileKind {
     }
 }
 
-/// Where the segments of one log live.
+/// The directory of one log, and the state that its segments share.
 #[derive(Debug)]
 pub(crate) struct Home {
     pub(crate) fs: Arc<dyn Fs>,
     pub(crate) dir: PathBuf,
-    /// Jobs on these files that are posted to the I/O thread and not done.
+    /// The number of unfinished jobs that have been posted to the I/O thread for this log's files.
     pub(crate) jobs: AtomicUsize,
     pub(crate) checksums: Checksums,
     /// How far the indexes of aborted transactions are known to be up to date.
@@ -107,7 +107,7 @@ pub(crate) struct Home {
     pub(crate) log: OnceLock<Weak<LogShared>>,
 }
 
-/// The running directory that a log belongs to.
+/// The open data directory that a log belongs to.
 #[derive(Debug)]
 struct Owner {
     directory: Weak<Directory>,
@@ -129,7 +129,7 @@ impl Home {
         }
     }
 
-    /// The home of the log `key` in the subdirectory `name` of a running directory.
+    /// Creates the `Home` of the log `key`, which is in the subdirectory `name` of an open data directory.
     pub(crate) fn of(directory: &Arc<Directory>, key: LogKey, name: &str) -> Self {
         let owner = Owner {
             directory: Arc::downgrade(directory),
@@ -173,38 +173,38 @@ impl Home {
     }
 }
 
-/// A segment: the last one of a log grows, the others are sealed.
+/// One segment of a log. The last segment is active, and all others are sealed.
 #[derive(Debug)]
 pub(crate) struct Segment {
     base: Offset,
     home: Arc<Home>,
     /// Opened or created when first needed.
     file: Arc<SegmentFile>,
-    /// Of a sealed segment, until its files are written.
+    /// The in-memory index of a sealed segment, which is kept until its index files have been written.
     index: ArcSwapOption<StoredIndex>,
     checked: Checked,
-    /// Whether the index files of this name are another segment's: of the one that took this one's place.
+    /// Whether the index files with this base offset may now belong to another segment, such as a compacted copy.
     is_disowned: AtomicBool,
     /// Set once, when the segment stops growing.
     size: OnceLock<u64>,
     max_timestamp: OnceLock<Option<MaxTimestamp>>,
     /// Whether the file holds a placeholder for lost records.
     is_hole: bool,
-    /// Whether the file holds an excerpt, whose owner has verified it.
+    /// Whether the file holds an `Excerpt`. Reads then skip verification, because the caller that supplied the file has verified it.
     pub(crate) is_excerpt: bool,
-    /// Whether a check of its files has failed.
+    /// Whether the segment has failed a check and must be salvaged.
     is_suspect: AtomicBool,
     pub(crate) trust: Trust,
 }
 
 impl Segment {
-    /// A segment that will grow; `file` if it exists already.
+    /// Creates a segment that is not sealed yet. `file` is its log file, if the caller has already opened it.
     pub(crate) fn growing(base: Offset, home: Arc<Home>, file: Option<Arc<dyn File>>) -> Self {
         let file = SegmentFile::new(base, Arc::clone(&home), file);
         Self::in_file(base, home, file)
     }
 
-    /// Another segment in the same file, for the part that a truncation leaves.
+    /// Creates a segment that shares this segment's file. It represents the part that remains after a truncation.
     pub(crate) fn in_same_file(&self) -> Self {
         Self::in_file(self.base, Arc::clone(&self.home), Arc::clone(&self.file))
     }
@@ -226,7 +226,7 @@ impl Segment {
         }
     }
 
-    /// A segment found on disk that will not grow.
+    /// Creates a sealed segment for an existing file of `size` bytes.
     pub(crate) fn sealed(base: Offset, home: Arc<Home>, size: u64) -> Self {
         let mut segment = Self::growing(base, home, None);
         segment.size = OnceLock::from(size);
@@ -241,7 +241,7 @@ impl Segment {
         }
     }
 
-    /// Like [`Segment::sealed`], but reads the file if it has the size of a placeholder.
+    /// Like [`Segment::sealed`], but also detects whether the segment is a hole. Reads the file only if it has the size of a placeholder.
     pub(crate) fn found(base: Offset, home: Arc<Home>, size: u64) -> io::Result<Self> {
         let mut segment = Self::sealed(base, home, size);
         if size == HEADER_SIZE as u64 {
@@ -287,7 +287,7 @@ impl Segment {
         }
     }
 
-    /// The index files have been rebuilt.
+    /// Allows the index files to be used again, after they have been rebuilt.
     pub(crate) fn accept_index(&self) {
         self.checked.is_bad.store(false, Ordering::Release);
     }
@@ -316,7 +316,7 @@ impl Segment {
         self.size.get().copied()
     }
 
-    /// Ends the growth at `size`; until its files are written, `index` answers. Only the writer calls this, once.
+    /// Seals the segment at `size`. Lookups use a snapshot of `index` until the index files are written. Only the writer calls this, once.
     pub(crate) fn seal(&self, size: u64, index: &SegmentIndex) {
         self.index
             .store(Some(Arc::new(StoredIndex::snapshot(index))));
@@ -324,7 +324,7 @@ impl Segment {
         self.size.get_or_init(|| size);
     }
 
-    /// The log file, opened if it is not. If it is closed between two calls, the second one opens it again.
+    /// Returns the log file, and opens it if necessary. If the descriptor is closed while idle, the next use reopens it.
     pub(crate) fn file(&self) -> io::Result<&dyn File> {
         self.file.hold()?;
         Ok(&*self.file)
@@ -336,12 +336,12 @@ impl Segment {
         self.file.hold_for_write()
     }
 
-    /// The file for a range of `len` bytes. It reads the same bytes for as long as it lives (S5).
+    /// Returns the file through which a `FileRange` of `len` bytes reads. The range's bytes never change while it exists (S5).
     pub(crate) fn file_for_range(&self, len: u64) -> io::Result<Arc<dyn File>> {
         self.file.for_range(len)
     }
 
-    /// The log file for work that is done later. Like a small range, it keeps a descriptor only once the name is given up.
+    /// Returns a handle to the log file for later use. The handle keeps a descriptor open only once the file may be renamed or removed.
     pub(crate) fn lasting_file(&self) -> Arc<SegmentFile> {
         Arc::clone(&self.file)
     }
@@ -361,16 +361,16 @@ impl Segment {
         self.file.if_open()
     }
 
-    /// Prepares the ranges of this segment for the loss of the file's name, and returns the file for a later call of
-    /// [`SegmentFile::give_up_name`].
+    /// Prepares for the log file to be renamed or removed, by opening it for any ranges that still refer to it. Returns the file, so that
+    /// the caller can call [`SegmentFile::give_up_name`] again later.
     pub(crate) fn give_up_name(&self, name: Name) -> Weak<SegmentFile> {
-        // Without a descriptor, a range may later fail to read. It never reads another file.
+        // If the file cannot be opened, reads of its ranges may fail later. They never return the bytes of another file.
         let _ = Arc::clone(&self.file).give_up_name(name);
         Arc::downgrade(&self.file)
     }
 
-    /// Takes note of a change of the file. The writer calls this *after* its write: a sync that runs meanwhile clears the
-    /// mark, and may not cover the write.
+    /// Marks the file as having unsynced writes. The writer must call this *after* its write. Otherwise a concurrent sync could clear the
+    /// mark without covering the write.
     pub(crate) fn mark_unsynced(&self) {
         self.file.mark_unsynced();
     }
@@ -390,17 +390,17 @@ impl Segment {
         self.file.sync()
     }
 
-    /// Whether it is sealed, and index files of its name may still be older ones.
+    /// Whether the segment is sealed but its index files have not been written yet. Any existing index files may be stale.
     pub(crate) fn awaits_index_files(&self) -> bool {
         self.index.load().is_some()
     }
 
-    /// Gives the index's memory back: the files are written.
+    /// Frees the in-memory index. Call it after the index files have been written.
     pub(crate) fn drop_index(&self) {
         self.index.store(None);
     }
 
-    /// The index files of this name are about to be another segment's: this one does without.
+    /// Stops this segment from using its index files, because their names may soon belong to another segment.
     pub(crate) fn disown_index_files(&self) {
         self.is_disowned.store(true, Ordering::Release);
     }
@@ -422,20 +422,20 @@ impl Segment {
         }
     }
 
-    /// What was learned of the highest timestamp, if anything was.
+    /// The cached highest timestamp. The outer `None` means that it has not been determined yet.
     pub(crate) fn known_max_timestamp(&self) -> Option<&Option<MaxTimestamp>> {
         self.max_timestamp.get()
     }
 
-    /// Remembers what a search found; the first to know counts.
+    /// Caches the highest timestamp, unless a value is already cached. Returns the cached value.
     pub(crate) fn learn_max_timestamp(&self, found: Option<MaxTimestamp>) -> Option<MaxTimestamp> {
         *self.max_timestamp.get_or_init(|| found)
     }
 }
 
-/// Writes both index files of a sealed segment aside and puts them in place. On the I/O thread only.
+/// Writes both index files of a sealed segment, each through a temporary file. On the I/O thread only.
 ///
-/// The directory's sync is left to the caller.
+/// The caller must sync the directory.
 pub(crate) fn write_index_files(
     home: &Home,
     base: Offset,
@@ -453,7 +453,7 @@ pub(crate) fn write_index_files(
     ])
 }
 
-/// Writes one small file of a segment aside, syncs it and puts it in place.
+/// Replaces one small file of a segment, by writing, syncing and renaming a temporary file.
 pub(crate) fn write_file(
     home: &Home,
     base: Offset,
@@ -469,7 +469,7 @@ pub(crate) fn write_file(
     }
 }
 
-/// The header of the placeholder, if that is what a file of `size` bytes holds.
+/// If the file of `size` bytes consists of a single placeholder batch, returns that batch's header.
 pub(crate) fn placeholder_in(file: &dyn File, size: u64) -> io::Result<Option<BatchHeader>> {
     let mut bytes = [0; HEADER_SIZE];
     if size != HEADER_SIZE as u64 || file.read_at(&mut bytes, 0)? < HEADER_SIZE {

@@ -1,8 +1,8 @@
-//! Two kinds of time, and no way from one to the other.
+//! Separate types for monotonic time and wall-clock time, with no conversion between them.
 //!
-//! [`MonoMillis`] never goes back and means nothing outside this process: sessions, lag, deadlines.
-//! [`WallMillis`] is the calendar, may jump both ways, and is what records carry and retention
-//! compares. A clock step may cost availability, never safety, because the types do not mix.
+//! [`MonoMillis`] never goes backwards, and is meaningful only within this process. It is used for sessions, lag and deadlines.
+//! [`WallMillis`] may jump in either direction, and is used for record timestamps and retention. Because the types cannot be mixed, a jump
+//! of the wall clock may affect availability, but not safety.
 
 use std::fmt;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl MonoMillis {
         Self(self.0.saturating_add(whole_millis(wait)))
     }
 
-    /// How long after `earlier` this is; zero if it is not later.
+    /// The time elapsed since `earlier`, or zero if `earlier` is not before `self`.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
@@ -45,20 +45,19 @@ impl fmt::Display for MonoMillis {
     }
 }
 
-/// Milliseconds since 1970-01-01 UTC: the clock on the wall and the timestamp of a record.
+/// Milliseconds since 1970-01-01 UTC, as used for wall-clock time and record timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WallMillis(i64);
 
 impl WallMillis {
-    /// The epoch.
+    /// The Unix epoch.
     pub const ZERO: Self = Self(0);
-    /// What a record without a timestamp carries, and the maximum of none.
+    /// The value that means "no timestamp". It is also the maximum timestamp of an empty set of records.
     pub const NONE: Self = Self(-1);
     /// Later than every timestamp.
     pub const MAX: Self = Self(i64::MAX);
 
-    /// A timestamp as it stands in a record; negatives other than [`WallMillis::NONE`] are kept as
-    /// they are, because a client may send them.
+    /// Wraps a raw timestamp. Negative values other than [`WallMillis::NONE`] are preserved too, because a client may send them.
     pub const fn from_millis(millis: i64) -> Self {
         Self(millis)
     }

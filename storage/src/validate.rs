@@ -1,15 +1,14 @@
-//! What a leader checks before it takes a client's batch, in Kafka's order. Pure.
+//! Validates a client's batch before the leader appends it. Pure.
 //!
-//! - A batch is taken whole or refused whole; refused, its bytes may already have been patched and
-//!   are not to be used.
-//! - Nobody knows beforehand what a compressed batch holds: [`check`] stops where its caller has no more time for it, and
-//!   a thread that has more begins again. What it decompresses to is never in memory as a whole.
-//! - The usual batch is checked and patched in the buffer that it arrived in. Its bytes are written anew only to change the
-//!   codec.
-//! - Nothing here depends on the log: offsets, epochs and producer state come at append.
+//! - A batch is accepted or rejected as a whole. A rejected batch may already have been modified, so its bytes must not be used.
+//! - The cost of checking a compressed batch is not known in advance. [`check`] therefore stops when it exceeds the caller's work budget,
+//!   and the caller repeats it on a thread that has more time. Decompression is incremental.
+//! - A batch is normally checked and updated in the buffer in which it arrived. It is copied only to change its codec.
+//! - No check depends on the log. Offsets, leader epochs and producer state are handled on append.
 //!
-//! The order: framing, one batch, base offset, size, CRC (so that a flipped bit is never reported
-//! as a client's lie), the header's claims, the records, the codec, the segment's limit.
+//! The checks run in Kafka's order: framing, number of batches, base offset, size, CRC, header fields, records, recompression and the
+//! segment size limit. The CRC comes before the fields that it covers, so that a flipped bit is reported as corruption and not as a client
+//! error.
 
 mod error;
 mod records;
@@ -26,22 +25,22 @@ use crate::ids::Offset;
 use crate::producer_state::ProducerAppend;
 use crate::time::WallMillis;
 
-/// Bytes that are hashed and walked as they are, for each one that is decompressed.
+/// Checksumming and scanning this many bytes costs one unit of work, which is the cost of decompressing one byte of LZ4.
 const READ_PER_WORK: usize = 4;
 
-/// How much of a batch is looked at: `validate.records`.
+/// How much of a batch is validated (`validate.records`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecordChecks {
-    /// Every record, decompressed if need be.
+    /// Check every record, and decompress the batch if necessary.
     #[default]
     Full,
-    /// Every record of an uncompressed batch, the header of a compressed one.
+    /// Check every record of an uncompressed batch, but only the header of a compressed batch.
     ByCodec,
-    /// The header, unless a check asks for the records.
+    /// Check only the header, unless another rule needs the records, as on a compacted topic.
     Header,
 }
 
-/// Whose time counts, and how far a client's may be off.
+/// Whether the client or the leader sets timestamps, and how far a client's timestamps may differ from the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampPolicy {
     /// `message.timestamp.type`.
@@ -52,22 +51,22 @@ pub struct TimestampPolicy {
     pub after_ms_max: i64,
 }
 
-/// The topic's part of the rules.
+/// The settings with which a topic's batches are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// `max.message.bytes`: the whole batch, as it is stored.
+    /// `max.message.bytes`: the maximum size of a whole batch, after compression.
     pub message_size_max: usize,
     /// `segment.bytes`.
     pub segment_size_max: usize,
-    /// What the records of a compressed batch may take together.
+    /// The maximum decompressed size of all records in a compressed batch.
     pub decompressed_size_max: usize,
-    /// `max.decompressed.message.bytes`: what one record of a compressed batch may take.
+    /// `max.decompressed.message.bytes`: the maximum decompressed size of one record in a compressed batch.
     pub record_size_max: usize,
-    /// Whether `cleanup.policy` asks for keys.
+    /// Whether `cleanup.policy` includes `compact`, so that every record needs a key.
     pub is_compacted: bool,
     /// The rules for timestamps.
     pub timestamps: TimestampPolicy,
-    /// `compression.type`; `None` is `producer`, which keeps what the client chose.
+    /// `compression.type`. `None` stands for `producer`, which keeps the client's codec.
     pub compression: Option<Compression>,
     /// `compression.*.level`.
     pub levels: CompressionLevels,
@@ -95,34 +94,34 @@ impl Default for Policy {
     }
 }
 
-/// The request's part of the rules.
+/// The inputs to validation that depend on the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {
     /// The leader's clock, read once for the request.
     pub now: WallMillis,
-    /// Whether the request's version knows zstd (Produce 7 and later).
+    /// Whether the request's version supports zstd (Produce 7 and later).
     pub accepts_zstd: bool,
-    /// What [`check`] has found; `None`: nobody has looked yet.
+    /// The result of an earlier call of [`check`], or `None` if the batch has not been checked yet.
     pub checked: Option<Checked>,
 }
 
-/// What is known of a batch that keeps the rules.
+/// The result of a successful check of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checked {
-    /// The highest timestamp of the client's.
+    /// The highest timestamp that the client set.
     max_timestamp: WallMillis,
 }
 
-/// How far a check came.
+/// The outcome of a check that found no error.
 #[derive(Debug)]
 pub enum Check {
-    /// The batch keeps the rules. It is the client's, or the one written anew under the topic's codec.
+    /// The batch is valid. The second field holds the recompressed batch if the topic requires a different codec.
     Passed(Checked, Option<Vec<u8>>),
-    /// It takes more work than the caller gives.
+    /// The check needs more work than the caller's budget allows.
     Longer,
 }
 
-/// A batch that may be appended, with what the log needs to know of it.
+/// A batch that has passed validation and may be appended.
 #[derive(Debug)]
 pub struct Validated {
     header: BatchHeader,
@@ -136,7 +135,7 @@ impl Validated {
         &self.header
     }
 
-    /// The bytes to append: those of the client's `original`, or the ones written anew.
+    /// The bytes to append. These are the recompressed batch if there is one, and otherwise the client's `original`.
     pub fn bytes<'a>(&'a mut self, original: &'a mut [u8]) -> &'a mut [u8] {
         match &mut self.rewritten {
             Some(bytes) => bytes,
@@ -144,27 +143,27 @@ impl Validated {
         }
     }
 
-    /// The batch written anew, if its codec was changed; `None`: append the client's bytes.
+    /// The recompressed batch, or `None` if the client's bytes should be appended.
     pub fn into_rewritten(self) -> Option<Vec<u8>> {
         self.rewritten
     }
 
-    /// How many offsets the batch takes: as many as it has records.
+    /// The number of offsets that the batch occupies, which equals its record count.
     pub const fn offset_count(&self) -> u32 {
         self.header.last_offset_delta().unsigned_abs() + 1
     }
 
-    /// The highest timestamp; the time index notes it with the batch's last offset.
+    /// The batch's highest timestamp, which the time index pairs with the batch's last offset.
     pub const fn max_timestamp(&self) -> WallMillis {
         self.header.max_timestamp()
     }
 
-    /// What the client is told as `logAppendTimeMs`; `None` (-1) unless the topic says so.
+    /// The value for `logAppendTimeMs` in the response. It is `None` (-1) unless the topic uses `LogAppendTime`.
     pub const fn append_time(&self) -> Option<WallMillis> {
         self.append_time
     }
 
-    /// The producer's claim, to be checked against the log; `None` for a plain producer.
+    /// The producer fields, which must still be checked against the producer state. `None` if the producer is not idempotent.
     pub const fn producer(&self) -> Option<ProducerAppend> {
         ProducerAppend::of(&self.header)
     }
@@ -173,8 +172,8 @@ impl Validated {
 /// Checks the records that a client sent for one partition, and patches their header in place.
 ///
 /// # Errors
-/// See [`ValidateError`]; the bytes are then not to be used. Only [`ValidateError::Crc`] and
-/// [`ValidateError::Corrupt`] may go away when the client sends the batch again.
+/// See [`ValidateError`]. After an error, the bytes must not be used. Only [`ValidateError::Crc`] and [`ValidateError::Corrupt`] are worth
+/// a retry by the client.
 pub fn validate(
     records: &mut [u8],
     policy: &Policy,
@@ -207,8 +206,9 @@ pub fn validate(
     })
 }
 
-/// Checks the records that a client sent for one partition, unless that takes more than `work_left`: about what it takes to
-/// decompress so many bytes from LZ4. What was done is taken off.
+/// Checks the records that a client sent for one partition, within a budget of `work_left`, and subtracts the work done.
+///
+/// One unit of work is roughly the cost of decompressing one byte of LZ4. Returns `Check::Longer` if the budget is too small.
 ///
 /// # Errors
 /// As [`validate`].
@@ -276,7 +276,7 @@ const fn check_size(size: usize, policy: &Policy) -> Result<(), ValidateError> {
     }
 }
 
-/// What a client may claim in a header, and its codec.
+/// Checks that the header has only values that a client may send. Returns the batch's codec.
 fn check_header(header: &BatchHeader, arrival: Arrival) -> Result<Compression, ValidateError> {
     let (count, last_offset_delta) = (header.record_count(), header.last_offset_delta());
     if last_offset_delta < 0 || i64::from(count) != i64::from(last_offset_delta) + 1 {
@@ -311,8 +311,8 @@ fn check_producer(header: &BatchHeader, attributes: Attributes) -> Result<(), Va
     }
 }
 
-/// Some checks can't be answered from the header, whatever `validate.records` says. Some clients
-/// leave the maximum timestamp out: a maximum below the first record's time is found out here.
+/// Whether the records must be read. Compacted topics and recompression need them regardless of `validate.records`. So does a maximum
+/// timestamp below the base timestamp, because some clients leave the maximum unset and it must be computed.
 fn needs_records(
     header: &BatchHeader,
     policy: &Policy,
@@ -329,7 +329,7 @@ fn needs_records(
     is_asked || policy.is_compacted || source != target || has_false_max
 }
 
-/// The header's word on timestamps, where nobody looks at the records.
+/// Checks the header's timestamps, for a batch whose records are not read. Returns the maximum timestamp.
 fn check_claimed_times(
     header: &BatchHeader,
     policy: &Policy,

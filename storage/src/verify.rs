@@ -32,7 +32,7 @@ pub struct Finding {
     pub path: PathBuf,
     /// The offsets whose records are lost in this copy. `None` if the file can be rebuilt.
     pub lost: Option<Range<Offset>>,
-    /// What is wrong, as a phrase that can follow the path.
+    /// A description of the problem, phrased so that it can follow the path.
     pub problem: String,
 }
 
@@ -41,22 +41,22 @@ pub struct Finding {
 pub struct Summary {
     /// The number of logs.
     pub logs: usize,
-    /// The bytes of their segments.
+    /// The total size of their segments in bytes.
     pub bytes: u64,
 }
 
 /// Why a directory could not be checked.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// It is something else.
+    /// The path is neither a data directory nor the directory of a log.
     #[error("{0} is neither a data directory of ottla nor the directory of a log")]
     NotOurs(PathBuf),
-    /// A node is using it.
+    /// A running node has locked the directory.
     #[error(
         "{0} is in use by a running node: stop the node, or run `ottla log verify` without a directory to start a scrub"
     )]
     InUse(PathBuf),
-    /// Its journal was written by a later release, or cannot be read.
+    /// The partition journal was written by a later release, or cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A file cannot be read.
@@ -64,10 +64,10 @@ pub enum VerifyError {
     Io {
         /// The file, or the directory that holds it.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying error.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Its segments are incomplete until the write-ahead log is replayed.
+    /// The directory's segments are incomplete until the write-ahead log is replayed.
     #[error(
         "{0} has acknowledged records that are only in its write-ahead log, as is normal after a power failure: start the node, \
          which writes them to their segments, and then verify again"
@@ -159,7 +159,7 @@ pub fn directory(
 
 type States = BTreeMap<String, (LogKey, LogState)>;
 
-/// The logs whose records can be trusted, by the name of their directory, and whether the journal is intact.
+/// Returns the journal entries that can be trusted, keyed by the name of each log's directory, and whether the journal is intact.
 fn read_journal(fs: &dyn Fs, data: &Path) -> Result<(States, bool), VerifyError> {
     let path = data.join(journal::FILE_NAME);
     let file = match fs.open(&path, OpenMode::Read) {

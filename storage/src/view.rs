@@ -1,10 +1,13 @@
-//! What a reader sees of a log: one moment of it, whole.
+//! The read side of a log.
 //!
-//! - Log start, log end, epochs and segments of a view belong together; a view never changes, and readers never wait for the writer.
-//! - Reads are bounded by the view: `log_start <= offset <= log_end`, and by the upper bound the reader brings
-//!   (high watermark or last stable offset).
-//! - A file range holds whole batches only, of one segment, and its bytes are never rewritten.
-//! - S9: a read returns only bytes that this process has lately written or verified, and never skips lost records.
+//! A *view* is an immutable, consistent snapshot of a log's start offset, end offset, leader epochs and segments. The writer publishes a
+//! new view after each change, so readers never wait for the writer. A read returns a *file range*, which refers to bytes in a segment
+//! file.
+//!
+//! - A read must start at an offset in `log_start..=log_end`. It stops at the reader's upper bound, such as the high watermark or the last
+//!   stable offset.
+//! - A file range holds only whole batches of one segment, and its bytes are never overwritten.
+//! - S9: a read returns only bytes that this process has recently written or verified, and never skips lost records.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -39,29 +42,29 @@ pub use excerpt::{Excerpt, SegmentOutline};
 
 use verified::Start;
 
-/// One moment of a log.
+/// An immutable snapshot of a log.
 #[derive(Clone, Debug)]
 pub struct LogView {
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
     pub(crate) epochs: Arc<EpochCache>,
-    /// Ascending; the last one grows. None of a log that was never written.
+    /// The segments in ascending order, ending with the active segment. The list is empty if the log was never written.
     pub(crate) segments: Arc<[Arc<Segment>]>,
     pub(crate) active: Active,
     pub(crate) transactions: VisibleTransactions,
-    /// Rises with every truncation: what was flushed before one says nothing of what came after.
+    /// Increases with every truncation. A flush from an earlier generation does not cover records that were appended after the truncation.
     pub(crate) generation: u64,
-    /// The writes begun when this was published.
+    /// The number of writes that had been started when this view was published.
     pub(crate) writes: u64,
 }
 
-/// How far the growing segment reaches.
+/// The state of the active segment when the view was published.
 #[derive(Clone, Debug)]
 pub(crate) struct Active {
     pub(crate) size: u64,
     pub(crate) index: Arc<StoredIndex>,
     pub(crate) max_timestamp: Option<MaxTimestamp>,
-    /// The start of the last append: readers at the tail need no index.
+    /// The base offset and position of the last append, so that a reader at the tail needs no index lookup.
     pub(crate) tail: Option<(Offset, u64)>,
     pub(crate) written: Written,
 }
@@ -69,9 +72,9 @@ pub(crate) struct Active {
 /// The bounds of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// Bytes at most; a part of a batch is never returned.
+    /// The maximum number of bytes to return. A read never returns a partial batch.
     pub bytes_max: u64,
-    /// Exclusive: only batches that end below are returned.
+    /// Only batches whose last offset is below this offset are returned.
     pub upper_bound: Offset,
     /// Whether the first batch is returned even if it alone is larger than `bytes_max`.
     pub is_one_batch_due: bool,
@@ -83,22 +86,22 @@ pub enum ReadError {
     /// The offset is not in the log.
     #[error("offset {offset} is outside the log's range of {log_start} to {log_end}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: Offset,
         /// The first offset of the log.
         log_start: Offset,
         /// The end of the log.
         log_end: Offset,
     },
-    /// The log's files do not hold what they should.
+    /// A segment is damaged or cannot be read.
     #[error("cannot read segment {base}")]
     Segment {
         /// The segment's base offset.
         base: Offset,
-        /// What was found.
+        /// The I/O error or the corruption that was found.
         source: ScanError,
     },
-    /// The answer is among records that this replica has lost. Another replica may still have them.
+    /// The request needs records that this replica has lost. Another replica may still have them.
     #[error("the records at offsets {first} to {last} are damaged or missing in this replica")]
     Lost {
         /// The first lost offset.
@@ -106,10 +109,10 @@ pub enum ReadError {
         /// The last lost offset.
         last: Offset,
     },
-    /// A compressed batch has to be looked into, and that takes more work than the caller gives.
+    /// The lookup must decompress a batch, which needs more work than the caller's budget allows.
     #[error("the lookup exceeded its limit on decompression work")]
     Longer,
-    /// A batch can not be walked for a timestamp.
+    /// The records of a batch cannot be decoded.
     #[error("the records of the batch at offset {base_offset} can not be read")]
     Records {
         /// The batch's base offset.
@@ -118,7 +121,7 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// What the file system did, if the log's files are not to blame.
+    /// Converts a file system failure into a `Fault`. Returns any other error unchanged, including damage to the log's files.
     pub(crate) fn into_fault(self) -> Result<Fault, Self> {
         match self {
             Self::Segment { ref source, .. } if source.is_damage() => Err(self),
@@ -131,12 +134,12 @@ impl ReadError {
     }
 }
 
-/// Bytes of a log file: whole batches, or none.
+/// A byte range of a segment file that holds zero or more whole batches.
 ///
-/// While this value lives, the bytes stay what they are, even if the log is truncated or the file removed.
+/// The bytes do not change while this value exists, even if the log is truncated or the file is removed.
 #[derive(Clone, Debug)]
 pub struct FileRange {
-    /// Keeps the segment's bytes from being cut.
+    /// This reference keeps a truncation from shortening the segment's file.
     segment: Option<Arc<Segment>>,
     file: Option<Arc<dyn File>>,
     position: u64,
@@ -159,12 +162,12 @@ impl FileRange {
         }
     }
 
-    /// Whether the range may go to a reader. Only [`LogView::locate`] returns ranges that may not.
+    /// Whether the bytes are known to be intact, and may be sent to a reader. Only [`LogView::locate`] returns unchecked ranges.
     pub fn is_checked(&self) -> bool {
         self.is_checked
     }
 
-    /// Whether the range was found without reading the file, as the latest append is.
+    /// Whether the range was located without reading the file, such as when it begins at the latest append.
     pub fn is_at_tail(&self) -> bool {
         self.is_at_tail
     }
@@ -176,7 +179,7 @@ impl FileRange {
         }
     }
 
-    /// The file; `None` if the range is empty. That of a small range may have no descriptor to lend.
+    /// The file, or `None` if the range is empty. For a small range, `File::fd` may return `None`.
     pub fn file(&self) -> Option<&dyn File> {
         self.file.as_deref()
     }
@@ -186,12 +189,12 @@ impl FileRange {
         self.position
     }
 
-    /// Its size in bytes.
+    /// The size of the range in bytes.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether more that the reader may see lies behind it: the limit or the segment came first.
+    /// Whether more readable batches follow, because the read stopped at its size limit or at the end of the segment.
     pub fn has_more(&self) -> bool {
         self.has_more
     }
@@ -201,10 +204,10 @@ impl FileRange {
         self.len == 0
     }
 
-    /// Fills `buf` from `skip` bytes behind the range's start.
+    /// Fills `buf`, starting `skip` bytes into the range.
     ///
     /// # Errors
-    /// `UnexpectedEof` if the range ends first, or what the file says.
+    /// `UnexpectedEof` if the range is too short, or the error from reading the file.
     pub fn read_at(&self, buf: &mut [u8], skip: u64) -> io::Result<()> {
         let end = skip
             .checked_add(buf.len() as u64)
@@ -216,10 +219,10 @@ impl FileRange {
         }
     }
 
-    /// The whole range in memory.
+    /// Reads the whole range into memory.
     ///
     /// # Errors
-    /// What the file says.
+    /// The file cannot be read.
     pub fn read_to_vec(&self) -> io::Result<Vec<u8>> {
         let len = usize::try_from(self.len).map_err(|_| io::ErrorKind::FileTooLarge)?;
         let mut bytes = vec![0; len];
@@ -233,9 +236,9 @@ impl FileRange {
 pub struct TimestampHit {
     /// The record's offset.
     pub offset: Offset,
-    /// Its timestamp.
+    /// The record's timestamp.
     pub timestamp: WallMillis,
-    /// The leader epoch of its batch.
+    /// The leader epoch of the record's batch.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
@@ -251,7 +254,7 @@ impl LogReader {
 }
 
 impl LogView {
-    /// A log that was never written and has no files yet. If somebody leads it, that epoch begins with it.
+    /// The view of a log that was never written and has no files yet. If `leader_epoch` is given, that epoch starts at offset 0.
     pub fn unwritten(leader_epoch: Option<LeaderEpoch>) -> Self {
         let start = Offset::ZERO;
         let epochs = leader_epoch.map(|epoch| EpochEntry { epoch, start });
@@ -274,7 +277,7 @@ impl LogView {
         }
     }
 
-    /// Whether there are no files yet: the first write has them made.
+    /// Whether the log has no files yet. The first write creates them.
     pub fn is_unwritten(&self) -> bool {
         self.segments.is_empty()
     }
@@ -289,7 +292,7 @@ impl LogView {
         self.log_end
     }
 
-    /// R7: every transaction below has ended, and its marker is below `high_watermark`.
+    /// The last stable offset. R7: every transaction that began below it has ended with a marker below `high_watermark`.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let first = self.transactions.first_unstable;
         first.map_or(high_watermark, |first| {
@@ -333,7 +336,7 @@ impl LogView {
         Ok(aborted.overlapping(offset, end))
     }
 
-    /// The offset after the last batch of `range`, which was found in this view. An empty range has none.
+    /// The offset after the last batch of `range`, or `None` if the range is empty. `range` must come from this view.
     ///
     /// # Errors
     /// A damaged segment.
@@ -350,7 +353,7 @@ impl LogView {
         after.map(Some).map_err(|source| segment.fault(source))
     }
 
-    /// Shows `visit` the batch headers in `range`, which was found in this view, until it returns false.
+    /// Calls `visit` for each batch header in `range`, until `visit` returns false. `range` must come from this view.
     ///
     /// # Errors
     /// A damaged segment.
@@ -389,7 +392,7 @@ impl LogView {
         found.is_ok()
     }
 
-    /// Bytes of all segments.
+    /// The total size of all segments in bytes.
     pub fn size_bytes(&self) -> u64 {
         (0..self.segments.len()).map(|at| self.size_of(at)).sum()
     }
@@ -408,7 +411,7 @@ impl LogView {
         sizes.sum()
     }
 
-    /// Base offset of the growing segment.
+    /// The base offset of the active segment.
     pub fn active_base(&self) -> Offset {
         self.active_segment()
             .map_or(self.log_end, |segment| segment.base())
@@ -436,10 +439,11 @@ impl LogView {
         })
     }
 
-    /// Opens what readers of this view may still need: its files are about to lose their names. They do without the indexes.
+    /// Opens all segment files before they are renamed or removed, so that readers of this view can continue. Those readers no longer use
+    /// the index files.
     pub(crate) fn forgo_names(&self) {
         for segment in self.segments.iter() {
-            // A reader who misses one is told to try again.
+            // If a file cannot be opened, its readers get a retriable error.
             let _ = segment.file();
             segment.give_up_name(Name::Lost);
             segment.disown_index_files();
@@ -457,7 +461,7 @@ impl LogView {
         }
     }
 
-    /// The segment that holds `offset`: the last one whose base is not above it.
+    /// The index of the segment that holds `offset`, which is the last segment whose base offset is at most `offset`.
     pub(crate) fn segment_at(&self, offset: Offset) -> usize {
         self.segments
             .partition_point(|segment| segment.base() <= offset)
@@ -475,17 +479,19 @@ impl LogView {
         self.epochs.epoch_for_offset(offset)
     }
 
-    /// Where the highest epoch of this log that is not above `epoch` ends; `None` if that is undefined.
+    /// Returns where `epoch` ends, or where the closest lower epoch ends if the log does not have `epoch`. Returns `None` if `epoch` is
+    /// above all epochs of the log.
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
         self.epochs.end_offset_for(epoch, self.log_end)
     }
 
-    /// The batches from the one that holds `offset` on, as far as the limits and the segment go.
+    /// Returns consecutive batches, starting with the batch that holds `offset`. Stops at `limits` or at the end of the segment.
     ///
-    /// Empty if `offset` is at or beyond the upper bound, or if the first batch does not fit and is not due.
+    /// The range is empty if `offset` is at or beyond the upper bound, or if the first batch exceeds `bytes_max` and `is_one_batch_due` is
+    /// false.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or a damaged segment, which is then reported as well.
+    /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or a damaged segment, which is also marked as suspect.
     pub fn read(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
         self.find(offset, limits, true)
     }
@@ -559,7 +565,7 @@ impl LogView {
         })
     }
 
-    /// What the segment with the number `at` must hold.
+    /// The values against which the batches of segment number `at` are verified.
     pub(crate) fn expected<'a>(&'a self, at: usize, segment: VisibleSegment<'a>) -> Expected<'a> {
         Expected {
             segment,
@@ -570,7 +576,7 @@ impl LogView {
 
     /// The first record at or above the log start whose timestamp is at or above `timestamp`.
     ///
-    /// For each batch that is looked into there is as much work as `work_max`, in the unit of [`crate::validate::check`].
+    /// `work_max` limits the decompression work for each batch, in the unit of [`crate::validate::check`].
     ///
     /// # Errors
     /// [`ReadError::Longer`], a damaged segment, or a batch that does not decompress.
@@ -587,7 +593,7 @@ impl LogView {
             else {
                 continue;
             };
-            // An index entry may claim more than the batches hold; then the next segment is asked.
+            // The segment may have no matching record despite its maximum timestamp. The search then continues in the next segment.
             let hit = self.search_segment(at, timestamp.min(max.timestamp), work_max)?;
             if hit.is_some() {
                 return Ok(hit);
@@ -596,8 +602,9 @@ impl LogView {
         Ok(None)
     }
 
-    /// The timestamp of the first record at or above `offset`, if there is one and it has a timestamp. Only batch headers are
-    /// read, so inside a batch it is interpolated between the first and the highest timestamp.
+    /// Estimates the timestamp of the first record at or above `offset`. Returns `None` if there is no such record or it has no timestamp.
+    ///
+    /// Only batch headers are read, so within a batch the result is interpolated between the base and the maximum timestamp.
     ///
     /// # Errors
     /// A damaged segment.
@@ -772,7 +779,7 @@ fn interpolate(header: &BatchHeader, offset: Offset) -> Option<WallMillis> {
     ))
 }
 
-/// The batches from `start` on: below the bound if there is one in this segment, and as many as fit.
+/// The range of whole batches from position `start` on that fit `limits`. `upper_bound` is given only if it lies within this segment.
 fn range_from(
     visible: VisibleSegment<'_>,
     start: u64,
@@ -781,7 +788,7 @@ fn range_from(
 ) -> Result<FileRange, ScanError> {
     let end = match upper_bound {
         None => visible.size,
-        // The batch that holds the bound is not wholly below it.
+        // Exclude the batch that contains the bound, because it is not entirely below the bound.
         Some(bound) => visible
             .first_batch_reaching(bound)?
             .map_or(visible.size, |(position, _)| position.max(start)),
@@ -807,7 +814,7 @@ fn range_from(
     })
 }
 
-/// The length of the whole batches that fit; the first one counts whatever its size if it is due.
+/// The total size of the whole batches from `start` on that fit `bytes_max`. With `is_one_batch_due`, the first batch is always included.
 fn whole_batches(
     visible: VisibleSegment<'_>,
     start: u64,

@@ -1,7 +1,7 @@
-//! Makes a batch out of records: for the CLI's producer, for markers, and for tests.
+//! Builds a batch from records, such as for the CLI's producer, for transaction markers and for tests.
 //!
-//! What is built is what the Java client builds: the first record's timestamp is the base, the
-//! maximum is that of the records, offsets count up from the base.
+//! The result matches the Java client's. The base timestamp is that of the first record, the maximum timestamp is the highest among the
+//! records, and offsets count up from the base offset.
 
 use super::compression::{CompressError, Compression, CompressionLevels};
 use super::header::{Attributes, BatchHeader, HEADER_SIZE, TimestampType};
@@ -13,18 +13,18 @@ use crate::time::WallMillis;
 /// Why a batch could not be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// There is nothing to build.
+    /// The batch has no records.
     #[error("a batch needs a record")]
     Empty,
-    /// A record or the batch is beyond what the length fields hold.
+    /// A record or the batch is too large for its length field.
     #[error("a batch or a record is larger than 2 GiB")]
     TooLarge,
-    /// An offset delta that is not above the one before it.
+    /// An offset delta is not greater than the previous delta.
     #[error("offset delta {delta} does not follow {last}")]
     OffsetDelta {
         /// The last delta in the batch.
         last: i32,
-        /// The one refused.
+        /// The rejected delta.
         delta: i32,
     },
     /// The codec failed.
@@ -35,22 +35,22 @@ pub enum BuildError {
 /// A record to be written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NewRecord<'a> {
-    /// Its create time.
+    /// The record's create time.
     pub timestamp: WallMillis,
-    /// `None` is null.
+    /// The key, or `None` for a null key.
     pub key: Option<&'a [u8]>,
-    /// `None` is a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<&'a [u8]>,
-    /// In order; keys may repeat, values may be null.
+    /// The headers, in order. Keys may repeat, and values may be null.
     pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
 }
 
 /// The identity under which an idempotent producer sends a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerStamp {
-    /// The producer.
+    /// The producer id.
     pub id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
     /// The sequence of the batch's first record; `None` for control batches.
     pub base_sequence: Option<Sequence>,
@@ -59,9 +59,9 @@ pub struct ProducerStamp {
 /// The end of a transaction in one partition: the only record of a control batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxnMarker {
-    /// Committed, or aborted.
+    /// True for a commit, false for an abort.
     pub is_commit: bool,
-    /// The epoch of the transaction coordinator that wrote it.
+    /// The epoch of the transaction coordinator that wrote the marker.
     pub coordinator_epoch: i32,
 }
 
@@ -88,8 +88,8 @@ impl EndTxnMarker {
         [v0, v1, e0, e1, e2, e3]
     }
 
-    /// Reads a control record; `None` if it is another kind of control record, or none at all.
-    /// Later versions may only append fields.
+    /// Decodes the key and value of a control record. Returns `None` if the record is not a transaction marker. Later versions are
+    /// accepted, because they may only append fields.
     pub fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Self> {
         let mut key = crate::cursor::Cursor::new(key?);
         let (version, kind) = (key.i16()?, key.i16()?);
@@ -150,7 +150,7 @@ impl BatchBuilder {
     /// The control batch that ends a transaction of `producer`.
     ///
     /// # Errors
-    /// None that its fixed size could cause.
+    /// Never fails in practice, because a marker has a small, fixed size.
     pub fn end_txn(
         producer: ProducerStamp,
         marker: EndTxnMarker,
@@ -173,7 +173,7 @@ impl BatchBuilder {
         Ok(batch)
     }
 
-    /// Compresses the records.
+    /// Sets the codec with which the records will be compressed.
     #[must_use]
     pub const fn compression(mut self, codec: Compression, levels: CompressionLevels) -> Self {
         self.codec = codec;
@@ -181,14 +181,14 @@ impl BatchBuilder {
         self
     }
 
-    /// Places the batch in a log; a producer leaves it at 0.
+    /// Sets the base offset. A producer leaves it at 0.
     #[must_use]
     pub const fn base_offset(mut self, offset: Offset) -> Self {
         self.header.base_offset = offset;
         self
     }
 
-    /// Sets the epoch of the leader that appends it; a producer leaves it out.
+    /// Sets the leader epoch. A producer leaves it unset.
     #[must_use]
     pub const fn leader_epoch(mut self, epoch: LeaderEpoch) -> Self {
         self.header.partition_leader_epoch = epoch.get();
@@ -224,10 +224,10 @@ impl BatchBuilder {
         self.append_at(delta, record)
     }
 
-    /// Adds a record at `delta` offsets behind the base: with gaps, as compaction leaves them.
+    /// Adds a record at the base offset plus `delta`. This allows gaps between offsets, like those that compaction leaves.
     ///
     /// # Errors
-    /// [`BuildError::OffsetDelta`] unless `delta` rises, and [`BuildError::TooLarge`].
+    /// [`BuildError::OffsetDelta`] if `delta` is not greater than the previous delta, or [`BuildError::TooLarge`].
     pub fn append_at(&mut self, delta: i32, record: &NewRecord<'_>) -> Result<(), BuildError> {
         let last = self.header.last_offset_delta;
         if delta <= last {
@@ -258,17 +258,17 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// How many records it holds.
+    /// The number of records added so far.
     pub fn record_count(&self) -> usize {
         usize::try_from(self.header.record_count).unwrap_or_default()
     }
 
-    /// What the batch would take without compression.
+    /// The size of the batch in bytes, without compression.
     pub const fn size_uncompressed(&self) -> usize {
         HEADER_SIZE + self.body.len()
     }
 
-    /// The batch's bytes.
+    /// Encodes the batch.
     ///
     /// # Errors
     /// [`BuildError::Empty`], [`BuildError::Compress`], and [`BuildError::TooLarge`].
@@ -299,7 +299,7 @@ impl BatchBuilder {
     }
 }
 
-/// A batch of `header` with `body` under `codec`: size, codec and CRC are set here.
+/// Builds a batch from `header` and the uncompressed records in `body`. Sets the header's size, codec and CRC.
 pub(super) fn assemble(
     header: BatchHeader,
     body: &[u8],
@@ -311,7 +311,8 @@ pub(super) fn assemble(
     seal(header, out, codec)
 }
 
-/// The batch of `header` whose records lie in `out` already, under `codec` and behind room for a header.
+/// Completes a batch by writing `header` into `out`, which must hold room for a header followed by the records, already compressed with
+/// `codec`.
 pub(crate) fn seal(
     mut header: BatchHeader,
     mut out: Vec<u8>,
@@ -329,7 +330,7 @@ pub(crate) fn seal(
     Ok(out)
 }
 
-/// `None` if a length is beyond an `i32`; `out` may then hold a part of the record.
+/// Returns `None` if a length does not fit an `i32`. `out` may then hold a part of the record.
 fn write_record(
     out: &mut Vec<u8>,
     record: &NewRecord<'_>,

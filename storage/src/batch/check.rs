@@ -1,7 +1,7 @@
-//! The check of a batch that was already accepted once: on a follower, and at recovery.
+//! Checks batches that a leader has already accepted, such as on a follower and during recovery.
 //!
-//! It never refuses what a leader may have accepted (compaction leaves gaps and empty batches), and
-//! it never passes what would break the log: S2 (offsets rise), S3 (epochs never fall), S4 (CRC).
+//! The check accepts every batch that a leader's log may contain, including the gaps and empty batches that compaction leaves. It rejects a
+//! batch that would violate S2 (offsets increase), S3 (epochs never decrease) or S4 (the CRC matches).
 
 use super::view::BatchView;
 use crate::ids::{LeaderEpoch, Offset};
@@ -9,19 +9,19 @@ use crate::ids::{LeaderEpoch, Offset};
 /// Why a batch cannot follow the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckError {
-    /// The batch is not what its sender hashed.
+    /// The batch's contents do not match its CRC.
     #[error(
         "the batch at offset {base} is corrupt: its stored checksum (crc) is {claimed:08x}, but its content has {computed:08x}"
     )]
     Crc {
         /// The batch's base offset.
         base: Offset,
-        /// What the header says.
+        /// The CRC stored in the header.
         claimed: u32,
-        /// What the bytes say.
+        /// The CRC computed from the contents.
         computed: u32,
     },
-    /// The header's offsets or counts cannot all be true.
+    /// The header's record count or offset range is invalid, or the two contradict each other.
     #[error(
         "the batch at offset {base} claims {count} records, but spans {last_offset_delta} + 1 offsets"
     )]
@@ -33,7 +33,7 @@ pub enum CheckError {
         /// The claimed distance from first to last offset.
         last_offset_delta: i32,
     },
-    /// The batch begins before the one before it ends.
+    /// The batch begins before the end of the previous batch.
     #[error("found a batch at offset {found}, but expected offset {expected} or later")]
     Offset {
         /// The lowest base offset that may follow.
@@ -41,7 +41,7 @@ pub enum CheckError {
         /// The batch's base offset.
         found: Offset,
     },
-    /// The batch's leader epoch is below the one before it.
+    /// The batch's leader epoch is lower than that of the previous batch.
     #[error(
         "the batch at offset {base} has leader epoch {found:?}, which cannot follow epoch {last}"
     )]
@@ -55,7 +55,7 @@ pub enum CheckError {
     },
 }
 
-/// Where a log stands: what the next batch must not fall behind.
+/// The end offset and last leader epoch of a log, against which the next batch is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOrder {
     next_offset: Offset,
@@ -81,10 +81,10 @@ impl LogOrder {
         self.last_epoch
     }
 
-    /// Checks the batch that follows, and moves behind it.
+    /// Checks the next batch of the log, and advances past it.
     ///
     /// # Errors
-    /// See [`CheckError`]; `self` has then not moved.
+    /// See [`CheckError`]. After an error, `self` is unchanged.
     pub fn check(&mut self, batch: &BatchView<'_>) -> Result<(), CheckError> {
         let header = batch.header();
         let base = header.base_offset();

@@ -1,9 +1,9 @@
-//! The four codecs of the protocol.
+//! The four compression codecs of the Kafka protocol.
 //!
-//! - Decompression never yields more than the caller allows, and never reserves more than a small
-//!   multiple of the input before the input has shown that it is worth it.
-//! - What is written is what the Java client writes: gzip, snappy in the Xerial framing, LZ4 frames
-//!   of independent 64 KiB blocks, zstd. On reading, snappy may also be one bare block.
+//! - Decompression never returns more bytes than the caller allows. The output buffer grows with the bytes that are actually decoded, not
+//!   with a size that the input declares.
+//! - Compression uses the Java client's formats: gzip, snappy in the Xerial framing, LZ4 frames of independent 64 KiB blocks, and zstd.
+//!   Decompression also accepts snappy as a single unframed block.
 
 use std::borrow::Cow;
 use std::io::{self, Read, Write};
@@ -17,7 +17,7 @@ use super::unpack::Unpacked;
 /// The codec of a records section.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Compression {
-    /// Stored as it is.
+    /// No compression.
     #[default]
     None,
     /// gzip (RFC 1952).
@@ -38,12 +38,12 @@ pub struct UnknownCompression {
     pub id: i16,
 }
 
-/// How hard each codec tries: `compression.{gzip,lz4,zstd}.level`.
+/// The compression level of each codec: `compression.{gzip,lz4,zstd}.level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompressionLevels {
     /// 1 to 9, or -1 for the library's default.
     pub gzip: i32,
-    /// Accepted for compatibility: the encoder has one level.
+    /// Accepted for compatibility but ignored, because the encoder has only one level.
     pub lz4: i32,
     /// -131072 to 22.
     pub zstd: i32,
@@ -65,25 +65,25 @@ impl Default for CompressionLevels {
 pub struct CompressError {
     /// The codec in use.
     pub codec: Compression,
-    /// What it reported.
+    /// The codec's error.
     pub source: io::Error,
 }
 
 /// Why a section could not be decompressed.
 #[derive(Debug, thiserror::Error)]
 pub enum DecompressError {
-    /// It holds more than the caller accepts.
+    /// The decompressed data exceeds the caller's limit.
     #[error("decompresses to more than {size_max} bytes")]
     TooLarge {
         /// The caller's limit.
         size_max: usize,
     },
-    /// It is not what the codec writes.
+    /// The data is not valid for the codec.
     #[error("the data is not valid {}: {source}", codec.name())]
     Corrupt {
         /// The codec named by the batch.
         codec: Compression,
-        /// What it reported.
+        /// The codec's error.
         source: io::Error,
     },
 }
@@ -114,7 +114,7 @@ impl Compression {
         }
     }
 
-    /// The codec's name in configs; uncompressed is `uncompressed` there and `none` to producers.
+    /// The codec's name in a producer's `compression.type`. Topic configs use the same names, except `uncompressed` for `none`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -125,8 +125,7 @@ impl Compression {
         }
     }
 
-    /// The work of reading a byte that the codec yields, in terms of LZ4. Bytes that are stored as they are cost next to
-    /// nothing.
+    /// The CPU cost of decompression per output byte, relative to LZ4. Uncompressed data costs almost nothing.
     pub(crate) const fn work_to_read(self) -> usize {
         match self {
             Self::None => 0,
@@ -136,7 +135,7 @@ impl Compression {
         }
     }
 
-    /// The work of writing a byte that the codec is given, in the same terms.
+    /// The CPU cost of compression per input byte, in the same unit as `work_to_read`.
     pub(crate) const fn work_to_write(self) -> usize {
         match self {
             Self::None => 1,
@@ -167,7 +166,7 @@ impl Compression {
         Ok(())
     }
 
-    /// The decompressed form of `body`, at most `size_max` bytes; borrowed for `None`.
+    /// Decompresses `body` into at most `size_max` bytes. An uncompressed body is borrowed instead of copied.
     ///
     /// # Errors
     /// See [`DecompressError`].
@@ -179,7 +178,7 @@ impl Compression {
         if self == Self::None && body.len() <= size_max {
             return Ok(Cow::Borrowed(body));
         }
-        // One byte beyond the limit tells "too much" from "just enough".
+        // Read one byte beyond the limit, to distinguish output that exceeds the limit from output that exactly reaches it.
         let limit = u64::try_from(size_max)
             .unwrap_or(u64::MAX)
             .saturating_add(1);
@@ -198,7 +197,7 @@ impl Compression {
     }
 }
 
-/// Appends the compressed form of what is written to a buffer.
+/// A streaming compressor that appends its output to a buffer.
 pub(crate) enum Packer {
     Plain(Vec<u8>),
     Gzip(GzEncoder<Vec<u8>>),
@@ -234,7 +233,7 @@ impl Packer {
         })
     }
 
-    /// The size of the buffer so far. A codec may hold a block back.
+    /// The current size of the output buffer. It does not include data that the codec is still buffering.
     pub(crate) fn written(&self) -> usize {
         match self {
             Self::Plain(out) => out.len(),
@@ -245,7 +244,7 @@ impl Packer {
         }
     }
 
-    /// The buffer, complete.
+    /// Finishes the stream and returns the output buffer.
     pub(crate) fn finish(self) -> io::Result<Vec<u8>> {
         match self {
             Self::Plain(out) => Ok(out),
@@ -356,7 +355,7 @@ mod tests {
             size in 0..100_000_usize,
             seed in any::<u64>(),
         ) {
-            // A strategy for each byte would take longer than the codecs.
+            // Generate the bytes from a seed, because a proptest strategy for each byte would take longer than the codecs.
             let next = |it: &u64| Some(it.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
             let states = std::iter::successors(Some(seed), next).take(size);
             let body: Vec<u8> = states.map(|it| it.to_be_bytes()[0] >> 6).collect();
@@ -373,7 +372,7 @@ mod tests {
             }
         }
 
-        /// Noise seldom gets past a magic: damage a good stream instead.
+        /// Random bytes rarely pass a codec's magic number check, so this test damages a valid stream instead.
         #[test]
         fn damage_never_panics(
             body in proptest::collection::vec(0..3_u8, 1..3000),

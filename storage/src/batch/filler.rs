@@ -1,7 +1,7 @@
 //! Batches without records that stand for a range of offsets.
 //!
-//! A *filler* is a valid empty batch, like those that compaction leaves. A *placeholder* is a filler whose CRC is inverted. It
-//! marks records that are lost, and any reader that does not know placeholders rejects it instead of skipping it in silence.
+//! A *filler* is a valid empty batch, like those that compaction leaves. A *placeholder* is a filler whose CRC is inverted, and marks lost
+//! records. A reader that does not know placeholders sees a CRC error, so it cannot silently skip the lost records.
 
 use std::ops::Range;
 
@@ -17,7 +17,10 @@ pub(crate) fn filler(offsets: &Range<Offset>, epoch: Option<LeaderEpoch>) -> [u8
     encode(offsets, epoch, |crc| crc)
 }
 
-/// A repaired log may have one filler where its copy, which ends at `end`, has some of the records. The rest of the filler can follow them.
+/// If `batch` is a filler that spans `end`, returns a filler for its offsets from `end` on.
+///
+/// A repaired log may have one filler for a range of which another copy of the log still has the first records. That copy ends at `end`,
+/// inside the filler, so it can only append the remainder.
 pub(crate) fn rest_of_filler(batch: &BatchView<'_>, end: Offset) -> Option<[u8; HEADER_SIZE]> {
     let header = batch.header();
     let does_straddle = header.base_offset() < end && end <= header.last_offset();
@@ -40,7 +43,7 @@ fn encode(
 ) -> [u8; HEADER_SIZE] {
     let count = offsets.end.since(offsets.start).unwrap_or(0);
     if !(1..=SPAN_MAX).contains(&count) {
-        // S2: a batch must not claim other offsets than it stands for. Appends reject these bytes, and reads report them as damage.
+        // S2: no batch can cover this range, so return invalid bytes. Appends reject them, and reads report them as damage.
         return [0; HEADER_SIZE];
     }
     let mut header = BatchHeader {

@@ -1,7 +1,8 @@
-//! A batch without some of its records, or without all of them: what compaction leaves.
+//! Rewrites a batch without some or all of its records, for compaction.
 //!
-//! Offsets, sequences, epochs, producer and codec stay what they were. So do the bytes of each record that stays, unless
-//! the batch is given a delete horizon: that one takes the place of the base timestamp, which the records count from.
+//! Offsets, sequences, epochs and the producer id are preserved, and so is the codec if any record remains. The remaining records are
+//! copied byte for byte, unless the batch gets a delete horizon. The horizon replaces the base timestamp, so the timestamp delta of each
+//! record must then be rewritten.
 
 use super::builder::{BuildError, assemble};
 use super::compression::{Compression, CompressionLevels};
@@ -10,8 +11,7 @@ use super::record::RawRecord;
 use super::varint::{size_i64, write_i32, write_i64};
 use crate::time::WallMillis;
 
-/// The batch of `header` with only the records `kept`, of which there is at least one, and with a new delete horizon if
-/// there is to be one.
+/// Rebuilds a batch with only the records in `kept`, which must not be empty. If `horizon` is given, it becomes the batch's delete horizon.
 ///
 /// # Errors
 /// [`BuildError`]: the codec failed, or the batch has become too large.
@@ -40,16 +40,15 @@ pub(crate) fn retained(
             body.extend_from_slice(raw.bytes);
         }
     }
-    // A codec that does not exist was found when the records were opened.
+    // An unknown codec would already have caused an error when the records were read.
     let codec = header.attributes.compression().unwrap_or_default();
     assemble(out, &body, codec, &CompressionLevels::default())
 }
 
-/// The batch of `header` without any record: it still says which offsets and sequences there were, and of whom.
-/// It keeps its delete horizon.
+/// Rebuilds a batch without any records. The header keeps its offsets, sequences, producer and delete horizon.
 ///
 /// # Errors
-/// None that its fixed size could cause.
+/// Never fails in practice, because the result is only a header.
 pub(crate) fn emptied(header: &BatchHeader) -> Result<Vec<u8>, BuildError> {
     let mut out = *header;
     out.record_count = 0;
@@ -59,7 +58,7 @@ pub(crate) fn emptied(header: &BatchHeader) -> Result<Vec<u8>, BuildError> {
     assemble(out, &[], Compression::None, &CompressionLevels::default())
 }
 
-/// `None` if the record has become too large.
+/// Writes a record with its timestamp delta relative to `base`. Returns `None` if the record has become too large.
 fn write_counted_from(out: &mut Vec<u8>, raw: &RawRecord<'_>, base: WallMillis) -> Option<()> {
     let (attributes, rest) = raw.around_timestamp()?;
     let at = raw.record.timestamp.as_millis();

@@ -1,7 +1,7 @@
-//! The 61 bytes in front of a batch's records.
+//! The 61-byte header of a record batch.
 //!
-//! A [`BatchHeader`] is a decoded copy: reading it costs a few loads, and it outlives its buffer.
-//! Accessors that return plain integers are the sender's claims; the typed ones are total.
+//! A [`BatchHeader`] is a decoded copy, which is cheap to make and can outlive the buffer. Accessors that return plain integers return the
+//! sender's values unchecked. Accessors that return typed values give a valid result for any input.
 
 use super::compression::{Compression, UnknownCompression};
 use super::view::BatchError;
@@ -9,23 +9,23 @@ use crate::cursor::Cursor;
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
-/// Base offset and length: the length counts the bytes after these.
+/// The size of the base offset and length fields. A batch's length counts only the bytes after them.
 pub const LENGTH_PREFIX_SIZE: usize = 12;
-/// Everything in front of the records.
+/// The size of a batch header in bytes.
 pub const HEADER_SIZE: usize = 61;
 
 pub(super) const MAGIC: i8 = 2;
 /// The CRC covers the batch from here to its end.
 pub(crate) const CRC_START: usize = 21;
-/// Magic 0 and 1 have their magic at the same place, so 17 bytes tell every version apart.
+/// All message formats have their magic byte at the same position, so the first 17 bytes identify the format.
 const MAGIC_END: usize = 17;
 
-/// Who set a batch's timestamps.
+/// The source of a batch's timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimestampType {
-    /// The producer; each record has its own.
+    /// The producer set a timestamp for each record.
     CreateTime,
-    /// The leader, at append: all records have the batch's maximum.
+    /// The leader set the batch's maximum timestamp on append, and that timestamp applies to all records.
     LogAppendTime,
 }
 
@@ -40,12 +40,12 @@ impl Attributes {
     const CONTROL: i16 = 0x20;
     const DELETE_HORIZON: i16 = 0x40;
 
-    /// The bits as they stand in the header.
+    /// Wraps the raw bits of a header.
     pub const fn from_bits(bits: i16) -> Self {
         Self(bits)
     }
 
-    /// The bits as they stand in the header.
+    /// The raw bits, as stored in the header.
     pub const fn bits(self) -> i16 {
         self.0
     }
@@ -58,7 +58,7 @@ impl Attributes {
         Compression::from_id(self.0 & Self::CODEC)
     }
 
-    /// Who set the timestamps.
+    /// Whether the producer or the leader set the timestamps.
     pub const fn timestamp_type(self) -> TimestampType {
         if self.has(Self::LOG_APPEND_TIME) {
             TimestampType::LogAppendTime
@@ -72,12 +72,12 @@ impl Attributes {
         self.has(Self::TRANSACTIONAL)
     }
 
-    /// Whether the records are markers of the broker and not data.
+    /// Whether the batch holds control records, such as transaction markers, instead of data.
     pub const fn is_control(self) -> bool {
         self.has(Self::CONTROL)
     }
 
-    /// Whether the base timestamp holds the time at which tombstones may go.
+    /// Whether the base timestamp field holds a delete horizon.
     pub const fn has_delete_horizon(self) -> bool {
         self.has(Self::DELETE_HORIZON)
     }
@@ -97,19 +97,19 @@ impl Attributes {
         )
     }
 
-    /// The same bits, transactional or not.
+    /// Returns a copy with the transactional bit set or cleared.
     #[must_use]
     pub const fn with_transactional(self, on: bool) -> Self {
         self.set(Self::TRANSACTIONAL, on)
     }
 
-    /// The same bits, with or without a delete horizon.
+    /// Returns a copy with the delete horizon bit set or cleared.
     #[must_use]
     pub(super) const fn with_delete_horizon(self, on: bool) -> Self {
         self.set(Self::DELETE_HORIZON, on)
     }
 
-    /// The same bits, control or not.
+    /// Returns a copy with the control bit set or cleared.
     #[must_use]
     pub const fn with_control(self, on: bool) -> Self {
         self.set(Self::CONTROL, on)
@@ -145,8 +145,7 @@ impl BatchHeader {
     /// Reads the header at the start of `bytes`; the records need not be there yet.
     ///
     /// # Errors
-    /// [`BatchError::Truncated`] if even the header is incomplete; every other error means that no
-    /// further byte would make this a batch.
+    /// [`BatchError::Truncated`] if the header is incomplete. Any other error means that the batch is invalid, whichever bytes follow.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         let size = Self::check_frame(bytes)?;
         let truncated = BatchError::Truncated {
@@ -157,7 +156,7 @@ impl BatchHeader {
         header.map_err(|offset| BatchError::NegativeBaseOffset { offset })
     }
 
-    /// Checks length and magic as soon as they are there, and returns the batch's whole size.
+    /// Checks the length and the magic, which needs only the first 17 bytes. Returns the size of the whole batch.
     fn check_frame(bytes: &[u8]) -> Result<usize, BatchError> {
         let truncated = BatchError::Truncated {
             have: bytes.len(),
@@ -183,7 +182,7 @@ impl BatchHeader {
             .ok_or(BatchError::Length { length })
     }
 
-    /// `None` if the bytes end early; the negative base offset if there is one.
+    /// Returns `None` if the header is incomplete, and `Err` with the base offset if that offset is negative.
     fn read(mut c: Cursor<'_>, size: usize) -> Option<Result<Self, i64>> {
         let base_offset = c.i64()?;
         let _length = c.i32()?;
@@ -245,13 +244,14 @@ impl BatchHeader {
         rest.is_empty().then_some(out)
     }
 
-    /// The offset of the batch's first slot; a producer sends 0.
+    /// The first offset that the batch covers. A producer sends 0.
     pub const fn base_offset(&self) -> Offset {
         self.base_offset
     }
 
-    /// The offset of the batch's last slot. Compaction may have removed its record. A negative
-    /// delta, which [`LogOrder`](super::LogOrder) and validation refuse, counts as 0.
+    /// The last offset that the batch covers, even if compaction has removed the record at that offset.
+    ///
+    /// A negative delta counts as 0. [`LogOrder`](super::LogOrder) and validation reject such a batch.
     pub const fn last_offset(&self) -> Offset {
         self.base_offset.saturating_add(self.offset_span())
     }
@@ -275,7 +275,7 @@ impl BatchHeader {
         self.size
     }
 
-    /// The epoch of the leader that appended it; `None` as a producer sends it.
+    /// The epoch of the leader that appended the batch. Producers normally leave it unset (`None`).
     pub const fn leader_epoch(&self) -> Option<LeaderEpoch> {
         LeaderEpoch::from_wire(self.partition_leader_epoch)
     }
@@ -290,18 +290,18 @@ impl BatchHeader {
         self.attributes
     }
 
-    /// The claimed distance from the first to the last offset slot.
+    /// The last offset minus the base offset, as stated in the header.
     pub const fn last_offset_delta(&self) -> i32 {
         self.last_offset_delta
     }
 
-    /// When the batch's tombstones and markers may go, if a cleaner has met them.
+    /// The time from which the cleaner may remove the batch's tombstones and markers, if the cleaner has set that time.
     pub fn delete_horizon(&self) -> Option<WallMillis> {
         let is_horizon = self.attributes.has_delete_horizon();
         is_horizon.then_some(self.base_timestamp())
     }
 
-    /// The timestamp that the records' deltas count from, or the delete horizon's stand-in.
+    /// The base of the records' timestamp deltas. If the batch has a delete horizon, this field holds the horizon.
     pub const fn base_timestamp(&self) -> WallMillis {
         WallMillis::from_millis(self.base_timestamp)
     }
@@ -321,12 +321,12 @@ impl BatchHeader {
         ProducerEpoch::from_wire(self.producer_epoch)
     }
 
-    /// The sequence of the first offset slot; `None` for control batches and plain producers.
+    /// The sequence number of the first offset. It is `None` for control batches and for producers that are not idempotent.
     pub const fn base_sequence(&self) -> Option<Sequence> {
         Sequence::from_wire(self.base_sequence)
     }
 
-    /// The sequence of the last offset slot.
+    /// The sequence number of the last offset.
     pub const fn last_sequence(&self) -> Option<Sequence> {
         match self.base_sequence() {
             Some(base) if self.last_offset_delta >= 0 => {

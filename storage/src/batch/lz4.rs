@@ -1,9 +1,9 @@
-//! LZ4 frames, read block by block.
+//! A streaming decoder for LZ4 frames.
 //!
-//! - A block is decompressed where its reader wants it, if there is room for the largest one of the frame.
-//! - Checksums are checked where a frame has them, and a frame ends with its end mark and not before.
-//! - Kafka's Java clients read one frame of blocks that do not refer to each other. A log of before may hold others: only
-//!   who reads strictly refuses them.
+//! - A block is decompressed directly into the caller's buffer if that buffer can hold the frame's maximum block size.
+//! - All checksums in a frame are verified. A frame without its end mark is rejected.
+//! - Kafka's Java clients can read only a single frame of independent blocks, so strict mode rejects everything else. Existing logs may
+//!   hold several frames or dependent blocks, so lenient mode accepts them.
 
 use std::io;
 
@@ -13,9 +13,9 @@ use twox_hash::XxHash32;
 use crate::cursor::Cursor;
 
 const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
-/// How far back a block refers.
+/// The maximum distance of a back-reference.
 const WINDOW: usize = 64 << 10;
-/// A block's size has 31 bits; the highest one says that it is stored as it is.
+/// The top bit of a block's size field marks an uncompressed block. The other 31 bits hold the size.
 const STORED: u32 = 1 << 31;
 
 const VERSION_MASK: u8 = 0b1100_0000;
@@ -27,14 +27,14 @@ const CONTENT_CHECKSUM: u8 = 0b0000_0100;
 const RESERVED: u8 = 0b0000_0010;
 const DICTIONARY: u8 = 0b0000_0001;
 
-/// The frames of one section, one after the other.
+/// Decompresses the LZ4 frames of one records section.
 #[derive(Debug)]
 pub(super) struct Frames<'a> {
     input: Cursor<'a>,
     is_strict: bool,
     frame: Option<Frame>,
     frame_count: usize,
-    /// A block that did not fit, and how much of it has been read.
+    /// Holds a decompressed block when the caller's buffer is too small. Its first `read` bytes have been returned.
     block: Vec<u8>,
     read: usize,
 }
@@ -44,10 +44,10 @@ struct Frame {
     flags: u8,
     block_size_max: usize,
     content_size: Option<u64>,
-    /// What has come out so far.
+    /// The number of bytes decompressed so far.
     size: u64,
     hasher: XxHash32,
-    /// The end of what came before, if blocks refer to it.
+    /// The most recent output, for back-references. It stays empty if the blocks are independent.
     window: Vec<u8>,
 }
 
@@ -63,7 +63,8 @@ impl<'a> Frames<'a> {
         }
     }
 
-    /// Decompresses the next block into `out` or, if that has no room for any block, into `self.block`. `None` at the end.
+    /// Decompresses the next block into `out`, or into `self.block` if `out` is smaller than the maximum block size. Returns the number of
+    /// bytes written to `out`, which may be 0, or `None` at the end of the input.
     fn next_block(&mut self, out: &mut [u8]) -> io::Result<Option<usize>> {
         let Some(frame) = &mut self.frame else {
             if self.input.remaining() == 0 && (self.frame_count > 0 || !self.is_strict) {
@@ -186,7 +187,7 @@ impl Frame {
         self.flags & flag != 0
     }
 
-    /// Counts what came out of a block, and keeps what the next one may refer to.
+    /// Adds a decompressed block to the frame's size, content checksum and back-reference window.
     fn take_in(&mut self, block: &[u8]) {
         self.size += block.len() as u64;
         if self.has(CONTENT_CHECKSUM) {

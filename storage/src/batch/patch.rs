@@ -1,7 +1,7 @@
-//! The few header fields that a leader sets, written into the bytes that the client sent.
+//! Updates the header fields that a leader sets, in place in the bytes that the client sent.
 //!
-//! Base offset and leader epoch lie outside the CRC: stamping them costs twelve bytes. Attributes
-//! and the maximum timestamp lie under it: setting them hashes the batch again.
+//! The CRC does not cover the base offset and the leader epoch, so setting them only writes twelve bytes. It does cover the attributes and
+//! the maximum timestamp, so changing those recomputes the CRC of the whole batch.
 
 use super::header::{Attributes, BatchHeader, TimestampType};
 use super::view::{BatchError, BatchView, crc_of};
@@ -13,7 +13,7 @@ const CRC_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
 const MAX_TIMESTAMP_AT: usize = 35;
 
-/// A whole batch in a buffer that may be changed.
+/// A complete batch in a mutable buffer.
 #[derive(Debug)]
 pub struct BatchMut<'a> {
     header: BatchHeader,
@@ -21,7 +21,7 @@ pub struct BatchMut<'a> {
 }
 
 impl<'a> BatchMut<'a> {
-    /// Takes the batch at the start of `buffer`, which may go on after it.
+    /// Wraps the batch at the start of `buffer`, and ignores any bytes after it.
     ///
     /// # Errors
     /// As [`BatchView::parse`].
@@ -45,12 +45,12 @@ impl<'a> BatchMut<'a> {
         self.bytes
     }
 
-    /// The whole batch, given back.
+    /// Consumes the wrapper and returns the bytes of the batch.
     pub fn into_bytes(self) -> &'a [u8] {
         self.bytes
     }
 
-    /// Sets where the batch stands in the log and under which leader it was appended.
+    /// Sets the base offset and the leader epoch. The CRC stays valid.
     pub fn stamp(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch) {
         self.header.base_offset = base_offset;
         self.header.partition_leader_epoch = leader_epoch.get();
@@ -58,7 +58,7 @@ impl<'a> BatchMut<'a> {
         self.write(LEADER_EPOCH_AT, leader_epoch.get().to_be_bytes());
     }
 
-    /// Sets who timed the batch and its highest timestamp. Hashes the batch if that changes it.
+    /// Sets the timestamp type and the maximum timestamp. Recomputes the CRC if either has changed.
     pub fn set_timestamps(&mut self, kind: TimestampType, max: WallMillis) {
         let attributes = self.header.attributes.with_timestamp_type(kind);
         if attributes == self.header.attributes && max == self.header.max_timestamp() {
@@ -69,7 +69,7 @@ impl<'a> BatchMut<'a> {
         self.set_attributes(attributes);
     }
 
-    /// Sets the attribute bits and hashes the batch.
+    /// Sets the attribute bits and recomputes the CRC.
     pub fn set_attributes(&mut self, attributes: Attributes) {
         self.header.attributes = attributes;
         self.write(ATTRIBUTES_AT, attributes.bits().to_be_bytes());
@@ -77,7 +77,7 @@ impl<'a> BatchMut<'a> {
         self.write(CRC_AT, self.header.crc.to_be_bytes());
     }
 
-    /// `parse` has made sure of the 61 bytes that all of these lie in.
+    /// Overwrites a header field. The field is always in bounds, because `parse` has checked that the header is complete.
     fn write<const N: usize>(&mut self, at: usize, field: [u8; N]) {
         let place = self.bytes.get_mut(at..).and_then(<[u8]>::first_chunk_mut);
         if let Some(place) = place {

@@ -1,7 +1,7 @@
-//! The walk over a batch's records: keys, values and headers borrowed, duplicates kept.
+//! Decodes the records of a batch. Keys, values and headers are borrowed, and duplicate headers are preserved.
 //!
-//! The walk holds the batch to its word: every length is checked against the bytes that remain,
-//! each record must fill exactly the length it states, and the last record must end the section.
+//! The decoder checks every length against the remaining bytes. Each record must have exactly its stated length, and no bytes may follow
+//! the last record.
 
 use std::borrow::Cow;
 
@@ -19,47 +19,47 @@ pub enum RecordsError {
     /// The attributes name a codec that does not exist.
     #[error(transparent)]
     Codec(#[from] UnknownCompression),
-    /// The section does not decompress, or to too much.
+    /// The section cannot be decompressed, or its decompressed size exceeds the limit.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
 }
 
-/// Why a record is not one, with its index in the batch.
+/// Why the records of a batch cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// A number or a length runs over the end, or over what it may hold.
+    /// A field is truncated, or its value is out of range.
     #[error("record {index} is malformed")]
     Malformed {
-        /// Its index in the batch.
+        /// The record's index in the batch.
         index: u32,
     },
-    /// The record's fields end before or after the length that it states.
+    /// The record's fields do not fill its stated length.
     #[error("record {index} does not fill the length that it states")]
     Length {
-        /// Its index in the batch.
+        /// The record's index in the batch.
         index: u32,
     },
-    /// The offset delta is negative or leads beyond the last offset.
+    /// The offset delta is negative, or adding it to the base offset overflows.
     #[error("record {index} has the offset delta {delta}")]
     OffsetDelta {
-        /// Its index in the batch.
+        /// The record's index in the batch.
         index: u32,
         /// The delta.
         delta: i32,
     },
-    /// The record is longer than whoever decompresses it accepts.
+    /// The decompressed record exceeds the caller's size limit.
     #[error(
         "record {index} takes {size} bytes after decompression, but only {size_max} are allowed"
     )]
     TooLarge {
-        /// Its index in the batch.
+        /// The record's index in the batch.
         index: u32,
-        /// The size stated.
+        /// The record's stated size in bytes.
         size: usize,
         /// The limit.
         size_max: usize,
     },
-    /// The batch goes on after the number of records that it states.
+    /// More bytes follow after the number of records that the header states.
     #[error("{bytes} bytes follow the last of {count} records")]
     Trailing {
         /// The number of records stated.
@@ -70,7 +70,7 @@ pub enum RecordError {
     /// The batch states a negative number of records.
     #[error("the batch states {count} records")]
     Count {
-        /// The number stated.
+        /// The record count in the header.
         count: i32,
     },
 }
@@ -80,7 +80,7 @@ impl BatchView<'_> {
     /// `size_max` bytes.
     ///
     /// # Errors
-    /// See [`RecordsError`]; none of them goes away on a retry.
+    /// See [`RecordsError`]. Retrying does not help.
     pub fn records(&self, size_max: usize) -> Result<RecordSet<'_>, RecordsError> {
         let codec = self.header().attributes().compression()?;
         let body = codec.decompress(self.body(), size_max)?;
@@ -104,12 +104,12 @@ impl RecordSet<'_> {
         &self.body
     }
 
-    /// Walks the records as they are stored.
+    /// Iterates over the records together with their encoded bytes.
     pub(crate) fn iter_raw(&self) -> RawRecords<'_> {
         RawRecords(self.iter())
     }
 
-    /// Walks the records. The first error ends the walk.
+    /// Iterates over the records, and stops after the first error.
     pub fn iter(&self) -> Records<'_> {
         Records {
             header: self.header,
@@ -133,13 +133,13 @@ impl<'a> IntoIterator for &'a RecordSet<'_> {
 /// One record, borrowed from its section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Its offset in the partition: the batch's base offset plus its delta.
+    /// The record's offset in the partition, which is the batch's base offset plus `offset_delta`.
     pub offset: Offset,
     /// The distance from the batch's base offset.
     pub offset_delta: i32,
-    /// The record's time: the batch's maximum under `LogAppendTime`.
+    /// The record's timestamp. With `LogAppendTime`, this is the batch's maximum timestamp.
     pub timestamp: WallMillis,
-    /// No bit has a meaning yet.
+    /// The record's attribute bits, which the protocol does not use yet.
     pub attributes: i8,
     /// The key; `None` is null, which is not the same as empty.
     pub key: Option<&'a [u8]>,
@@ -152,13 +152,13 @@ pub struct Record<'a> {
 /// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// UTF-8 by convention; not checked.
+    /// The key. It is UTF-8 by convention, but that is not checked.
     pub key: &'a [u8],
-    /// `None` is null.
+    /// The value, or `None` for a null value.
     pub value: Option<&'a [u8]>,
 }
 
-/// The headers of one record. They have been checked: the iterator yields every one.
+/// The headers of one record. Their encoding has been validated, so iterating over them cannot fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Headers<'a> {
     bytes: &'a [u8],
@@ -171,7 +171,7 @@ impl Headers<'_> {
         self.count
     }
 
-    /// Whether there is none.
+    /// Whether the record has no headers.
     pub const fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -224,7 +224,7 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// A record, and the bytes after its length.
+/// A decoded record together with its encoded bytes, excluding the length prefix.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RawRecord<'a> {
     pub(crate) record: Record<'a>,
@@ -232,7 +232,7 @@ pub(crate) struct RawRecord<'a> {
 }
 
 impl<'a> RawRecord<'a> {
-    /// The attributes, and the bytes behind the timestamp.
+    /// Returns the attributes, which precede the timestamp delta, and all bytes that follow the delta.
     pub(super) fn around_timestamp(&self) -> Option<(i8, &'a [u8])> {
         let mut c = Cursor::new(self.bytes);
         let attributes = c.i8()?;
@@ -241,7 +241,7 @@ impl<'a> RawRecord<'a> {
     }
 }
 
-/// The records of a [`RecordSet`], in order, as they are stored.
+/// Iterates over the records of a [`RecordSet`] together with their encoded bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct RawRecords<'a>(Records<'a>);
 
@@ -299,7 +299,7 @@ impl<'a> Records<'a> {
             .ok_or(RecordError::OffsetDelta { index, delta })?;
         let timestamp = match self.header.attributes().timestamp_type() {
             TimestampType::LogAppendTime => self.header.max_timestamp(),
-            // Java adds without a check: both ends must see the same record.
+            // Wrap on overflow as Java does, so that the broker and the clients compute the same timestamp.
             TimestampType::CreateTime => WallMillis::from_millis(
                 self.header
                     .base_timestamp()
@@ -319,7 +319,7 @@ impl<'a> Records<'a> {
     }
 }
 
-/// A record as it is written, before its batch's header gives the deltas a meaning.
+/// The fields of a record, with the offset and the timestamp still relative to the batch header.
 struct Fields<'a> {
     attributes: i8,
     timestamp_delta: i64,
@@ -354,7 +354,7 @@ fn read_nullable<'a>(c: &mut Cursor<'a>) -> Option<Option<&'a [u8]>> {
     }
 }
 
-/// Steps over all headers, so that a lying count or length is found here and not by a reader.
+/// Validates all headers now, so that a wrong count or length cannot make a later iteration fail.
 fn read_headers<'a>(c: &mut Cursor<'a>) -> Option<Headers<'a>> {
     let count = u32::try_from(read_i32(c)?).ok()?;
     let start = c.rest();

@@ -3,29 +3,29 @@
 //! - A stream is a 16-byte header and then chunks: a big-endian length and a bare snappy block of at most 32 KiB of input.
 //!   Concatenated streams repeat the header where a chunk would begin. Bytes without the header are one bare block, as
 //!   librdkafka sends them.
-//! - A block that its reader has no room for is decompressed piece by piece. Encoders begin anew after 64 KiB, so that is
-//!   how far back a block refers; we keep more.
+//! - A block that does not fit the caller's buffer is decompressed incrementally. Encoders reset their state every 64 KiB, so their
+//!   back-references reach no further than that. The decoder keeps a larger window anyway.
 
 use std::io::{self, Read, Write};
 
 use crate::cursor::Cursor;
 
 const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
-/// Version 1, readable by version 1.
+/// The format version and the minimum compatible version, which are both 1.
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 const CHUNK_INPUT_SIZE: usize = 32 * 1024;
-/// A snappy element of three bytes copies at most 64: no honest block expands further.
+/// An upper bound on the compression ratio of a valid block. A snappy element of three bytes copies at most 64 bytes.
 const EXPANSION_MAX: usize = 64;
-/// What is kept of a long block for what follows to refer to.
+/// How many bytes of a long block's output are kept for back-references.
 const WINDOW: usize = 1 << 20;
-/// The most that one copy yields.
+/// The maximum length of one copy element.
 const COPY_MAX: usize = 64;
 
-/// Writes chunks of what it is given.
+/// Compresses its input into Xerial chunks.
 #[derive(Debug)]
 pub(crate) struct Writer {
     out: Vec<u8>,
-    /// What does not fill a chunk yet.
+    /// Buffered input that does not fill a chunk yet.
     input: Vec<u8>,
 }
 
@@ -37,7 +37,7 @@ impl Writer {
         Self { out, input }
     }
 
-    /// What has been written so far.
+    /// The current size of the output buffer.
     pub(super) fn written(&self) -> usize {
         self.out.len()
     }
@@ -80,7 +80,7 @@ impl Write for Writer {
     }
 }
 
-/// The blocks of one section, one after the other.
+/// Decompresses the snappy blocks of one records section.
 #[derive(Debug)]
 pub(super) struct Blocks<'a> {
     input: Cursor<'a>,
@@ -148,21 +148,21 @@ impl Read for Blocks<'_> {
     }
 }
 
-/// A block on its way out.
+/// An incremental decoder for a block that does not fit the caller's buffer.
 #[derive(Debug)]
 struct LongBlock<'a> {
     input: Cursor<'a>,
-    /// What is still to come out of the elements.
+    /// The number of output bytes that remain to be decoded.
     left: usize,
-    /// What is still to be taken over from the input as it is.
+    /// The number of bytes of the current literal that remain to be copied from the input.
     literal: usize,
-    /// The end of what came out, and how much of it has been read.
+    /// The most recent output. Its first `read` bytes have been returned to the caller.
     recent: Vec<u8>,
     read: usize,
 }
 
 impl<'a> LongBlock<'a> {
-    /// `block` begins with its decompressed size, which the caller knows.
+    /// `block` begins with its decompressed size, which the caller has already decoded and passes as `size`.
     fn new(block: &'a [u8], size: usize) -> Self {
         let preamble = block.iter().take_while(|byte| **byte >= 0x80).count() + 1;
         Self {
@@ -188,7 +188,7 @@ impl<'a> LongBlock<'a> {
         Ok(count)
     }
 
-    /// Decompresses as much as a window; everything before has been read. `None` if the block is none.
+    /// Decompresses up to `WINDOW` more bytes. All earlier output must have been read. Returns `None` if the block is invalid.
     fn go_on(&mut self) -> Option<()> {
         let old = self.recent.len().saturating_sub(WINDOW);
         self.recent.drain(..old);
@@ -206,7 +206,7 @@ impl<'a> LongBlock<'a> {
         (self.left > 0 || self.input.remaining() == 0).then_some(())
     }
 
-    /// Begins a literal or carries out a copy.
+    /// Decodes the next element, which either starts a literal or copies earlier output.
     fn element(&mut self) -> Option<()> {
         let [tag] = self.input.array()?;
         let size = usize::from(tag >> 2);
@@ -243,7 +243,7 @@ impl<'a> LongBlock<'a> {
             return None;
         }
         self.left = self.left.checked_sub(length)?;
-        // What is copied may begin within what is copied.
+        // Copy byte by byte, because the source may overlap the bytes that this loop appends.
         for at in begin..begin.checked_add(length)? {
             self.recent.push(*self.recent.get(at)?);
         }
@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(decompress(&block).unwrap(), b"no framing");
     }
 
-    /// A length that no honest block reaches must not be believed before it is decoded.
+    /// A block that declares an impossibly large size is rejected before any memory is allocated for it.
     #[test]
     fn a_claimed_size_is_not_allocated() {
         let mut lie = vec![0xff, 0xff, 0xff, 0xff, 0x07];
@@ -292,7 +292,7 @@ mod tests {
         assert_eq!(decompress(&out[..16]).unwrap(), b"");
     }
 
-    /// The same bytes by pieces of any size, whatever room there is for a block.
+    /// Decompresses `block` through a buffer of `piece` bytes.
     fn read_by(piece: usize, block: &[u8]) -> io::Result<Vec<u8>> {
         let (mut blocks, mut out, mut room) = (Blocks::new(block), Vec::new(), vec![0; piece]);
         loop {
@@ -319,7 +319,7 @@ mod tests {
     }
 
     proptest! {
-        /// Who decompresses by pieces finds what the library finds, or a fault where it finds one.
+        /// The incremental decoder returns the same bytes as the `snap` library, and rejects the same blocks.
         #[test]
         fn pieces_are_as_good_as_the_whole(
             body in proptest::collection::vec(0..3_u8, 100..3000),

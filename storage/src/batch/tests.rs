@@ -1,4 +1,4 @@
-//! Promises of the batch module as a whole.
+//! Tests of the batch module as a whole.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -182,7 +182,7 @@ fn markers_survive() {
     );
 }
 
-/// Each lie about a record is found where it stands.
+/// Each wrong length, offset delta or record count causes the matching error.
 #[test]
 fn a_lying_record_is_refused() {
     let walk = |bytes: &[u8]| {
@@ -196,7 +196,7 @@ fn a_lying_record_is_refused() {
         bytes[at] = byte;
         walk(&bytes)
     };
-    // A record of this batch: length 10, attributes, two deltas, no key, 4 bytes, no headers.
+    // Each record here consists of its length (10), attributes, two deltas, a null key, a 4-byte value and no headers.
     assert_eq!(
         with(HEADER_SIZE, 2),
         Some(RecordError::Malformed { index: 0 })
@@ -311,7 +311,7 @@ proptest! {
         walk_all(&noise);
     }
 
-    /// Headers that frame well and lie about the rest.
+    /// The batches have a valid length and magic, but any later byte may be corrupt.
     #[test]
     fn a_hostile_header_never_panics(
         count in 1..4_u32,
@@ -327,7 +327,7 @@ proptest! {
     }
 }
 
-/// Who only looks at outlines finds what a reader of the records finds, and a fault where that one finds it.
+/// Asserts that `walk` and the full record decoder find the same records, and that they either both fail or both succeed.
 fn assert_outlines(batch: &BatchView<'_>) {
     let Ok(codec) = batch.header().attributes().compression() else {
         return;
@@ -349,11 +349,11 @@ fn assert_outlines(batch: &BatchView<'_>) {
         }
     }
     assert_eq!(outlines, read);
-    // A record that ends too late or too early may be called one or the other.
+    // The error variants are not compared, because the two decoders may classify a wrong record length differently.
     assert_eq!(walked.is_err(), fault.is_some(), "{walked:?}, {fault:?}");
 }
 
-/// Records that are longer than what is decompressed at a time, and headers of such a length.
+/// Covers keys, values and headers that are larger than the decompression buffer.
 #[test]
 fn long_records_are_walked_in_pieces() {
     let noise: Vec<u8> = (0..900_000_u32)
@@ -384,7 +384,7 @@ fn long_records_are_walked_in_pieces() {
     }
 }
 
-/// Touches everything that a hostile batch could make go wrong.
+/// Calls every accessor and decoder that a malformed batch might cause to panic.
 fn walk_all(buffer: &[u8]) {
     for batch in Batches::new(buffer).flatten() {
         let header = batch.header();

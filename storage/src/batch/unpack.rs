@@ -1,8 +1,8 @@
-//! A records section, decompressed piece by piece: what it holds need not be in memory as a whole.
+//! Streaming decompression of a records section, so that the whole output never has to be in memory.
 //!
-//! - A codec keeps what later bytes refer to: 32 KiB for gzip, a block for snappy and LZ4, for zstd what the frame asks for,
-//!   at most 128 MiB.
-//! - What a thread has decompressed with is used again.
+//! - Each decoder keeps only the output that later bytes may refer to. That is 32 KiB for gzip, and about one block for snappy and LZ4. For
+//!   zstd it is the frame's window size, at most 128 MiB.
+//! - Each thread reuses its zstd context.
 
 use std::cell::RefCell;
 use std::io::{self, Read};
@@ -13,10 +13,10 @@ use zstd::zstd_safe::{self, DCtx, InBuffer, OutBuffer, ResetDirective};
 use super::compression::Compression;
 use super::{lz4, snappy};
 
-/// A zstd context that has grown beyond this is not kept.
+/// A zstd context that has grown beyond this size is freed instead of reused.
 const CONTEXT_SIZE_MAX: usize = 12 << 20;
 
-/// Reads what a section decompresses to.
+/// A reader that returns the decompressed bytes of a records section.
 pub(super) enum Unpacked<'a> {
     Plain(&'a [u8]),
     Gzip(Box<MultiGzDecoder<&'a [u8]>>),
@@ -26,7 +26,7 @@ pub(super) enum Unpacked<'a> {
 }
 
 impl<'a> Unpacked<'a> {
-    /// `is_strict`: what some of Kafka's own clients can't read is no section.
+    /// With `is_strict`, the reader rejects LZ4 data that Kafka's Java clients cannot read.
     pub(super) fn new(codec: Compression, body: &'a [u8], is_strict: bool) -> Self {
         match codec {
             Compression::None => Self::Plain(body),
@@ -50,9 +50,9 @@ impl Read for Unpacked<'_> {
     }
 }
 
-/// The frames of one section, one after the other.
+/// Decompresses the zstd frames of one records section.
 pub(super) struct ZstdFrames<'a> {
-    /// `None` if there was no memory for one.
+    /// `None` if the context could not be allocated.
     context: Option<DCtx<'static>>,
     input: &'a [u8],
     is_within_frame: bool,
@@ -102,7 +102,7 @@ impl Drop for ZstdFrames<'_> {
         };
         let is_small = context.sizeof() <= CONTEXT_SIZE_MAX;
         if is_small && context.reset(ResetDirective::SessionOnly).is_ok() {
-            // A thread that ends has no use for it.
+            // This fails only while the thread is exiting, when the context is no longer needed.
             let _ = SPARE_CONTEXT.try_with(|spare| spare.replace(Some(context)));
         }
     }

@@ -31,7 +31,7 @@ pub(super) fn write_i64(out: &mut Vec<u8>, value: i64) {
     out.push(last);
 }
 
-/// How many bytes `value` takes.
+/// The encoded size of `value` in bytes.
 pub(super) const fn size_i64(value: i64) -> usize {
     let raw = ((value << 1) ^ (value >> 63)).cast_unsigned() | 1;
     (70 - raw.leading_zeros() as usize) / 7

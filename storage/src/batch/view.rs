@@ -1,31 +1,31 @@
-//! One batch in a buffer, and the batches of a buffer in turn.
+//! A borrowed view of one batch, and an iterator over the batches in a buffer.
 
 use super::header::{BatchHeader, CRC_START, HEADER_SIZE};
 
-/// Why bytes are not a batch.
+/// Why bytes cannot be parsed as a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The bytes are the beginning of what may be a batch.
+    /// The buffer ends before the batch is complete.
     #[error("a batch of at least {need} bytes is truncated after {have} bytes")]
     Truncated {
-        /// How many bytes there are.
+        /// The number of bytes available.
         have: usize,
-        /// How many there would have to be, as far as is known.
+        /// The minimum number of bytes needed.
         need: usize,
     },
-    /// A message of the formats before record batches.
+    /// The bytes are a message in a legacy format that predates record batches.
     #[error("message format {magic} is no longer supported")]
     OldMagic {
         /// 0 or 1.
         magic: i8,
     },
-    /// No format that exists.
+    /// The magic byte matches no known format.
     #[error("unknown magic byte (message format) {magic}")]
     UnknownMagic {
         /// The byte found.
         magic: i8,
     },
-    /// The length field is negative or does not even hold the header.
+    /// The length field is negative, or too small for a batch header.
     #[error("batch length {length} is too small for a batch header")]
     Length {
         /// The length field.
@@ -40,13 +40,13 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// Whether more bytes could make it a batch: a torn tail, not a corrupt one.
+    /// Whether the batch is only incomplete, as after a torn write, rather than corrupt.
     pub const fn is_truncation(&self) -> bool {
         matches!(self, Self::Truncated { .. })
     }
 }
 
-/// A whole batch in somebody's buffer. Nothing but framing has been checked.
+/// A complete batch in a borrowed buffer. Only its framing has been checked.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchView<'a> {
     header: BatchHeader,
@@ -54,7 +54,7 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
-    /// Views the batch at the start of `buffer`, which may go on after it.
+    /// Parses the batch at the start of `buffer`, and ignores any bytes after it.
     ///
     /// # Errors
     /// [`BatchError::Truncated`] if the buffer ends before the batch does.
@@ -83,12 +83,12 @@ impl<'a> BatchView<'a> {
         self.bytes.get(HEADER_SIZE..).unwrap_or_default()
     }
 
-    /// The CRC-32C of what the batch's CRC covers.
+    /// Computes the batch's CRC-32C from its contents.
     pub fn computed_crc(&self) -> u32 {
         crc_of(self.bytes)
     }
 
-    /// Whether the batch is what its sender hashed.
+    /// Whether the CRC in the header matches the batch's contents.
     pub fn is_crc_valid(&self) -> bool {
         self.header.crc == self.computed_crc()
     }
@@ -99,7 +99,7 @@ pub(super) fn crc_of(batch: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(batch.get(CRC_START..).unwrap_or_default())
 }
 
-/// The batches that lie one after another in a buffer. The first error ends the walk.
+/// An iterator over the consecutive batches in a buffer. It stops after the first error.
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     buffer: &'a [u8],
@@ -117,7 +117,7 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// Where the next batch begins: after an error, where the valid bytes end.
+    /// The position of the next batch. After an error, this is the end of the valid bytes.
     pub const fn position(&self) -> usize {
         self.position
     }

@@ -1,8 +1,7 @@
-//! The walk over records of which only the outline matters: for checks and lookups.
+//! A streaming scan over the records of a batch, for validation and lookups.
 //!
-//! - It holds a batch to its word as `Records` does, and sees a compressed section piece by piece: neither the section nor
-//!   a long record is in memory as a whole.
-//! - Keys, values and headers are stepped over.
+//! The scan skips keys, values and headers, and reports only an *outline* of each record. It checks the encoding as strictly as `Records`
+//! does. It decompresses incrementally, so neither the records section nor a large record has to fit in memory.
 
 use std::cell::RefCell;
 use std::io::{self, Read, Write};
@@ -17,12 +16,12 @@ use super::view::BatchView;
 use crate::cursor::Cursor;
 use crate::time::WallMillis;
 
-/// What is decompressed at a time.
+/// The size of the decompression buffer.
 const PIECE_SIZE: usize = 256 << 10;
-/// The longest of a record's numbers.
+/// The maximum encoded size of a varint.
 const VARINT_SIZE_MAX: usize = 10;
 
-/// What is known of a record without its key, value and headers.
+/// A record's metadata, without its key, value and headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Outline {
     pub(crate) index: u32,
@@ -31,19 +30,19 @@ pub(crate) struct Outline {
     pub(crate) has_key: bool,
 }
 
-/// How a walk is done.
+/// The limits that `walk` enforces.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WalkLimits {
-    /// What the section may decompress to.
+    /// The maximum decompressed size of the records section.
     pub(crate) section_size_max: usize,
-    /// What one record of a compressed section may take.
+    /// The maximum decompressed size of one record in a compressed section.
     pub(crate) record_size_max: usize,
-    /// Whether what some of Kafka's own clients can't read is refused.
+    /// Whether to reject LZ4 data that Kafka's Java clients cannot read.
     pub(crate) is_strict: bool,
 }
 
 impl WalkLimits {
-    /// For what is in a log already.
+    /// No limits, for batches that are already in a log.
     pub(crate) const NONE: Self = Self {
         section_size_max: usize::MAX,
         record_size_max: usize::MAX,
@@ -51,20 +50,20 @@ impl WalkLimits {
     };
 }
 
-/// Why a walk ended early.
+/// Why `walk` failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WalkError {
     #[error(transparent)]
     Record(#[from] RecordError),
     #[error(transparent)]
     Decompress(#[from] DecompressError),
-    /// What came out could not be passed on.
+    /// Writing the decompressed bytes to `copy` failed.
     #[error(transparent)]
     Copy(io::Error),
 }
 
-/// Shows each record's outline to `visit`, until it has seen enough; and what the section decompresses to goes to `copy`.
-/// Returns how many bytes came out.
+/// Calls `visit` with the outline of each record, until `visit` returns `Break`. Also writes the decompressed bytes to `copy`, if given.
+/// Returns the number of decompressed bytes.
 pub(crate) fn walk(
     batch: &BatchView<'_>,
     codec: Compression,
@@ -103,10 +102,10 @@ thread_local! {
 
 /// The uncompressed bytes of a section, in order.
 trait Section {
-    /// The next `count` bytes, which are few, or more of them; fewer only at the end.
+    /// Returns at least `count` upcoming bytes without consuming them, or fewer at the end of the section. `count` must be small.
     fn next(&mut self, count: usize) -> Result<&[u8], WalkError>;
 
-    /// Steps over `count` bytes; whether there are so many.
+    /// Skips `count` bytes. Returns false if the section ends first.
     fn pass(&mut self, count: usize) -> Result<bool, WalkError>;
 }
 
@@ -126,17 +125,17 @@ struct Compressed<'a, 'c> {
     codec: Compression,
     source: Unpacked<'a>,
     buffer: Vec<u8>,
-    /// What has come out and is still to be looked at.
+    /// `buffer[start..end]` has been decompressed but not yet consumed.
     start: usize,
     end: usize,
-    /// All that has come out.
+    /// The total number of bytes decompressed so far.
     size: usize,
     size_max: usize,
     copy: Option<&'c mut dyn Write>,
 }
 
 impl Compressed<'_, '_> {
-    /// Decompresses some more; nothing at the end.
+    /// Decompresses more bytes into the buffer. Returns their number, which is 0 at the end of the section.
     fn refill(&mut self) -> Result<usize, WalkError> {
         if self.start > 0 {
             self.buffer.copy_within(self.start..self.end, 0);
@@ -241,14 +240,14 @@ fn walk_section<S: Section>(
     }
 }
 
-/// A record's fields in their order.
+/// Reads the fields of a record one after another.
 trait Steps {
     fn byte(&mut self) -> Option<u8>;
     fn int(&mut self) -> Option<i32>;
     fn long(&mut self) -> Option<i64>;
     fn pass(&mut self, count: usize) -> Option<()>;
 
-    /// Steps over bytes behind their length; whether they are not null.
+    /// Skips a length-prefixed byte string. Returns `Some(false)` if the string is null.
     #[inline]
     fn pass_nullable(&mut self) -> Option<bool> {
         match self.int()? {
@@ -280,11 +279,11 @@ impl Steps for Cursor<'_> {
     }
 }
 
-/// A record that is not at hand as a whole.
+/// Reads a record that is only partly in the buffer.
 struct Long<'s, S> {
     section: &'s mut S,
     left: usize,
-    /// Why a step gave nothing, if the record is not to blame.
+    /// The decompression or copy error that made a read return `None`. It stays unset if the record itself is malformed.
     failure: Option<WalkError>,
 }
 
@@ -338,7 +337,7 @@ impl Fields {
         };
         let _has_value = steps.pass_nullable()?;
         for _ in 0..u32::try_from(steps.int()?).ok()? {
-            // A header has a key.
+            // A header's key must not be null.
             steps.pass_nullable()?.then_some(())?;
             let _has_value = steps.pass_nullable()?;
         }
@@ -359,7 +358,7 @@ impl Fields {
             offset_delta: delta,
             timestamp: match header.attributes().timestamp_type() {
                 TimestampType::LogAppendTime => header.max_timestamp(),
-                // Java adds without a check: both ends must see the same record.
+                // Wrap on overflow as Java does, so that the broker and the clients compute the same timestamp.
                 TimestampType::CreateTime => {
                     WallMillis::from_millis(base.wrapping_add(self.timestamp_delta))
                 }

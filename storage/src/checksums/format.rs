@@ -1,10 +1,12 @@
-//! The bytes of the file `checksums`: a table with one checksum of its own, and additional lines that each have theirs. Pure.
+//! The format of the `checksums` file. Pure.
+//!
+//! The file starts with a table of entries, which one checksum protects. Changes may follow as appended lines, each with its own checksum.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 const VERSION_LINE: &str = "1\n";
-/// Stands in the place of the checksum in a line that removes an entry.
+/// Replaces the checksum field in a line that removes an entry.
 const REMOVED: &str = "-";
 
 pub(super) type Entries = BTreeMap<String, u32>;
@@ -19,7 +21,7 @@ pub(super) struct Contents {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extent {
     pub(super) bytes: u64,
-    /// The lines that name a file.
+    /// The number of lines that set or remove an entry.
     pub(super) lines: usize,
     /// Whether anything follows the table, valid or not.
     pub(super) has_additions: bool,
@@ -74,7 +76,7 @@ pub(super) fn encode_additions(changes: &[Change]) -> String {
     text
 }
 
-/// `None` if the file is damaged. Invalid lines at its end are an append that a crash has interrupted, and are ignored.
+/// Returns `None` if the file is damaged. Invalid lines at the end of the file are ignored, because a crash may have interrupted an append.
 pub(super) fn decode(bytes: &[u8]) -> Option<Contents> {
     let (mut entries, mut size) = decode_table(bytes)?;
     let rest = bytes.get(size..)?;

@@ -1,9 +1,12 @@
-//! Up to where each log of a directory has been cleaned: `cleaner-offset-checkpoint`, in Kafka's format.
+//! Tracks the first dirty offset of each log in a data directory, and stores it in Kafka's `cleaner-offset-checkpoint` file.
 //!
-//! - An offset that is too low costs work. One that is too high is a lie with consequences: the keys above the true one were
-//!   never looked up below, and when a tombstone among them goes, what it deleted is there again.
-//! - So an offset never outlives what it was said of. A truncation lowers it, and so does opening the log, for the crash that
-//!   came before the file was written; a log that is taken away takes its line with it before another can have its name.
+//! An offset that is too low only causes extra work. An offset that is too high is dangerous, because the cleaner skips some keys and never
+//! removes their older records. When a skipped tombstone expires, the record that it deleted reappears.
+//!
+//! An offset must therefore never outlive the records that it describes:
+//!
+//! - A truncation lowers the offset. Opening the log does so too, in case the node crashed before the file was written.
+//! - When a log is removed, its line is removed before another log can reuse the name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,27 +21,27 @@ use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 
-/// A line for each of a million logs with the longest names. A larger file says nothing, as any damaged one.
+/// Enough for about a million logs with names of the maximum length. A larger file counts as damaged and is ignored.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The first dirty offset of each log that was ever cleaned.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedOffsets {
     known: Mutex<Known>,
-    /// One at a time writes the file.
+    /// Serializes writes of the file.
     writing: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
     offsets: BTreeMap<LogKey, Offset>,
-    /// Whether the file says something else.
+    /// Whether `offsets` differs from the file.
     is_unwritten: bool,
 }
 
 impl CleanedOffsets {
-    /// Takes up what the file says of `logs`. Other lines are to go from it: a log that is made under such a name would take
-    /// one for its own.
+    /// Loads the offsets of `logs` from the file. The next write removes all other lines, because a new log with the same name would
+    /// otherwise inherit a stale offset.
     pub(crate) fn load(
         &self,
         directory: &Directory,
@@ -64,8 +67,10 @@ impl CleanedOffsets {
         self.lock().offsets.get(&key).copied()
     }
 
-    /// Notes where a round ended, if `is_valid` still says so: a truncation first shows the log that it leaves, and
-    /// lowers the offset after that.
+    /// Records where a round ended, unless `is_valid` returns false. Returns whether the offset was recorded.
+    ///
+    /// `is_valid` runs under the lock. A truncation publishes its new view before it calls `lower`, so either `is_valid` sees the
+    /// truncation or `lower` corrects the offset afterwards.
     pub(crate) fn set(&self, key: LogKey, end: Offset, is_valid: impl FnOnce() -> bool) -> bool {
         let mut known = self.lock();
         let is_set = is_valid();
@@ -75,7 +80,7 @@ impl CleanedOffsets {
         is_set
     }
 
-    /// What lies at or above `end` was cut off.
+    /// Limits the log's offset to `end`, after the log was truncated there.
     pub(crate) fn lower(&self, key: LogKey, end: Offset) {
         let mut known = self.lock();
         let Known {
@@ -88,13 +93,13 @@ impl CleanedOffsets {
         }
     }
 
-    /// The log is on its way out; one that comes back under its key begins anew.
+    /// Drops the offset of a log that is being removed. A later log with the same key is cleaned from its start.
     pub(crate) fn forget(&self, key: LogKey) {
         let mut known = self.lock();
         known.is_unwritten |= known.offsets.remove(&key).is_some();
     }
 
-    /// Writes the file, unless it says what is known. Waits for the disk.
+    /// Writes the file if it is out of date. Blocks until the file is durable.
     pub(crate) fn write(&self, directory: &Directory) -> Result<(), Fault> {
         let _one = self.writing.lock();
         let Some(offsets) = self.take_unwritten() else {
@@ -117,7 +122,7 @@ fn line_name(key: LogKey, state: &LogState) -> LogName {
     }
 }
 
-/// The lines of the file. A damaged file has none.
+/// Reads the file's entries. A missing or damaged file counts as empty.
 fn read(directory: &Directory) -> io::Result<BTreeMap<LogName, Offset>> {
     let path = directory.path.join(CLEANER_FILE);
     let offsets = match directory.checksums.read(CLEANER_FILE, FILE_BYTES_MAX) {
@@ -138,7 +143,7 @@ fn replace(directory: &Directory, offsets: BTreeMap<LogKey, Offset>) -> Result<(
     let mut lines = BTreeMap::new();
     for (key, offset) in offsets {
         if let Some(state) = directory.journal.state(key) {
-            // Two have one name while a removal is not done. Too low costs only work.
+            // Two logs can share a name while one is still being removed. Keep the lower offset, which can only cause extra work.
             let line: &mut Offset = lines.entry(line_name(key, &state)).or_insert(offset);
             *line = offset.min(*line);
         }

@@ -1,10 +1,10 @@
-//! The node's cleaner: threads that look for the dirtiest log, clean it, and look again.
+//! The node's cleaner threads. Each thread repeatedly picks the log that most needs compaction, and runs one round on it.
 //!
-//! - A log is cleaned by one thread at a time. Among those that are due, one that is overdue goes first, then the one with the
-//!   largest dirty part. One whose last round failed lets all others go first, so that no log keeps them from their turns.
-//! - A log that can't be cleaned is left alone until it is opened anew or truncated; the others go on.
-//! - A full disk is left alone until it has healed: a copy would take the room that healing needs.
-//! - The threads touch nothing but log files: what their work does to a partition is done by its writer.
+//! - Only one thread cleans a log at a time. Among the logs that are due, overdue logs come first, followed by those with the highest dirty
+//!   ratio. A log whose last round failed comes last, so that it cannot starve the others.
+//! - A log that cannot be cleaned is skipped until it is reopened or truncated.
+//! - Logs on a full disk are skipped, because a copy would use up the free space that the directory needs to accept writes again.
+//! - The threads only read and write files. The log's writer applies their results to the partition.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -37,11 +37,11 @@ pub struct CleanerConfig {
     pub map_bytes: u64,
     /// `log.cleaner.io.buffer.load.factor`, in percent.
     pub map_load_percent: u32,
-    /// `log.cleaner.io.buffer.size`: bytes read and written at once, of all threads.
+    /// `log.cleaner.io.buffer.size`: the I/O buffer size in bytes, divided among all threads.
     pub io_bytes: usize,
-    /// `log.cleaner.io.max.bytes.per.second`, of all threads; `None` is no limit.
+    /// `log.cleaner.io.max.bytes.per.second`, divided among all threads. `None` means no limit.
     pub bytes_per_second: Option<u64>,
-    /// `log.cleaner.backoff.ms`: how long a thread that found nothing waits.
+    /// `log.cleaner.backoff.ms`: how long a thread waits after it found no log to clean, or after a failed round.
     pub backoff: Duration,
 }
 
@@ -65,11 +65,11 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     is_stopping: bool,
-    /// Logs that a thread is at, by directory: two may hold one of the same name.
+    /// The logs that are being cleaned. The key includes the directory, because two directories may hold the same partition.
     busy: BTreeSet<(DirectoryId, LogKey)>,
 }
 
-/// A log that is due.
+/// A log that is due for compaction.
 #[derive(Debug)]
 struct Chosen {
     dir: DirectoryId,
@@ -78,7 +78,8 @@ struct Chosen {
 }
 
 impl Chosen {
-    /// The log with the highest rank is cleaned first: those that failed last come last, overdue ones before dirty ones.
+    /// The log with the highest rank is cleaned first. Logs whose last round failed rank lowest, especially after a recent failure. Among
+    /// the others, overdue logs rank highest, and the dirty ratio breaks ties.
     fn rank(&self) -> (Reverse<MonoMillis>, bool, u32) {
         let Dirtiness { is_overdue, .. } = self.dirtiness;
         let ratio = self.dirtiness.ratio_ppm();
@@ -90,7 +91,7 @@ impl LogCleaner {
     /// Starts the threads.
     ///
     /// # Errors
-    /// The system has no more threads.
+    /// A thread cannot be spawned.
     pub fn start(
         dirs: Vec<Arc<LogDir>>,
         clock: Arc<dyn Clock>,
@@ -118,7 +119,7 @@ impl LogCleaner {
         Ok(cleaner)
     }
 
-    /// Ends the threads; a round under way is given up.
+    /// Stops the threads, and aborts any round in progress.
     pub fn stop(mut self) {
         self.end();
     }
@@ -127,7 +128,7 @@ impl LogCleaner {
         self.shared.lock().is_stopping = true;
         self.shared.stopped.notify_all();
         for thread in self.threads.drain(..) {
-            // A thread that panicked has said why; what it left is what a crash leaves.
+            // A panic has already been reported. The thread's files are in a state that a crash could also leave.
             let _ = thread.join();
         }
     }
@@ -151,7 +152,7 @@ impl Shared {
                 self.lock().busy.remove(&(chosen.dir, chosen.log.key()));
                 is_done
             });
-            // A round that failed for want of room, or met a change of its log, need not be tried again at once.
+            // Also back off after a failed round, such as when the disk was full or the log changed.
             let pause = if is_done {
                 Duration::ZERO
             } else {
@@ -163,7 +164,7 @@ impl Shared {
         }
     }
 
-    /// Lets so much time pass; false if the threads are to end.
+    /// Sleeps for `time`, or until the cleaner is stopped. Returns false if it was stopped.
     fn pass(&self, time: Duration) -> bool {
         let state = self.lock();
         let state = self
@@ -173,7 +174,7 @@ impl Shared {
         !state.is_stopping
     }
 
-    /// Takes the log whose turn it is.
+    /// Picks the highest-ranked log that is due, and marks it as busy.
     fn choose(&self) -> Option<Chosen> {
         let mut best: Option<Chosen> = None;
         let mut max_dirty_ppm = 0;
@@ -207,7 +208,7 @@ impl Shared {
             }
         }
         self.counters.note_logs(max_dirty_ppm, uncleanable);
-        // Another thread may have taken it meanwhile.
+        // Another thread may have claimed the log in the meantime.
         best.filter(|best| self.lock().busy.insert((best.dir, best.log.key())))
     }
 
@@ -231,7 +232,7 @@ impl Shared {
         let result = chosen.log.clean(&tools, &mut &*self);
         let took = self.clock.mono().since(since);
         match &result {
-            // It only found that a log that was opened has no tombstones.
+            // The round copied nothing. It only found that the clean part has no tombstones or markers.
             Ok(report) if report.segments_before == 0 => {}
             Ok(report) => {
                 self.counters.count_round(report.records_dropped, took);
@@ -251,7 +252,7 @@ impl Waiting for &Shared {
 
 fn say_done(chosen: &Chosen, report: &CleanReport, took: Duration) {
     let millis = took.as_millis().max(1);
-    // Read twice, of which the dirty part once for its keys, and written once.
+    // The throughput counts the dirty part twice, because the round reads it for the offset map and again for the copy.
     let bytes = u128::from(report.bytes_before) + u128::from(chosen.dirtiness.dirty_bytes);
     tracing::info!(
         topic = chosen.log.topic(),

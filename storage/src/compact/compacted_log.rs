@@ -1,4 +1,4 @@
-//! An open log that is compacted, as the cleaner sees it.
+//! The cleaner's handle to an open log with compaction enabled.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::view::{LogView, ReadError};
 pub struct CompactedLog(pub(crate) Arc<LogShared>);
 
 impl CompactedLog {
-    /// Which log this is.
+    /// The key that identifies the log.
     pub fn key(&self) -> LogKey {
         self.0.key
     }
@@ -31,12 +31,12 @@ impl CompactedLog {
         &self.0.topic
     }
 
-    /// Whether the log has a segment that the cleaner could take.
+    /// Whether the log has a sealed segment. The cleaner never compacts the active segment.
     pub fn has_sealed_segments(&self) -> bool {
         self.0.view.load().segments.len() > 1
     }
 
-    /// Whether a round may find a tombstone or a marker to remove, so that it matters how far other replicas have cleaned.
+    /// Whether the log may hold a removable tombstone or marker. Only then does the cleaning progress of other replicas matter.
     pub fn may_remove_deletes(&self) -> bool {
         self.has_sealed_segments() && self.0.desk.deletes() != Deletes::Finished
     }
@@ -46,17 +46,17 @@ impl CompactedLog {
         self.0.desk.set_deletable_end(offset);
     }
 
-    /// Whether a round found that it can't be cleaned.
+    /// Whether the cleaner has given up on this log because of a permanent error.
     pub fn is_uncleanable(&self) -> bool {
         self.0.desk.is_uncleanable()
     }
 
-    /// When its last round failed; zero if it did not.
+    /// The time at which the log's last round failed, or zero if that round did not fail.
     pub(super) fn failed_at(&self) -> MonoMillis {
         self.0.desk.failed_at()
     }
 
-    /// How much of it waits for a round.
+    /// Measures how much of the log needs compaction.
     ///
     /// # Errors
     /// A segment can't be read: [`CleanError`].
@@ -69,7 +69,7 @@ impl CompactedLog {
         Ok(range.dirtiness)
     }
 
-    /// Notes what keeps a round from being due.
+    /// Updates the holdups that explain why compaction of this log is delayed.
     fn note_holdups(&self, range: &CleaningRange, config: &CompactionConfig) {
         let log = &*self.0;
         let now = log.directory.clock.expiry();
@@ -110,7 +110,7 @@ impl CompactedLog {
             key,
             ..
         } = &*self.0;
-        // After a start, the high watermark may be behind the clean part for a while.
+        // After a restart, the high watermark may be below the end of the clean part for a while.
         let is_stable = || directory.cleaned.get(*key) <= Some(self.0.stable_end());
         dirtiness.clean_bytes > 0
             && desk
@@ -175,7 +175,7 @@ impl CompactedLog {
     /// Runs one round.
     ///
     /// # Errors
-    /// [`CleanError`]; the log then holds what it held, but for what finished groups have dropped.
+    /// [`CleanError`]. Groups of segments that were already replaced stay compacted, and the rest of the log is unchanged.
     pub fn clean(
         &self,
         tools: &CleanTools,
@@ -188,7 +188,7 @@ impl CompactedLog {
         self.0.set_holdup(Kind::Round, None);
         let failed_at = match &result {
             Ok(_) => MonoMillis::ZERO,
-            // Never zero, which says that it did not.
+            // Zero is reserved for "did not fail".
             Err(_) => self.0.directory.now().max(MonoMillis::from_millis(1)),
         };
         self.0.desk.set_failed_at(failed_at);
@@ -201,7 +201,7 @@ impl CompactedLog {
     }
 
     fn note_failure(&self, error: Option<&CleanError>) {
-        // These two are reported on their own.
+        // An uncleanable log and a log with a hole are each reported separately.
         let is_reported = self.is_uncleanable() || self.0.view.load().holes().next().is_some();
         let Some(error) = error.filter(|_| !is_reported) else {
             return self.0.set_holdup(Kind::Failures, None);
@@ -224,9 +224,10 @@ impl CompactedLog {
         });
     }
 
-    /// What an error is in the light of what has become of the log, with its consequences drawn.
+    /// Handles an error of the cleaner. Returns `Aborted` instead if the log was closed or the segment was removed. Otherwise, depending on
+    /// the error, marks the segment as suspect, marks the log as uncleanable, or reports the fault to the directory.
     fn judge(&self, error: CleanError) -> CleanError {
-        // A log that is taken away has its files renamed first: what is missed of them is no fault.
+        // Removing a log or a segment renames its files, so a missing file is expected in these cases.
         if self.0.is_closed() || self.is_of_the_past(&error) {
             return CleanError::Aborted;
         }
@@ -251,7 +252,7 @@ impl CompactedLog {
         error
     }
 
-    /// Whether it is about a segment that has left the log since, as retention has it: its file was renamed.
+    /// Whether the error concerns a segment that is no longer in the log, for example because retention has removed it.
     fn is_of_the_past(&self, error: &CleanError) -> bool {
         let CleanError::Segment { base, .. } = error else {
             return false;

@@ -1,4 +1,4 @@
-//! Copying a group of segments into one, without what is superseded.
+//! Copies a group of segments into one new segment, leaving out the superseded records.
 
 use std::sync::Arc;
 
@@ -22,18 +22,18 @@ use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
 use crate::segment::{FileKind, Segment};
 
-/// Where a round is in the log, from group to group.
+/// The state that a round carries from one group of segments to the next.
 #[derive(Debug)]
 pub(super) struct Place {
     pub(super) transactions: TxnCourse,
-    /// The leader epoch of the last batch that was met.
+    /// The leader epoch of the last batch that was read.
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) records_dropped: u64,
-    /// The batch that a later round can shorten first.
+    /// The earliest-expiring batch so far that lets a later round remove a tombstone or a marker.
     pub(super) first_expiring: Option<Expiring>,
 }
 
-/// Segments that become one.
+/// Adjacent segments that are merged into one copy.
 #[derive(Debug)]
 pub(super) struct Group<'a> {
     pub(super) originals: Vec<Arc<Segment>>,
@@ -57,22 +57,23 @@ impl Group<'_> {
     }
 }
 
-/// The copy under way. It has no file for as long as it is what its only original is.
+/// A copy in progress. For a group of one segment, the file is created only when the copy first differs from the original.
 struct Copy {
     base: Offset,
     file: Option<Arc<dyn File>>,
-    /// Bytes of it, of which the last ones are not in the file yet.
+    /// The size of the copy in bytes, including the bytes in `pending`, which have not been written yet.
     size: u64,
     pending: Vec<u8>,
-    /// Bytes that no sync has covered, and how many there may be.
+    /// The bytes written since the last sync. The file is synced when they reach `unsynced_max`.
     unsynced: u64,
     unsynced_max: u64,
     index: SegmentIndex,
-    /// Where its last batch ends.
+    /// The offset after the copy's last batch.
     end: Offset,
 }
 
-/// Copies the group; `None` if a single segment stays as it is. The copy is on stable storage, but for its name.
+/// Copies the group. Returns `None` if the group is a single segment that needs no change. The copy's contents are synced, but its
+/// directory entry is not.
 pub(super) fn copy(
     log: &LogShared,
     config: &LogConfig,
@@ -165,15 +166,15 @@ impl Copy {
         let file = file.map_err(CleanError::of_call)?;
         file.set_len(0).map_err(CleanError::of_call)?;
         self.file = Some(file);
-        // Asked after the file was opened: it is this log's own, and not that of a topic made anew under the name.
+        // Check after opening the file, to be sure that it belongs to this log and not to a recreated topic with the same name.
         course.check()
     }
 
-    /// Adds a batch that stands for the one of `header`.
+    /// Appends the batch in `bytes`, which replaces the batch whose header is `original`.
     fn add(&mut self, bytes: &[u8], original: &BatchHeader) -> Result<(), CleanError> {
         let position = self.size;
         let end = position + bytes.len() as u64;
-        // Positions in an index are 31 bits wide, and a batch may grow when it is compressed anew.
+        // Index positions have only 31 bits, and a batch may grow when it is recompressed.
         if end > i32::MAX.unsigned_abs().into() {
             let base = self.base;
             return Err(CleanError::TooLarge { base });
@@ -188,7 +189,7 @@ impl Copy {
         Ok(())
     }
 
-    /// Writes what the copy has in common with its original so far. Its batches were checked when they were judged.
+    /// Copies the unchanged prefix of the original into the newly created file. The batches in it have already been verified.
     fn catch_up(&mut self, original: &dyn File, course: &mut Course<'_>) -> Result<(), CleanError> {
         let common = std::mem::take(&mut self.size);
         while self.size < common {
@@ -218,7 +219,7 @@ impl Copy {
         written.map_err(CleanError::of_call)?;
         self.pending.clear();
         self.unsynced += count;
-        // A sync of a whole segment takes longer than a directory may be silent, and others wait behind it.
+        // Sync in steps. Syncing a whole segment at once could exceed the directory's I/O timeout, and would delay other syncs.
         if self.unsynced >= self.unsynced_max {
             file.sync().map_err(CleanError::of_sync)?;
             self.unsynced = 0;
@@ -236,13 +237,13 @@ impl Copy {
             return Ok(None);
         };
         if self.end != end {
-            // Its last batch stays whatever becomes of its records, so the originals do not end where they should.
+            // The group's last batch is always kept, so a different end means that the originals are corrupt.
             let position = self.size;
             let source = ScanError::Corrupt { position };
             return Err(CleanError::Segment { base, source });
         }
         self.write(course)?;
-        // Where no record has a timestamp, retention goes by the file's.
+        // Preserve the modification time, which retention uses if no record has a timestamp.
         if let Some(last) = group.originals.last() {
             let modified = last.modified().map_err(|source| CleanError::Segment {
                 base: last.base(),
@@ -254,7 +255,7 @@ impl Copy {
             file.set_modified(modified).map_err(CleanError::of_call)?;
         }
         file.sync().map_err(CleanError::of_sync)?;
-        // Batches were shown in order, so closing the index can not fail.
+        // The batches were indexed in order, so closing the index cannot fail.
         let _ = self.index.close();
         Ok(Some(Cleaned {
             originals: group.originals.clone(),

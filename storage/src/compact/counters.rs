@@ -1,9 +1,9 @@
-//! What the cleaner did since the process started.
+//! Statistics of the cleaner since the process started.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Counters of one node's cleaner. Each is its own truth: they are not read as one moment.
+/// The counters of one node's cleaner. They are updated independently, so reading several gives no consistent snapshot.
 #[derive(Debug, Default)]
 pub struct CleanerCounters {
     rounds: AtomicU64,
@@ -44,12 +44,12 @@ impl CleanerCounters {
         self.uncleanable.store(uncleanable, Ordering::Relaxed);
     }
 
-    /// Rounds that were finished.
+    /// The number of completed rounds.
     pub fn rounds(&self) -> u64 {
         self.rounds.load(Ordering::Relaxed)
     }
 
-    /// Rounds that were not: the log was truncated or closed meanwhile, the disk was full, or the log can't be cleaned.
+    /// The number of rounds that failed or were aborted, for example because of a truncation, a full disk or an uncleanable log.
     pub fn failed_rounds(&self) -> u64 {
         self.failed_rounds.load(Ordering::Relaxed)
     }
@@ -74,12 +74,12 @@ impl CleanerCounters {
         self.last_round_ms.load(Ordering::Relaxed)
     }
 
-    /// The largest dirty ratio of a log when the cleaner last looked, in percent.
+    /// The highest dirty ratio of any log at the cleaner's last check, in percent.
     pub fn max_dirty_percent(&self) -> u64 {
         self.max_dirty_ppm.load(Ordering::Relaxed) / 10_000
     }
 
-    /// Logs that can't be cleaned; the reason of each is in the log.
+    /// The number of logs that cannot be cleaned. The broker logs the reason for each.
     pub fn uncleanable(&self) -> u64 {
         self.uncleanable.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! How a round goes on: at its pace, counted, and only for as long as it is wanted.
+//! Throttling, I/O accounting and cancellation of a compaction round.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use super::throttle::Throttle;
 use crate::holdup::{Holdup, Kind};
 use crate::log::LogShared;
 
-/// How a round lets time pass: for the log's writer, or because it has done enough for now.
+/// Lets a round sleep while it is throttled or waits for the log's writer.
 pub trait Waiting: Debug {
-    /// Lets at most so much time pass, maybe none; false if the round is to be given up.
+    /// Sleeps for at most `time`, which may be zero. Returns false if the round must be aborted.
     fn pass(&mut self, time: Duration) -> bool;
 }
 
-/// How a round goes on: it counts, keeps its pace, and sees when it is no longer wanted.
+/// Counts and throttles the I/O of one round, and detects when the round must be aborted.
 #[derive(Debug)]
 pub(super) struct Course<'a> {
     pub(super) log: &'a LogShared,
@@ -28,7 +28,7 @@ pub(super) struct Course<'a> {
 }
 
 impl Course<'_> {
-    /// Whether the log is still the one that the round began with.
+    /// Fails with `Aborted` if the log was truncated or closed, its directory is offline, or the cleaner is stopping.
     pub(super) fn check(&mut self) -> Result<(), CleanError> {
         self.check_after(Duration::ZERO)
     }
@@ -43,8 +43,8 @@ impl Course<'_> {
         }
     }
 
-    /// Whether the disk has room for a copy of `bytes`, and for the ballast and as much again, by which a disk that was full
-    /// is told from one that has healed.
+    /// Checks that a copy of `bytes` would leave twice the size of the ballast file free. A directory whose disk was full needs that much
+    /// free space to accept writes again.
     pub(super) fn check_room(&self, bytes: u64) -> Result<(), CleanError> {
         let directory = &self.log.directory;
         let space = directory.fs.space(&directory.path);
@@ -67,7 +67,7 @@ impl Course<'_> {
     }
 
     fn pace(&mut self, bytes: u64) -> Result<(), CleanError> {
-        // Most batches come out of the buffer.
+        // Most batches come from the read buffer and need no I/O.
         if bytes == 0 {
             return Ok(());
         }

@@ -1,14 +1,15 @@
-//! When the clean part of a log needs a round only because tombstones or markers in it have expired. Pure.
+//! Decides when the clean part of a log needs a round just to remove expired tombstones or markers. Pure.
 //!
-//! - Each round finds the next such moment, so a log that holds nothing to remove gets no further round.
-//! - The moment is not stored. A log that was opened needs one round to find it again.
+//! - Each round computes the next expiry time, so a log with nothing left to remove gets no further round.
+//! - That time is not persisted. After a log is opened, one round is needed to compute it again.
 
 use std::time::Duration;
 
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// After a round, such a round waits for this part of `delete.retention.ms`. A busy log has an ordinary round by then.
+/// A round that only removes tombstones or markers waits at least `delete.retention.ms / PAUSE_DIVISOR` after the previous round. A busy
+/// log gets an ordinary round by then.
 const PAUSE_DIVISOR: u32 = 10;
 
 /// A batch from which a later round can remove a tombstone or a marker. The earliest one sorts first.
@@ -18,13 +19,13 @@ pub(crate) struct Expiring {
     pub(crate) last_offset: Offset,
 }
 
-/// What is known about the tombstones and markers in the clean part.
+/// The state of the tombstones and markers in the clean part of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Deletes {
     /// No round has finished since the log was opened, or since a truncation shortened its clean part.
     #[default]
     Unknown,
-    /// The last round left none that a later one could remove.
+    /// The last round left no tombstone or marker that a later round could remove.
     Finished,
     Waiting {
         first: Expiring,
@@ -33,7 +34,7 @@ pub(crate) enum Deletes {
 }
 
 impl Deletes {
-    /// What a round at `now` has left.
+    /// The state after a round that ran at `now`. `first` is the earliest-expiring batch that the round found.
     pub(crate) fn after_round(
         first: Option<Expiring>,
         now: WallMillis,
@@ -43,7 +44,7 @@ impl Deletes {
         first.map_or(Self::Finished, |first| Self::Waiting { first, not_before })
     }
 
-    /// R10: nothing at or above `deletable_end` may be removed, so it makes no round due.
+    /// Whether a round is due. R10: a batch at or above `deletable_end` may not be removed, so it does not make a round due.
     pub(crate) fn are_due(self, now: WallMillis, deletable_end: Offset) -> bool {
         match self {
             Self::Unknown => true,
@@ -54,7 +55,7 @@ impl Deletes {
         }
     }
 
-    /// The horizon that has passed, if only `deletable_end` keeps its batch.
+    /// Returns the earliest delete horizon if it has passed, but `deletable_end` prevents the removal of its batch.
     pub(crate) fn held_since(self, now: WallMillis, deletable_end: Offset) -> Option<WallMillis> {
         let Self::Waiting { first, .. } = self else {
             return None;
@@ -67,7 +68,7 @@ impl Deletes {
 mod tests {
     use super::*;
 
-    /// R10.
+    /// R10: an expired batch makes no round due until every replica has cleaned past it.
     #[test]
     fn a_round_is_due_only_when_it_can_remove_something() {
         let at = WallMillis::from_millis;

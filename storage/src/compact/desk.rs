@@ -1,8 +1,9 @@
-//! Where a log's writer and the cleaner meet: each leaves something and goes on, neither waits for a lock.
+//! The mailbox through which the cleaner and a log's writer communicate. Neither side holds a lock while it works.
 //!
-//! - The cleaner asks, and offers copies; the writer answers when it is told that there is something to do.
-//! - A copy that was offered belongs to the writer once it has taken it: then it is put in place, whatever becomes of the
-//!   cleaner.
+//! The cleaner posts a request, either to begin a round or to install a copy, and notifies the writer with an event. The writer takes the
+//! request and posts an answer, for which the cleaner polls.
+//!
+//! Once the writer has accepted a copy, it finishes installing the copy even if the cleaner stops waiting.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
@@ -17,7 +18,7 @@ use crate::producer_state::ProducerStates;
 use crate::time::MonoMillis;
 use crate::view::LogView;
 
-/// What a round begins with: one moment of the log, as its writer knows it.
+/// A consistent snapshot of the log, which the writer takes at the start of a round.
 #[derive(Debug)]
 pub(crate) struct Start {
     pub(crate) view: Arc<LogView>,
@@ -25,36 +26,36 @@ pub(crate) struct Start {
     pub(crate) producers: ProducerStates,
 }
 
-/// What lies there.
+/// The current request or answer in the mailbox.
 #[derive(Debug, Default)]
 pub(crate) enum Turn {
     #[default]
     Idle,
     /// The cleaner wants to begin a round.
     Asked,
-    /// The writer lets it.
+    /// The writer allows the round, and provides a snapshot of the log.
     Begun(Box<Start>),
-    /// The cleaner has a copy.
+    /// The cleaner asks the writer to install a copy.
     Offered(Box<Cleaned>),
-    /// The writer has taken it: readers see it, and the files are being put in place.
+    /// The writer has taken the request. If it accepted a copy, readers already see that copy while its files are being renamed.
     Swapping,
-    /// The files are in place.
+    /// The copy's files have replaced the originals.
     Swapped,
-    /// The writer does not take it, or does not let a round begin: the log has changed.
+    /// The writer rejected the round or the copy, for example because the log has changed, or installing the copy failed.
     Refused,
 }
 
-/// One log's.
+/// The mailbox and the compaction state of one log.
 #[derive(Debug, Default)]
 pub(crate) struct Desk {
     turn: Mutex<Turn>,
     is_uncleanable: AtomicBool,
-    /// When the last round failed, in milliseconds; 0 if it did not.
+    /// The monotonic time in milliseconds at which the last round failed, or 0 if that round did not fail.
     failed_at: AtomicU64,
     /// Tombstones and markers at or above this offset stay, because another replica may still need them. `None` is no limit.
     deletable_end: Mutex<Option<Offset>>,
     deletes: Mutex<Deletes>,
-    /// Where the log ended when it fell idle. Everything below is cleaned, however small the dirty part is.
+    /// The log end offset when the log became idle. Everything below it is cleaned, regardless of the dirty ratio.
     idle_end: Mutex<Offset>,
 }
 
@@ -63,7 +64,7 @@ impl Desk {
         self.turn.lock()
     }
 
-    /// Leaves a wish of the cleaner's; false if the files of an earlier copy are not in place yet.
+    /// Posts a request from the cleaner. Returns false if an earlier copy is still being installed.
     pub(super) fn ask(&self, wish: Turn) -> bool {
         let mut turn = self.lock();
         let is_free = !matches!(*turn, Turn::Swapping);
@@ -80,7 +81,7 @@ impl Desk {
         is_answer.then(|| std::mem::take(&mut *turn))
     }
 
-    /// Takes back what the writer has not taken; the copy, if it was one.
+    /// Withdraws the request, unless the writer is processing it. Returns the copy if the withdrawn request offered one.
     pub(super) fn take_back(&self) -> Option<Box<Cleaned>> {
         let mut turn = self.lock();
         if matches!(*turn, Turn::Swapping) {
@@ -92,7 +93,7 @@ impl Desk {
         }
     }
 
-    /// Takes the cleaner's wish, if there is one. For the writer, which leaves its answer at once.
+    /// Takes the cleaner's request, if there is one. The state is then `Swapping` until `answer` is called.
     pub(crate) fn take_wish(&self) -> Option<Turn> {
         let mut turn = self.lock();
         let is_wish = matches!(*turn, Turn::Asked | Turn::Offered(_));
@@ -103,7 +104,7 @@ impl Desk {
         *self.lock() = answer;
     }
 
-    /// Whether the files of a copy that readers see are not in place yet.
+    /// Whether a copy is visible to readers while its files are still being renamed.
     pub(crate) fn is_swapping(&self) -> bool {
         matches!(*self.lock(), Turn::Swapping)
     }
@@ -137,7 +138,7 @@ impl Desk {
         self.is_uncleanable.load(Ordering::Relaxed)
     }
 
-    /// When the last round failed; zero if it did not.
+    /// The time at which the last round failed, or zero if that round did not fail.
     pub(super) fn failed_at(&self) -> MonoMillis {
         MonoMillis::from_millis(self.failed_at.load(Ordering::Relaxed))
     }

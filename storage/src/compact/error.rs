@@ -1,4 +1,4 @@
-//! Why a round was not finished.
+//! The errors of a compaction round.
 
 use std::io;
 
@@ -11,8 +11,12 @@ use crate::view::ReadError;
 /// Why a round was not finished.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// The log was truncated or closed, is not compacted any more, or lost segments to retention; its writer or its disk does
-    /// not answer; a transaction has to end first; or the cleaner is to end.
+    /// The round was abandoned, for a reason such as:
+    ///
+    /// - The log was truncated or closed, is no longer compacted, or lost segments to retention.
+    /// - The log's writer or its disk did not respond in time.
+    /// - An open transaction has to end first.
+    /// - The cleaner is stopping.
     #[error("the compaction was aborted")]
     Aborted,
     /// The disk is full: there is no room for the copy.
@@ -21,10 +25,10 @@ pub enum CleanError {
     /// The process or the machine has no descriptors or no memory left.
     #[error("out of file descriptors or memory")]
     OutOfResources,
-    /// The file system failed; the directory is offline if that is final.
+    /// A file system call failed. If the failure is permanent, the directory goes offline.
     #[error("a file system call failed")]
     Io {
-        /// What it said.
+        /// The operating system's error.
         source: io::Error,
         /// Whether it was a sync that failed (S7).
         is_sync: bool,
@@ -34,18 +38,18 @@ pub enum CleanError {
     Segment {
         /// The segment's base offset.
         base: Offset,
-        /// What was found.
+        /// The I/O error or the corruption that was found.
         source: ScanError,
     },
-    /// A batch can't be judged.
+    /// A batch cannot be decoded or rebuilt.
     #[error("cannot compact the batch at offset {base_offset}")]
     Batch {
         /// The batch's base offset.
         base_offset: Offset,
-        /// What is wrong with it.
+        /// The underlying error.
         source: RuleError,
     },
-    /// The map of keys has no room for one.
+    /// The offset map is too small to hold a single key.
     #[error("log.cleaner.dedupe.buffer.size has no room for a single key")]
     MapTooSmall,
     /// The copy has become larger than a segment can be.
@@ -68,7 +72,7 @@ impl CleanError {
         }
     }
 
-    /// Whether another try can't help: the log is uncleanable. A read that failed may not fail again.
+    /// Whether the error is permanent, so that the log is uncleanable. An I/O error does not count, because a retry may succeed.
     pub fn is_about_the_log(&self) -> bool {
         match self {
             Self::Aborted | Self::DiskFull | Self::OutOfResources | Self::Io { .. } => false,
@@ -82,7 +86,7 @@ impl From<ReadError> for CleanError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Segment { base, source } => Self::Segment { base, source },
-            // Nothing else is said where only indexes and headers are asked.
+            // These errors are not expected, because the cleaner uses the view only to look up indexes and batch headers.
             ReadError::OutOfRange { .. }
             | ReadError::Lost { .. }
             | ReadError::Records { .. }

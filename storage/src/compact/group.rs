@@ -1,7 +1,8 @@
-//! Which neighbouring segments become one. Pure.
+//! Decides which adjacent segments are merged into one. Pure.
 //!
-//! - A group's offsets have 31 bits at most, and its copy has no more of them. Its bytes may be a few more than its originals',
-//!   where a batch was compressed anew: a compacted log's segments are kept small enough for that.
+//! - A group spans at most `i32::MAX` offsets, so its copy's offsets fit one segment.
+//! - A copy may be slightly larger than its originals if batches were recompressed. The segment size limit of a compacted log leaves room
+//!   for that.
 //! - A single segment is a group, whatever its size.
 
 use std::ops::Range;
@@ -16,7 +17,7 @@ pub(crate) struct Member {
     pub(crate) size: u64,
 }
 
-/// The groups of `members`, front to back, each of at most `bytes_max` bytes if it has more than one member.
+/// Splits `members` into consecutive groups, returned as index ranges. A group with several members has at most `bytes_max` bytes.
 pub(crate) fn groups(members: &[Member], bytes_max: u64) -> Vec<Range<usize>> {
     let mut found: Vec<Range<usize>> = Vec::new();
     let mut open: Option<(Offset, u64)> = None;
@@ -44,7 +45,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// S2: nothing is left out or taken twice, and every copy can be expressed in one segment.
+        /// S2: each segment is in exactly one group, and each group fits into one segment.
         #[test]
         fn groups_cover_all_and_fit(parts in vec((1..3_000_000_000_u64, 0..2000_u64), 0..20)) {
             let mut base = Offset::ZERO;

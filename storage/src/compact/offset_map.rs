@@ -1,9 +1,9 @@
-//! Which offset is the last one of each key: hashes of keys in a table of a fixed size. Pure.
+//! A fixed-size hash table from each record key to its latest offset. It stores only the hashes of the keys. Pure.
 //!
-//! - Memory is bounded: 24 bytes an entry, and no more entries than the load factor allows. A full map refuses new keys
-//!   and goes on to take later offsets of the ones it has.
-//! - Keys come from clients, and two keys of one hash would cost a record. The hash is SipHash-1-3 with 128 bits under a
-//!   secret key that is drawn for each round, so nobody can look for such keys.
+//! - Memory is bounded. An entry takes 24 bytes, and the load factor limits the number of entries. A full map rejects new keys, but still
+//!   updates the offsets of existing keys.
+//! - A hash collision would lose a record, and clients choose the keys. The map therefore uses 128-bit SipHash-1-3 with a new random secret
+//!   for each round, so that a client cannot construct colliding keys.
 
 use std::hash::Hasher as _;
 
@@ -11,10 +11,10 @@ use siphasher::sip128::{Hasher128 as _, SipHasher13};
 
 use crate::ids::Offset;
 
-/// The secret of one round's hashes.
+/// The secret key of the hash function for one round.
 pub type HashKey = [u8; 16];
 
-/// Two words of hash, and the offset plus one: zero is an empty slot, so that fresh memory is an empty table.
+/// The two words of the hash, followed by the offset plus one. Zero marks an empty slot, so zeroed memory is an empty table.
 type Slot = [u64; 3];
 
 const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
@@ -29,8 +29,8 @@ pub(crate) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A table of at most `memory` bytes, and not much larger than `keys` keys need. `load` is the part of it that may
-    /// be filled, in percent.
+    /// Creates a table that is just large enough for `keys` keys, but takes at most `memory` bytes. `load` is the maximum load factor in
+    /// percent.
     pub(crate) fn new(memory: u64, load: u32, keys: u64, key: HashKey) -> Self {
         let load = u64::from(load.clamp(1, 99));
         let needed = keys.saturating_mul(100).div_ceil(load).saturating_add(1);
@@ -46,7 +46,8 @@ impl OffsetMap {
         }
     }
 
-    /// Notes that `key` is at `offset`, behind all offsets noted before. False, and nothing is noted, if it is full.
+    /// Records `offset` as the latest offset of `key`. Offsets must arrive in ascending order. Returns false, and changes nothing, if the
+    /// key is new and the map is full.
     pub(crate) fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
         let Some(at) = self.find(hash) else {
@@ -68,7 +69,7 @@ impl OffsetMap {
         true
     }
 
-    /// The last offset that was noted of `key`.
+    /// The latest offset recorded for `key`.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Offset> {
         let [_, _, stored] = *self.slots.get(self.find(self.hash(key))?)?;
         Offset::from_wire(i64::try_from(stored.checked_sub(1)?).ok()?)
@@ -81,13 +82,13 @@ impl OffsetMap {
         [hash.h1, hash.h2]
     }
 
-    /// The slot that holds the hash, or the empty one where it belongs; `None` in a table without slots.
+    /// Returns the slot that holds `hash`, or else the empty slot in which to insert it. Returns `None` if the table has no slots.
     ///
-    /// There is always an empty slot: a table is never filled whole.
+    /// The search always reaches an empty slot, because the load factor is below 100 percent.
     fn find(&self, hash: [u64; 2]) -> Option<usize> {
         let [high, low] = hash;
         let count = self.slots.len();
-        // The high word's place on a line as long as the table: a modulo without a division.
+        // Scale the high word to `0..count` by multiplying and shifting, which avoids the division of a modulo.
         let scaled = (u128::from(high) * u128::try_from(count).ok()?) >> 64;
         let mut at = usize::try_from(scaled).ok()?;
         for _ in 0..count {

@@ -1,54 +1,54 @@
-//! Which part of a log may be cleaned, and whether it pays. Pure.
+//! Decides which part of a log may be cleaned, and whether a round is worthwhile. Pure.
 //!
-//! - The clean part ends at the first dirty offset; the dirty part goes on from there, segment by segment, to the first
-//!   segment that must not be touched: one that reaches beyond what is stable, that is too young, or the active one.
-//! - A checkpoint that lies outside of the log says nothing: the round begins at the log's start.
+//! - The clean part ends at the first dirty offset. The dirty part extends from there to the first segment that must not be cleaned,
+//!   because it extends beyond `stable_end`, is younger than `min.compaction.lag.ms`, or is the active segment.
+//! - A checkpoint outside the log's offset range is ignored, and the dirty part then begins at the log start offset.
 
 use std::time::Duration;
 
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// What the choice depends on, of one sealed segment.
+/// The inputs that `choose` needs about one sealed segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentFacts {
     pub(crate) end: Offset,
     pub(crate) size: u64,
-    /// The latest timestamp of its records, or when it was last written.
+    /// The highest record timestamp in the segment. If no record has a timestamp, this is the file's modification time.
     pub(crate) latest: Option<WallMillis>,
-    /// The timestamp of its first batch.
+    /// The timestamp of the segment's first batch.
     pub(crate) first: Option<WallMillis>,
 }
 
-/// What the choice depends on, of the log.
+/// The inputs that `choose` needs about the log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogFacts {
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
     /// Where the last round ended.
     pub(crate) checkpoint: Option<Offset>,
-    /// Nothing at or above may be cleaned: high watermark, last stable offset, recovery point.
+    /// The minimum of the high watermark, the last stable offset and the recovery point. Nothing at or above it may be cleaned.
     pub(crate) stable_end: Offset,
-    /// Where the log ended when it fell idle.
+    /// The log end offset when the log became idle.
     pub(crate) idle_end: Offset,
     pub(crate) now: WallMillis,
     pub(crate) lag_min: Duration,
     pub(crate) lag_max: Option<Duration>,
 }
 
-/// How much of a log waits for the cleaner.
+/// How much of a log needs compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dirtiness {
-    /// Bytes that a round has cleaned before.
+    /// The size of the segments that earlier rounds have cleaned.
     pub clean_bytes: u64,
-    /// Bytes that the next round would take in.
+    /// The size of the dirty segments that the next round may clean.
     pub dirty_bytes: u64,
-    /// A dirty record is older than `max.compaction.lag.ms` allows, or the log has fallen idle since it was written.
+    /// Whether a dirty record is older than `max.compaction.lag.ms`, or was written before the log became idle.
     pub is_overdue: bool,
 }
 
 impl Dirtiness {
-    /// The dirty part of all that may be cleaned, in parts of a million.
+    /// The ratio of dirty bytes to all cleanable bytes, in parts per million.
     pub fn ratio_ppm(&self) -> u32 {
         let all = u128::from(self.clean_bytes) + u128::from(self.dirty_bytes);
         let ppm = (u128::from(self.dirty_bytes) * 1_000_000).checked_div(all);
@@ -56,23 +56,23 @@ impl Dirtiness {
             .unwrap_or_default()
     }
 
-    /// Whether a round is due at a least ratio of `ratio_ppm_min`.
+    /// Whether a round is due, because the log is overdue or its dirty ratio exceeds `ratio_ppm_min`.
     pub fn is_due(&self, ratio_ppm_min: u32) -> bool {
         self.dirty_bytes > 0 && (self.is_overdue || self.ratio_ppm() > ratio_ppm_min)
     }
 }
 
-/// The part of a log that a round looks at.
+/// The part of a log that a round processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleaningRange {
     /// Where the dirty part begins.
     pub(crate) first_dirty: Offset,
-    /// Where it ends: a segment's base offset.
+    /// Where the dirty part ends. This is always the base offset of a segment.
     pub(crate) end: Offset,
-    /// How many segments from the front lie below `end`.
+    /// The number of segments below `end`.
     pub(crate) segment_count: usize,
     pub(crate) dirtiness: Dirtiness,
-    /// Where the segments end that have no dirty record, and how many they are.
+    /// The end offset of the segments that have no dirty record. `clean_count` is their number.
     pub(crate) clean_end: Offset,
     clean_count: usize,
     /// The segment at `end`, unless that is the active one.
@@ -97,7 +97,7 @@ pub(crate) fn first_dirty(log: &LogFacts) -> Offset {
     log.checkpoint.filter(is_inside).unwrap_or(log.log_start)
 }
 
-/// Chooses among the sealed segments, the first of which begins at `base`.
+/// Chooses the range to clean. `segments` are the log's sealed segments, and `base` is the base offset of the first.
 pub(crate) fn choose(
     base: Offset,
     segments: impl Iterator<Item = SegmentFacts>,
@@ -148,7 +148,7 @@ fn is_cleanable(segment: &SegmentFacts, log: &LogFacts) -> bool {
 
 fn is_overdue(segment: &SegmentFacts, log: &LogFacts) -> bool {
     match (log.lag_max, segment.first) {
-        // A timestamp far in the future does not say how long the record has waited.
+        // A timestamp far in the future hides how long the record has waited, so it also counts as overdue.
         (Some(lag_max), Some(first)) => {
             first.saturating_add(lag_max) < log.now || first > log.now.saturating_add(lag_max)
         }
@@ -200,7 +200,7 @@ mod tests {
         assert!(range.dirtiness.is_due(500_000) && !range.dirtiness.is_due(600_000));
     }
 
-    /// A record of an open transaction must not be cleaned, nor one that a new leader may not have.
+    /// The cleaner must not process records of open transactions, or records that a new leader might not have.
     #[test]
     fn a_segment_that_reaches_beyond_what_is_stable_is_not_cleaned() {
         let stable_end = offset(39);

@@ -1,8 +1,8 @@
-//! One round over one log, on a thread of the cleaner.
+//! Runs one compaction round over one log, on a cleaner thread.
 //!
-//! - A round that can't be finished leaves the log as some of its groups have made it, which is a log like any other: the
-//!   next round begins where this one did.
-//! - It ends as soon as it sees that the log was truncated, closed or taken away.
+//! - If a round fails, the groups that it has already replaced stay compacted, and the log remains valid. The first dirty offset does not
+//!   advance, so the next round begins at the same offset.
+//! - A round aborts as soon as it notices that the log was truncated, closed or removed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,47 +29,46 @@ use crate::log::LogConfig;
 use crate::segment::Segment;
 use crate::view::LogView;
 
-/// How long the cleaner lets pass before it looks again for the writer's answer.
+/// The interval at which the cleaner polls for the writer's answer.
 const ANSWER_PAUSE: Duration = Duration::from_millis(5);
-/// A writer that has not answered for so long is gone: its queue is worked off in milliseconds. Files that are not in place
-/// after so long get there without the cleaner, or the disk hangs; other logs are not to wait for them.
+/// How long the cleaner waits for the writer's answer, so that one log cannot block the others. A running writer drains its queue in
+/// milliseconds. A swap that takes this long either completes without the cleaner or is stuck on a hung disk.
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
 
-/// What a finished round did.
+/// The result of a completed round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanReport {
-    /// Everything below is clean now.
+    /// The new first dirty offset. Everything below it is clean.
     pub first_dirty: Offset,
     /// How many segments the round read.
     pub segments_before: usize,
-    /// How many there are in their place.
+    /// How many segments they were merged into.
     pub segments_after: usize,
     /// Bytes of the segments that were read.
     pub bytes_before: u64,
-    /// Bytes of those in their place.
+    /// The size of the resulting segments in bytes.
     pub bytes_after: u64,
-    /// Records that are gone.
+    /// The number of records removed.
     pub records_dropped: u64,
 }
 
-/// What a round works with.
+/// The settings and counters that a round uses.
 #[derive(Debug)]
 pub struct CleanTools {
-    /// Bytes that the map of keys may take.
+    /// The maximum size of the offset map in bytes.
     pub map_bytes: u64,
-    /// The part of the map that may be filled, in percent.
+    /// The maximum load factor of the offset map, in percent.
     pub map_load_percent: u32,
-    /// Bytes read and written at once.
+    /// The size of the read and write buffers in bytes.
     pub io_bytes: usize,
     /// `log.cleaner.io.max.bytes.per.second`; `None` is no limit.
     pub bytes_per_second: Option<u64>,
-    /// The secret of the round's hashes.
+    /// The secret key of the offset map's hash function.
     pub hash_key: HashKey,
-    /// What is counted.
+    /// The counters that the round updates.
     pub counters: Arc<CleanerCounters>,
 }
 
-/// One round.
 pub(super) struct Round<'a> {
     pub(super) log: &'a CompactedLog,
     pub(super) tools: &'a CleanTools,
@@ -98,7 +97,8 @@ impl Round<'_> {
         };
         let whole = self.log.range(&view, compaction)?;
         let stable_end = shared.stable_end();
-        // Taking in the dirty part would set new horizons, and each of them would cause another round.
+        // A round that is due only for deletes skips the dirty part. Cleaning that part would set new delete horizons, and each of them
+        // would cause another round.
         let is_for_deletes = !whole.dirtiness.is_due(compaction.dirty_ppm_min)
             && self.log.has_due_deletes(&whole.dirtiness);
         let range = if is_for_deletes {
@@ -136,7 +136,7 @@ impl Round<'_> {
             records_bytes_max: compaction.records_bytes_max,
         };
         let work = Work::new(&view, &range, rules.end);
-        // From here on a segment that was replaced goes when its readers have let it go: the disk may need the room.
+        // Release the view, so that it does not keep replaced segments open. The disk may need their space.
         drop(view);
         let (report, deletes) = self.copy_all(work, &config, (&rules, &found), &mut course)?;
         self.finish(
@@ -147,7 +147,7 @@ impl Round<'_> {
         )
     }
 
-    /// Has the writer show the log as it is now.
+    /// Asks the log's writer for a snapshot of the log.
     fn begin(&self, waiting: &mut dyn Waiting) -> Result<Box<Start>, CleanError> {
         match self.ask(Turn::Asked, waiting)? {
             Turn::Begun(start) => Ok(start),
@@ -211,14 +211,15 @@ impl Round<'_> {
                 }
                 Ok(None) => report.bytes_after += own.size(),
                 Err(error) => {
-                    // A log that was taken away has its directory's name changed, and takes the copy along.
+                    // If the log was removed, its directory has been renamed, and the copy has moved with it.
                     if !self.log.0.is_closed() {
                         swap::discard(&self.log.0, own.base());
                     }
                     return Err(error);
                 }
             }
-            // The last reference is best let go here: a large file's end may take long, and the writer does not wait.
+            // Drop what may be the last reference to the originals on this thread. Freeing a large file can be slow, and must not block the
+            // writer.
             drop(own);
         }
         report.records_dropped = place.records_dropped;
@@ -226,7 +227,7 @@ impl Round<'_> {
         Ok((report, deletes))
     }
 
-    /// Has the writer put a copy in place, and waits until its files are.
+    /// Asks the writer to install a copy, and waits until the copy's files have replaced the originals.
     fn swap(&self, cleaned: Cleaned, course: &mut Course<'_>) -> Result<(), CleanError> {
         course.check()?;
         match self.ask(Turn::Offered(Box::new(cleaned)), course.waiting)? {
@@ -289,7 +290,7 @@ struct Work {
 }
 
 impl Work {
-    /// Those that hold something below `end`.
+    /// Selects the segments of `range` that begin below `end`.
     fn new(view: &LogView, range: &CleaningRange, end: Offset) -> Self {
         let members = members(view, range, end);
         let originals = view.segments.iter().take(members.len());
@@ -301,7 +302,7 @@ impl Work {
     }
 }
 
-/// The segments that hold something below `end`.
+/// The segments of `range` that begin below `end`.
 fn members(view: &LogView, range: &CleaningRange, end: Offset) -> Vec<Member> {
     let members = (0..range.segment_count).filter_map(|at| {
         let base = view.segments.get(at)?.base();

@@ -1,16 +1,17 @@
-//! Which records stay, batch by batch. Pure.
+//! Decides which records of each batch compaction keeps. Pure.
 //!
-//! - Of the records of a key the one with the highest offset stays. A tombstone stays until the delete horizon that the
-//!   first round to meet it writes into its batch (KIP-534); so does a marker that nobody needs. R10: both also stay until every
-//!   replica has cleaned past them, because a replica that missed them would keep what they delete or abort.
-//! - Records without a key go: nothing supersedes them, and a compacted topic accepts none.
-//! - What lies at or above the end of the mapped part stays as it is, except for aborted records: a cleaned segment has none,
-//!   so it needs no index of aborted transactions.
-//! - A batch of which nothing stays goes, unless it is needed: the last one of an active producer keeps its sequence, the
-//!   last one of a segment the offset after it, the first one of a leader epoch the epoch's start. A marker that is needed
-//!   stays whole, because kafka-python and aiokafka cannot read past a control batch without a record.
-//! - The last batch whose delete horizon has passed stays too, if only as a header. A mirror that has missed a tombstone or a marker
-//!   therefore always meets such a horizon, whatever `delete.retention.ms` is by then (X4).
+//! - For each key, the record with the highest offset is kept.
+//! - A tombstone is kept until its delete horizon, which the first round that processes it writes into its batch (KIP-534). The same
+//!   applies to a marker whose transaction has no batches left. R10: both are also kept until every replica has cleaned past them, because
+//!   a replica that missed them would keep the records that they delete or abort.
+//! - Records without a key are removed. Nothing could ever supersede them, and a compacted topic does not accept them.
+//! - Records beyond the range that the offset map covers are kept, unless they were aborted. A cleaned segment therefore has no aborted
+//!   records, and needs no index of aborted transactions.
+//! - A batch with no records left is removed, unless its header is needed. The last batch of an active producer preserves the producer's
+//!   sequence, the last batch of a copy preserves the segment's end offset, and the first batch of a leader epoch preserves the epoch's
+//!   start. A needed marker also keeps its record, because kafka-python and aiokafka cannot read past an empty control batch.
+//! - The last batch whose delete horizon has passed is also kept, at least as a header. A mirror that has missed a tombstone or a marker
+//!   therefore always finds an expired horizon, even if `delete.retention.ms` has changed since (X4).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,38 +26,38 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::time::WallMillis;
 
-/// A control batch is one small record; a larger one is not read to find out.
+/// The size limit for decoding a control batch. A valid control batch holds one small record.
 const CONTROL_BYTES_MAX: usize = 1 << 20;
 
-/// Why a batch can't be judged.
+/// Why a batch cannot be compacted.
 #[derive(Debug, thiserror::Error)]
 pub enum RuleError {
-    /// Its records can't be opened.
+    /// The batch's records cannot be decompressed.
     #[error(transparent)]
     Records(#[from] RecordsError),
     /// A record can't be read.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// What stays makes no batch.
+    /// The remaining records cannot be encoded as a batch.
     #[error(transparent)]
     Build(#[from] BuildError),
 }
 
-/// What a cleaned log must keep of an active producer, so that its next batch is in sequence.
+/// Identifies the batches of an active producer that compaction must keep, so that the producer's next batch is in sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastOfProducer {
-    /// Where its data end in the part that is cleaned. What lies above may be cut off, and then this is its last batch.
+    /// The last offset of the producer's data within the cleaned range. Later batches do not count, because a truncation may remove them.
     pub(crate) data: Option<Offset>,
-    /// The epoch of its last marker, if no data followed.
+    /// The epoch of the producer's last marker, if the producer has written no data in that epoch.
     pub(crate) marker: Option<ProducerEpoch>,
 }
 
-/// The last of each active producer.
+/// The batches to keep for each active producer.
 pub(crate) type LastOfProducers = BTreeMap<ProducerId, LastOfProducer>;
 
 pub(super) fn last_of_each(producers: &ProducerStates) -> LastOfProducers {
     let last = |entry: &ProducerEntry| LastOfProducer {
-        // Found when the log is surveyed.
+        // `survey` fills this in.
         data: None,
         marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
     };
@@ -66,11 +67,11 @@ pub(super) fn last_of_each(producers: &ProducerStates) -> LastOfProducers {
         .collect()
 }
 
-/// What decides about every record of a round.
+/// The inputs from which a round decides whether to keep each record.
 #[derive(Debug)]
 pub(crate) struct Rules<'a> {
     pub(crate) map: &'a OffsetMap,
-    /// The keys of everything below are in the map.
+    /// The map covers the dirty records below this offset.
     pub(crate) end: Offset,
     /// New delete horizons are counted from this time.
     pub(crate) now: WallMillis,
@@ -82,30 +83,30 @@ pub(crate) struct Rules<'a> {
     /// The last offset of the last batch whose delete horizon had passed when the round began.
     pub(crate) last_expired: Option<Offset>,
     pub(crate) producers: &'a LastOfProducers,
-    /// A batch that decompresses to more is not judged.
+    /// The maximum decompressed size of a batch. A larger batch fails the round.
     pub(crate) records_bytes_max: usize,
 }
 
-/// What stays of a batch.
+/// The part of a batch that compaction keeps.
 #[derive(Debug)]
 pub(crate) enum Kept {
-    /// All of it, byte for byte.
+    /// The batch is kept unchanged.
     Whole,
-    /// This, in its place.
+    /// The batch is replaced by these bytes.
     Changed(Vec<u8>),
     Nothing,
 }
 
-/// What becomes of a batch.
+/// The result of compacting one batch.
 #[derive(Debug)]
 pub(crate) struct Judgement {
     pub(crate) kept: Kept,
     pub(crate) records_dropped: u64,
-    /// From when a later round can remove a tombstone or a marker because of this batch.
+    /// The time from which a later round can remove a tombstone or marker in this batch, or the marker of the batch's transaction.
     pub(crate) expires: Option<WallMillis>,
 }
 
-/// What a control batch holds; `None` if it is empty, or no end of a transaction.
+/// Decodes the transaction marker in a control batch. Returns `None` if the batch is empty or holds another kind of control record.
 pub(crate) fn marker_of(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, RuleError> {
     let records = batch.records(CONTROL_BYTES_MAX)?;
     let first = records.iter().next().transpose()?;
@@ -113,8 +114,8 @@ pub(crate) fn marker_of(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, R
 }
 
 impl Rules<'_> {
-    /// Judges the next batch of the log. `is_needed` says that its offsets or its epoch are needed whatever becomes of
-    /// its records.
+    /// Compacts the next batch of the log. With `is_needed`, at least the header is kept, to preserve the batch's offsets or its leader
+    /// epoch.
     pub(crate) fn judge(
         &self,
         batch: &BatchView<'_>,
@@ -176,7 +177,7 @@ impl Rules<'_> {
         for raw in records.iter_raw() {
             let raw = raw?;
             let is_tombstone = raw.record.value.is_none();
-            // The end may lie inside of the batch: what is behind it is judged by the next round.
+            // The mapped range may end inside the batch. The records from there on are left to the next round.
             let is_judged = raw.record.offset < self.end;
             let is_over = is_tombstone && self.is_past(header);
             if !is_judged || (self.is_latest(&raw) && !is_over) {
@@ -204,7 +205,7 @@ impl Rules<'_> {
 
     fn is_latest(&self, raw: &RawRecord<'_>) -> bool {
         let latest = raw.record.key.map(|key| self.map.get(key));
-        // A key that the map does not know has no record in the dirty part.
+        // A key that is not in the map has no record in the mapped part of the log.
         latest.is_some_and(|latest| latest.is_none_or(|latest| raw.record.offset >= latest))
     }
 
@@ -216,7 +217,8 @@ impl Rules<'_> {
                 .is_some_and(|horizon| horizon <= self.expiry)
     }
 
-    /// A later header without records counts too, because a clock that is behind does not see that its horizon has passed.
+    /// Whether this is the last batch with an expired delete horizon. A later empty batch with a horizon also counts, because its horizon
+    /// may only look unexpired to a clock that is behind.
     fn is_last_expired(&self, header: &BatchHeader) -> bool {
         let offset = Some(header.last_offset());
         let is_emptied = header.record_count() == 0 && header.delete_horizon().is_some();
@@ -227,7 +229,7 @@ impl Rules<'_> {
         self.now.saturating_add(self.delete_retention)
     }
 
-    /// Without it the producer's next batch would be out of order.
+    /// Whether this is the last batch of an active producer. Without it, the producer's next batch would look out of sequence.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let last = header.producer_id().and_then(|id| self.producers.get(&id));
         let is_control = header.attributes().is_control();
@@ -253,7 +255,7 @@ impl Rules<'_> {
             (true, 0) => Kept::Whole,
             (true, _) => Kept::Changed(emptied(header)?),
         };
-        // Only a later round can find that the transaction has no batch left.
+        // Removing this batch may make its transaction's marker removable, but only a later round can detect that.
         let attributes = header.attributes();
         let may_free_marker =
             !is_needed && attributes.is_transactional() && !attributes.is_control();

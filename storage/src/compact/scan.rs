@@ -1,4 +1,4 @@
-//! What a round has to know before it copies: which transactions were aborted, and where each key's last record is.
+//! The two scans that a round makes before it copies. The first finds aborted transactions, and the second builds the offset map.
 
 use super::course::Course;
 use super::error::CleanError;
@@ -14,13 +14,13 @@ use crate::segment::checked::CheckedReader;
 
 use crate::view::LogView;
 
-/// What a walk over the log has found.
+/// The result of a round's first scan of the log.
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) aborted: Vec<AbortedTxn>,
-    /// Records of the dirty part, and so its keys at most.
+    /// The number of records in the dirty part, which is an upper bound on the number of its keys.
     pub(super) dirty_records: u64,
-    /// Where the round ends: with the range, or before a transaction of which nobody can say yet how it ends.
+    /// Where the round must stop. This is the end of the range, or the start of the first undecided transaction if that is lower.
     pub(super) end: Offset,
     /// The last offset of the last batch in the range whose delete horizon has passed.
     pub(super) last_expired: Option<Offset>,
@@ -28,9 +28,9 @@ pub(super) struct Survey {
     pub(super) may_have_deletes: bool,
 }
 
-/// Walks the batches from the log's front to the end of the range, and on from there until every transaction that began
-/// below has ended. A marker at or above `stable_end` says nothing yet: it may be cut off. Notes where the data of each producer
-/// end below the range's end.
+/// Scans the batches from the first segment to the end of `range`, and further until every transaction that began in the range has ended.
+/// Ignores markers at or above `stable_end`, because they may still be truncated. Also records in `producers` the last data offset of each
+/// producer within the range.
 pub(super) fn survey(
     view: &LogView,
     range: &CleaningRange,
@@ -110,8 +110,8 @@ pub(super) fn batch_fault(header: &BatchHeader, source: RuleError) -> CleanError
     }
 }
 
-/// Maps the keys of the dirty part, as far as there is room. Returns where that ended, which may be inside of a batch: one
-/// with more records than there is room for must not keep the log from being cleaned.
+/// Adds the keys of the dirty part to `map` until the map is full. Returns the offset at which mapping stopped. That offset may be inside a
+/// batch, so that a batch with more keys than the map can hold does not block compaction.
 pub(super) fn map_keys(
     view: &LogView,
     range: &CleaningRange,
@@ -160,7 +160,7 @@ pub(super) fn map_keys(
     Ok(found.end)
 }
 
-/// A map that is full ends the dirty part before the record that does not fit. If nothing fits, no round ever would.
+/// Returns `end`, the offset at which the map became full. Fails if no record was mapped, because no round could then make progress.
 fn ended_at(range: &CleaningRange, end: Offset) -> Result<Offset, CleanError> {
     if end > range.first_dirty {
         Ok(end)
@@ -169,7 +169,7 @@ fn ended_at(range: &CleaningRange, end: Offset) -> Result<Offset, CleanError> {
     }
 }
 
-/// Maps the keys of the dirty part of a batch; the offset of the first record for which there is no room.
+/// Adds the keys of a batch's dirty records to `map`. If the map becomes full, returns the offset of the first record that did not fit.
 fn map_batch(
     batch: &BatchView<'_>,
     range: &CleaningRange,

@@ -1,4 +1,4 @@
-//! Putting a copy in the place of its originals, on the disk.
+//! Replaces the files of a group of segments with their compacted copy.
 //!
 //! What a crash leaves after each step, and what the next opening makes of it (`recovery::leftovers`):
 //!
@@ -9,8 +9,8 @@
 //! 4. The copy takes the name of the first original's log file; the directory is synced.
 //! 5. Its indexes are written. Without them they are made again (S8).
 //!
-//! Readers have seen the copy since before step 2. Ranges of the originals keep their files open. Whoever still holds a view
-//! with the originals reads those files for as long as they are open, and does without their index files, which are no longer theirs.
+//! Readers already see the copy before step 2. File ranges that were handed out keep the originals' files open. A reader with an older view
+//! can read the originals as long as their files stay open, but does not use index files, which may now describe the copy.
 
 use std::sync::Arc;
 
@@ -27,40 +27,40 @@ use crate::write_ahead;
 
 /// The suffix of a copy that is being written.
 pub(crate) const CLEANED: &str = "cleaned";
-/// The suffix of a copy that is whole and takes its originals' place.
+/// The suffix of a complete copy that is replacing its originals.
 pub(crate) const SWAP: &str = "swap";
 
-/// The files that tell where to find what in a segment: they belong to its log file and to no other.
+/// The kinds of index files. Each is valid only for the log file from which it was built.
 pub(crate) const INDEX_KINDS: [FileKind; 3] = [
     FileKind::OffsetIndex,
     FileKind::TimeIndex,
     FileKind::TransactionIndex,
 ];
 
-/// A copy, whole and synced, of neighbouring segments.
+/// A complete and synced copy of adjacent segments.
 #[derive(Debug)]
 pub(crate) struct Cleaned {
     pub(crate) originals: Vec<Arc<Segment>>,
     pub(crate) base: Offset,
-    /// Where the originals end, and the copy with them.
+    /// The end offset of both the originals and the copy.
     pub(crate) end: Offset,
-    /// The log's generation when the round began. A truncation since then makes the copy worthless: records that are cut off
-    /// supersede nothing.
+    /// The log's generation when the round began. A later truncation invalidates the copy, because it may have removed the records that
+    /// superseded the dropped ones.
     pub(crate) generation: u64,
     pub(crate) file: Arc<dyn File>,
     pub(crate) size: u64,
-    /// The copy's index, complete.
+    /// The complete index of the copy.
     pub(crate) index: SegmentIndex,
 }
 
 impl Cleaned {
-    /// Removes the copy: nobody wants it.
+    /// Deletes the file of a copy that will not be installed.
     pub(super) fn discard(&self, log: &LogShared) {
         discard(log, self.base);
     }
 }
 
-/// Removes a copy that did not come to be offered. What can't be removed is removed when the log is next opened.
+/// Deletes the `.cleaned` file of an abandoned copy. If that fails, the file is deleted when the log is next opened.
 pub(super) fn discard(log: &LogShared, base: Offset) {
     let path = log.home.path(base, FileKind::Log);
     let removed = log.home.fs.remove(&path.with_added_extension(CLEANED));
@@ -69,23 +69,23 @@ pub(super) fn discard(log: &LogShared, base: Offset) {
     }
 }
 
-/// The file work of one copy that readers see already.
+/// The file operations that install a copy, which readers already see.
 #[derive(Debug)]
 pub(crate) struct Swap {
     pub(crate) copy: Arc<Segment>,
     pub(crate) index: SegmentIndex,
-    /// Keeps the copy open, because it cannot be opened again before it has its name.
+    /// Keeps the copy's file open, because it cannot be reopened until it has its final name.
     pub(crate) _descriptor: Arc<dyn File>,
     /// The original whose name the copy takes.
     pub(crate) first: Option<RemovedSegment>,
-    /// The originals but for the first.
+    /// All originals except the first.
     pub(crate) others: Vec<RemovedSegment>,
     pub(crate) delete_after: std::time::Duration,
 }
 
 impl Swap {
     pub(crate) fn run(mut self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
-        // A log that was closed meanwhile is finished when it is opened, and one that was removed not at all.
+        // If the log was closed in the meantime, its next opening completes or discards the swap. A removed log needs neither.
         if directory.is_offline() || log.is_closed() {
             log.desk.answer(Turn::Refused);
             return;
@@ -99,7 +99,7 @@ impl Swap {
                 directory.events.partition(log.key, LogEvent::FilesReady);
             }
             Err(fault) => {
-                // Each step can be done again.
+                // Every step is idempotent, so the whole swap can be retried after a transient fault.
                 if fault.is_passing() {
                     log.post_again(move |directory, log| self.run(directory, log));
                 } else {
@@ -120,7 +120,7 @@ impl Swap {
             .last()
             .map_or_else(|| self.copy.base(), RemovedSegment::base);
         write_ahead::release_up_to(directory, log.key, last_base)?;
-        // The recovery point beyond the copy: no scan compares it with anything.
+        // Make the recovery point, which is beyond the copy, durable first, so that crash recovery never scans the copy.
         directory.journal.sync().map_err(Fault::Sync)?;
         let cleaned = path.with_added_extension(CLEANED);
         ignore_missing(home.fs.rename(&cleaned, &swap)).map_err(Fault::of_call)?;

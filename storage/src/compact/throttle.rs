@@ -1,14 +1,14 @@
-//! `log.cleaner.io.max.bytes.per.second`: how long to wait after so many bytes. Pure.
+//! Computes the pauses that enforce `log.cleaner.io.max.bytes.per.second`. Pure.
 
 use std::time::Duration;
 
 use crate::pace::TokenBucket;
 use crate::time::MonoMillis;
 
-/// After a rest, a burst may use the bytes of this much time.
+/// Unused quota accumulates for at most this long, which limits the burst after an idle period.
 const SAVED_MAX: Duration = Duration::from_millis(500);
 
-/// The pace of one thread of the cleaner.
+/// The rate limiter of one cleaner thread.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Throttle {
     /// Bytes a second; `None` is no limit.
@@ -24,13 +24,13 @@ impl Throttle {
         }
     }
 
-    /// Notes that so many bytes were read or written; how long to wait before more.
+    /// Accounts for `bytes` of I/O, and returns how long to wait before the next read or write.
     pub(crate) fn note(&mut self, bytes: u64, now: MonoMillis) -> Duration {
         let Some(rate) = self.rate else {
             return Duration::ZERO;
         };
         let wait = self.bucket.take_bytes(now, rate, bytes);
-        // The clock counts whole milliseconds. The rest stays in the bucket as a debt.
+        // Round down to whole milliseconds, the clock's resolution. The remainder stays in the bucket as a debt.
         now.saturating_add(wait).since(now)
     }
 }
@@ -45,7 +45,7 @@ mod tests {
         let mut throttle = Throttle::new(Some(1000), at(0));
         assert_eq!(throttle.note(100, at(0)), Duration::from_millis(100));
         assert_eq!(throttle.note(100, at(100)), Duration::from_millis(100));
-        // A minute of rest is not a minute's worth of bytes at once.
+        // An idle minute allows a burst of only half a second's quota.
         assert_eq!(throttle.note(500, at(60_000)), Duration::ZERO);
         assert_eq!(throttle.note(1000, at(60_000)), Duration::from_secs(1));
         assert_eq!(

@@ -1,9 +1,12 @@
-//! Which batches belong to aborted transactions, and which markers nobody needs any more. Pure.
+//! Tracks transactions during compaction, to find aborted batches and obsolete markers. Pure.
 //!
-//! - Data of an aborted transaction goes with the first round that meets it. Its marker stays for as long as a batch of
-//!   it was met in the same round, empty or not: without the marker a reader would take the transaction for open.
-//! - A marker of a transaction of which nothing was met may go, once its delete horizon has passed.
-//! - A log says of a transaction that it is aborted only at its end, so the ends are collected before anything is judged.
+//! Only the marker at the end of a transaction shows whether it was aborted. A round therefore collects the aborted transactions in a first
+//! scan, before it decides about any batch.
+//!
+//! - The first round that reads the records of an aborted transaction removes them.
+//! - A marker is kept if the round has seen any batch of its transaction, even an empty batch. Without the marker, a reader would consider
+//!   the transaction open.
+//! - Any other marker may be removed once its delete horizon has passed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,11 +18,11 @@ use crate::ids::{Offset, ProducerId};
 pub(crate) struct AbortedTxn {
     pub(crate) first_offset: Offset,
     pub(crate) producer: ProducerId,
-    /// Where its marker is.
+    /// The offset of the abort marker.
     pub(crate) marker: Offset,
 }
 
-/// Collects the aborted transactions of a log whose batches are shown to it in order.
+/// Collects the aborted transactions of a log from its batches, which must arrive in order.
 #[derive(Debug, Default)]
 pub(crate) struct TxnScan {
     open: BTreeMap<ProducerId, Offset>,
@@ -27,7 +30,7 @@ pub(crate) struct TxnScan {
 }
 
 impl TxnScan {
-    /// Takes note of a batch; `marker` is what a control batch holds.
+    /// Processes the next batch. `marker` is the batch's transaction marker, if it has one.
     pub(crate) fn observe(&mut self, header: &BatchHeader, marker: Option<EndTxnMarker>) {
         let Some(producer) = header.producer_id() else {
             return;
@@ -52,7 +55,7 @@ impl TxnScan {
         }
     }
 
-    /// Where the first transaction begins whose end has not been shown yet.
+    /// The first offset of the earliest transaction whose marker has not been seen yet.
     pub(crate) fn first_open(&self) -> Option<Offset> {
         self.open.values().min().copied()
     }
@@ -63,19 +66,20 @@ impl TxnScan {
     }
 }
 
-/// What is known of the transactions around a place in the log.
+/// The transactions in progress at the current position of a scan.
 #[derive(Clone, Debug)]
 pub(crate) struct TxnCourse {
-    /// Aborted transactions that begin further on.
+    /// Aborted transactions that begin after the current position.
     coming: VecDeque<AbortedTxn>,
-    /// Of the aborted ones that have begun: whether a batch was met.
+    /// The producers whose current transaction will abort. The value says whether the scan has seen a batch of that transaction.
     aborted: BTreeMap<ProducerId, bool>,
-    /// Committed ones, or those that will be, of which a batch was met.
+    /// The producers whose current transaction is not known to abort, and has a batch that the scan has seen.
     committed: BTreeSet<ProducerId>,
 }
 
 impl TxnCourse {
-    /// For a walk that begins at `from`: what has ended below is never met, nor is its marker, which would end it.
+    /// Prepares a scan that begins at `from`. Leaves out transactions that ended earlier, because the scan would never see their markers
+    /// and would treat them as still in progress.
     pub(crate) fn new(aborted: &[AbortedTxn], from: Offset) -> Self {
         let coming = aborted.iter().filter(|txn| txn.marker >= from);
         Self {
@@ -85,7 +89,7 @@ impl TxnCourse {
         }
     }
 
-    /// Passes a batch of data; whether it is of an aborted transaction.
+    /// Advances past a data batch. Returns true if the batch belongs to an aborted transaction.
     pub(crate) fn pass_data(&mut self, header: &BatchHeader) -> bool {
         self.reach(header.last_offset());
         let Some(producer) = header
@@ -102,7 +106,8 @@ impl TxnCourse {
         false
     }
 
-    /// Passes a control batch, which holds `marker` unless it is empty or of another kind; whether nobody needs it.
+    /// Advances past a control batch, and returns true if the batch is obsolete. `marker` is `None` if the batch is empty or holds another
+    /// kind of control record.
     pub(crate) fn pass_control(
         &mut self,
         header: &BatchHeader,
@@ -113,7 +118,7 @@ impl TxnCourse {
             return false;
         };
         match marker {
-            // An empty batch has been cleaned before; a control record of a kind that we do not know stays.
+            // An empty control batch was left by an earlier round and is obsolete. An unknown kind of control record is kept.
             None => header.record_count() == 0,
             Some(marker) if marker.is_commit => !self.committed.remove(&producer),
             Some(_) => !self.aborted.remove(&producer).unwrap_or(false),

@@ -1,4 +1,4 @@
-//! The real file system behind the port: positioned system calls, no buffering, no retries.
+//! Implements `Fs` on the real file system, with positioned and unbuffered system calls. Only interrupted calls are retried.
 
 use std::fs;
 use std::io::{self, IoSlice};
@@ -107,7 +107,7 @@ impl Fs for StdFs {
         let mut entries = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
-            // A name that is not UTF-8 is not ours; nothing here could refer to it anyway.
+            // Skip names that are not UTF-8. ottla never creates them, and `DirEntry` cannot represent them.
             if let Ok(name) = entry.file_name().into_string() {
                 entries.push(DirEntry {
                     name,
@@ -174,22 +174,22 @@ impl Fs for StdFs {
     }
 }
 
-/// Locks a file in both of the ways that there are, `flock` and `fcntl`: neither sees the other, and Java uses the latter.
+/// Locks a file with both `flock` and `fcntl`. The two kinds of lock usually do not exclude each other, and Java uses `fcntl`.
 fn lock_for_all(file: &fs::File) -> io::Result<()> {
     let locked = rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
-    // Any other error is of a file system without such locks: nobody else has one either.
+    // Any other error means that the file system has no `fcntl` locks, so no other process can hold one either.
     if let Err(Errno::AGAIN | Errno::ACCESS) = locked {
         return Err(io::ErrorKind::WouldBlock.into());
     }
     if file.try_lock().is_ok() {
         return Ok(());
     }
-    // NFS and macOS make one kind of both, and what stands in the way may be our own.
+    // On NFS and macOS the two kinds of lock conflict, so our own `fcntl` lock may have blocked the `flock`.
     let _ = rustix::fs::fcntl_lock(file, FlockOperation::Unlock);
     Ok(file.try_lock()?)
 }
 
-/// Brings the name of a directory to stable storage.
+/// Makes the entry of `dir` in its parent directory durable.
 fn sync_name(dir: &Path) -> io::Result<()> {
     let Some(parent) = dir.parent() else {
         return Ok(());
@@ -202,14 +202,14 @@ fn sync_name(dir: &Path) -> io::Result<()> {
     sync_opened(&fs::File::open(parent)?)
 }
 
-/// Never taken for a full disk or a lack of memory, which a caller may try again: a failed sync is final.
+/// Hides the error's kind, so that the caller cannot mistake a failed sync for a full disk or a lack of memory and retry it.
 fn sync_opened(dir: &fs::File) -> io::Result<()> {
     ottla_platform::file::sync_all(dir).map_err(io::Error::other)
 }
 
 fn sync_name_that_was_there(dir: &Path) -> io::Result<()> {
     match sync_name(dir) {
-        // Somebody else made it where we may not look, and not just now.
+        // The parent is unreadable, so assume that another user created the directory long ago and that it is already durable.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         done => done,
     }

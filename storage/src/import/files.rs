@@ -19,11 +19,11 @@ use crate::producer_state::ProducerStates;
 use crate::recovery::epochs;
 use crate::segment::{FileKind, Home, Segment, write_file, write_index_files};
 
-/// A longer gap comes from a wrong file name, and would take too many fillers.
+/// The largest accepted offset gap. A larger gap indicates a wrong file name, and would need too many fillers.
 pub(super) const GAP_MAX: u64 = SPAN_MAX << 12;
 
-/// Whether a link to the file can be made on `device`, and would serve a node of this user. Changing the owner or the mode of a link
-/// afterwards would change them for Kafka too.
+/// Whether the file is on `device`, and is owned, readable and writable by the current user. The owner and mode of a hard link cannot be
+/// corrected afterwards, because that would also change them for Kafka.
 pub(super) fn may_link(path: &Path, device: u64) -> bool {
     let user = rustix::process::geteuid().as_raw();
     path.symlink_metadata().is_ok_and(|it| {
@@ -43,7 +43,7 @@ impl NewLog {
         Self::open(dir, id)
     }
 
-    /// Begins a log in a directory that exists.
+    /// Starts a new log in an existing directory.
     pub(super) fn open(dir: &Path, id: LogId) -> Result<Self, ImportError> {
         let new = Self {
             home: Arc::new(Home::new(Arc::new(StdFs), dir.to_owned())),
@@ -109,7 +109,7 @@ impl NewLog {
         base: Offset,
         mut segment: Growing,
     ) -> Result<(), Fault> {
-        // Entries of one scan rise, so closing the index cannot fail.
+        // The batches were indexed in order, so closing the index cannot fail.
         let _ = segment.index.close();
         ottla_platform::file::sync_all(file).map_err(Fault::Call)?;
         write_index_files(&self.home, base, &segment.index)?;
@@ -117,8 +117,10 @@ impl NewLog {
         Ok(())
     }
 
-    /// A filler has no timestamp, so retention goes by the time of its file. That is the time of the segment before the gap, or of the
-    /// one after it if the log begins with the gap.
+    /// Covers `gap` with segments that each hold one filler.
+    ///
+    /// A filler has no timestamp, so retention uses its file's modification time. That time is copied from the segment before the gap, or
+    /// from the segment after it if the log begins with the gap.
     fn fill(
         &mut self,
         gap: &Range<Offset>,
@@ -150,7 +152,7 @@ impl NewLog {
         Ok(())
     }
 
-    /// Writes what depends on the whole log, and returns the log's entry for the journal.
+    /// Writes the files that depend on the whole log, such as the epoch checkpoint. Returns the log's entry for the journal.
     pub(super) fn finish(
         mut self,
         topic: &str,
@@ -170,7 +172,7 @@ impl NewLog {
         let (home, log_start) = (Arc::clone(&self.home), replay.log_start);
         let log_end = replay.order.next_offset().max(log_start);
         if self.segments.is_empty() || replay.order.next_offset() < log_start {
-            // Every record was deleted, and the log continues at its start.
+            // Every record was deleted, so the new log is empty and continues at the log start offset.
             for (base, _) in self.segments.drain(..) {
                 crate::recovery::leftovers::remove_segment(&home, base)?;
             }

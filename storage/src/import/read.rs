@@ -18,11 +18,11 @@ use crate::segment::scan::ScanError;
 /// Where the usable batches of a file end.
 #[derive(Clone, Copy, Debug)]
 pub struct FileEnd {
-    /// The size of those batches.
+    /// The position after the last usable batch.
     pub position: u64,
-    /// Whether the file has more bytes.
+    /// Whether the file has more bytes after `position`.
     pub is_early: bool,
-    /// Whether there is an intact batch among those bytes.
+    /// Whether there is an intact batch in the rest of the file.
     pub hides_batches: bool,
 }
 
@@ -51,7 +51,7 @@ pub fn segments(dir: &Path) -> Result<Vec<(Offset, u64)>, ImportError> {
     Ok(segments)
 }
 
-/// Shows the batches of a file to `accept`, until it returns false or a batch fails its checksum.
+/// Calls `accept` for each batch of a file, until `accept` returns false or a batch fails its checksum.
 ///
 /// # Errors
 /// The file cannot be read, or holds messages of an old format.
@@ -71,7 +71,7 @@ pub fn read_batches(
             _ => break position,
         }
     };
-    // An old message has its CRC in the four bytes before the magic. The zeros behind a torn write have none.
+    // A legacy message has its CRC just before the magic byte. That distinguishes magic 0 from the zeros that a torn write leaves.
     let mut head = [0; 17];
     let count = file.read_at(&mut head, position).map_err(unreadable)?;
     if count == head.len() && head[16] < 2 && head[12..15] != [0; 3] {

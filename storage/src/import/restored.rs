@@ -1,4 +1,4 @@
-//! Makes a closed, clean log out of the batches of a backup (decision 0040).
+//! Builds a cleanly closed log from the batches of a backup (decision 0040).
 //!
 //! B1: the transactions that are open at the end get abort markers. These depend only on the batches and on the caller's arguments, so
 //! every replica gets the same bytes.
@@ -32,7 +32,7 @@ pub struct RestoreOptions {
     pub topic: String,
     /// The topic's id.
     pub id: LogId,
-    /// From the log's start to the end of its last batch.
+    /// The offsets from the log start offset to the end of the last batch.
     pub offsets: Range<Offset>,
     /// The moment of the backup.
     pub moment: WallMillis,
@@ -64,10 +64,10 @@ struct Active {
 }
 
 impl RestoredLog {
-    /// Creates the directory `dir`. Without one, the batches are only checked.
+    /// Starts a new log, and creates its directory `dir`. If `dir` is `None`, the batches are only checked.
     ///
     /// # Errors
-    /// It exists, or cannot be written.
+    /// The directory already exists, or cannot be written.
     pub fn create(dir: Option<&Path>, options: RestoreOptions) -> io::Result<Self> {
         let start = options.offsets.start;
         let new = dir
@@ -83,7 +83,7 @@ impl RestoredLog {
         })
     }
 
-    /// Continues after the intact batches that an earlier attempt with the same backup has left in `dir`. Nothing else there is trusted.
+    /// Resumes an interrupted restore of the same backup. Keeps the intact batches in `dir`, and deletes everything else there.
     ///
     /// # Errors
     /// The directory cannot be read or written.
@@ -112,7 +112,7 @@ impl RestoredLog {
         Ok(log)
     }
 
-    /// The offset from which a resumed log needs batches, if it has kept any.
+    /// The offset from which a resumed log needs batches. It is `None` if no batches of an earlier attempt were kept.
     pub const fn resumed_at(&self) -> Option<Offset> {
         self.resumed_at
     }
@@ -131,7 +131,7 @@ impl RestoredLog {
             (Growing::new(base, &SegmentConfig::default()), None);
         let end = read_batches(path, &mut |batch| {
             let header = batch.header();
-            // The abort markers are written again.
+            // Discard the earlier attempt's abort markers, which lie beyond the backup's end. `finish` writes them again.
             let is_next = header.last_offset() < self.options.offsets.end && self.replay.add(batch);
             if is_next {
                 first_timestamp.get_or_insert_with(|| header.max_timestamp());
@@ -140,7 +140,7 @@ impl RestoredLog {
             }
             is_next
         });
-        // The remains of a torn write may look like a message of an old format.
+        // Ignore `OldFormat`, because the remains of a torn write may look like a legacy message.
         if let Err(ImportError::Read(_, error)) = end {
             return Err(error);
         }
@@ -163,7 +163,7 @@ impl RestoredLog {
         Ok(true)
     }
 
-    /// Checks and appends whole batches (S2, S3, S4). Those below the log's start, and those that a resumed log has, are left out.
+    /// Checks and appends whole batches (S2, S3, S4). Skips batches below the log start offset, and batches that a resumed log already has.
     ///
     /// # Errors
     /// A batch fails a check, or a write fails.

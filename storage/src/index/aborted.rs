@@ -1,4 +1,4 @@
-//! The aborted transactions of a log, in the order of their markers, and their bytes in a `.txnindex` (docs/formats/indexes.md).
+//! The index of a log's aborted transactions, ordered by marker offset, and its `.txnindex` format (docs/formats/indexes.md).
 
 use super::list::{ActiveList, ListSnapshot};
 use crate::cursor::Cursor;
@@ -10,13 +10,13 @@ const ENTRY_BYTES: usize = 34;
 /// A transaction whose records `read_committed` consumers skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose it was.
+    /// The transaction's producer.
     pub producer_id: ProducerId,
-    /// Its first offset in this partition.
+    /// The transaction's first offset in this partition.
     pub first_offset: Offset,
-    /// The offset of its marker.
+    /// The offset of the abort marker.
     pub last_offset: Offset,
-    /// No transaction that ends after this one begins below.
+    /// The last stable offset after the abort. Every transaction that ends later begins at or above this offset.
     pub last_stable_offset: Offset,
 }
 
@@ -41,7 +41,7 @@ impl AbortedTransaction {
         entries.filter(|all| all.is_sorted_by(|a, b| a.last_offset < b.last_offset))
     }
 
-    /// The file of these entries.
+    /// Encodes the entries as a `.txnindex` file.
     pub(crate) fn encode_all(entries: impl Iterator<Item = Self>) -> Vec<u8> {
         let mut bytes = Vec::new();
         for entry in entries {
@@ -59,7 +59,7 @@ impl AbortedTransaction {
     }
 }
 
-/// The writer's list. A log without aborted transactions allocates nothing for it.
+/// The aborted transactions of a log, owned by the log's writer. An empty index allocates no memory.
 #[derive(Debug, Default)]
 pub(crate) struct AbortedIndex {
     list: Option<ActiveList<AbortedTransaction>>,
@@ -74,9 +74,10 @@ impl AbortedIndex {
         }
     }
 
-    /// Takes out the entries whose markers are in `from..to`. Snapshots keep them.
+    /// Removes the entries whose markers are in `from..to`. Existing snapshots are not affected.
     ///
-    /// Entries at the front are only skipped until they are half of the list, so that retention does not copy it for each segment.
+    /// Entries removed from the front stay in memory until they make up half of the list. This avoids copying the list each time retention
+    /// deletes a segment.
     pub(crate) fn remove(&mut self, from: Offset, to: Offset) {
         let all = self.snapshot();
         let removed = all.position(from)..all.position(to);
@@ -101,7 +102,7 @@ impl AbortedIndex {
     }
 }
 
-/// What the list held at one moment.
+/// An immutable snapshot of an `AbortedIndex`, for readers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AbortedSnapshot {
     list: Option<ListSnapshot<AbortedTransaction>>,
@@ -136,12 +137,12 @@ impl AbortedSnapshot {
         low
     }
 
-    /// Those whose markers are at or above `from`.
+    /// The transactions whose markers are at or above `from`.
     pub(crate) fn ending_from(&self, from: Offset) -> impl Iterator<Item = AbortedTransaction> {
         (self.position(from)..).map_while(|at| self.get(at))
     }
 
-    /// Those whose markers are in `from..to`.
+    /// The transactions whose markers are in `from..to`.
     pub(crate) fn ending_in(
         &self,
         from: Offset,
@@ -151,7 +152,7 @@ impl AbortedSnapshot {
             .take_while(move |it| it.last_offset < to)
     }
 
-    /// Those that overlap `from..to`.
+    /// The transactions that overlap `from..to`.
     pub(crate) fn overlapping(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         let mut found = Vec::new();
         for entry in self.ending_from(from) {

@@ -1,7 +1,7 @@
 //! The index of the segment that is being written.
 //!
-//! It only rises and holds only offsets that its format can express: [`ActiveIndex::push`] sees to
-//! both. When an entry is due, and when the index is full, is for the kind of index to say.
+//! [`ActiveIndex::push`] ensures that the entries are in order and that their offsets fit the file format. Its callers decide when to add
+//! an entry, and when the index counts as full.
 
 use super::bytes::IndexBytes;
 use super::entry::IndexEntry;
@@ -27,16 +27,16 @@ impl<E: IndexEntry> ActiveIndex<E> {
         }
     }
 
-    /// The index that a file holds, so that appending can go on.
+    /// Loads an index from the bytes of its file, so that appending can continue.
     ///
     /// # Errors
-    /// [`IndexError::Size`] or [`IndexError::NotRising`]: the file is to be rebuilt; so it is after
-    /// [`IndexError::Full`], for a file with more entries than a list can hold.
+    /// [`IndexError::Size`] or [`IndexError::NotRising`] if the file is corrupt, and [`IndexError::Full`] if it has more entries than the
+    /// in-memory list can hold. In each case the caller must rebuild the file.
     pub fn from_bytes(base: Offset, bytes: &[u8], size_max: usize) -> Result<Self, IndexError> {
         let stored = IndexBytes::new(base, bytes);
         stored.verify()?;
         let mut index = Self::new(base, size_max);
-        // Beyond `size_max` too: it may have been lowered since the file was written.
+        // Load all entries even if they exceed `size_max`, which may have been lowered since the file was written.
         for entry in (0..stored.len()).filter_map(|i| stored.get(i)) {
             if !index.list.push(entry) {
                 return Err(index.full());
@@ -45,11 +45,11 @@ impl<E: IndexEntry> ActiveIndex<E> {
         Ok(index)
     }
 
-    /// Adds an entry behind the last.
+    /// Appends an entry.
     ///
     /// # Errors
-    /// [`IndexError::OutOfRange`], [`IndexError::NotRising`], [`IndexError::Full`], looked for in
-    /// this order; the index has then not changed.
+    /// [`IndexError::OutOfRange`], [`IndexError::NotRising`] or [`IndexError::Full`], checked in this order. After an error, the index is
+    /// unchanged.
     pub(super) fn push(&mut self, entry: E) -> Result<(), IndexError> {
         relative(self.base, entry.offset())?;
         if self.last().is_some_and(|last| !entry.rises_above(last)) {
@@ -65,7 +65,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
         }
     }
 
-    /// How many entries it may still take.
+    /// The number of entries that can still be added.
     pub(super) const fn free_slots(&self) -> usize {
         self.entries_max.saturating_sub(self.len())
     }
@@ -77,18 +77,18 @@ impl<E: IndexEntry> ActiveIndex<E> {
         }
     }
 
-    /// Removes the entries at and above `offset`; snapshots keep what they saw.
+    /// Removes the entries at and above `offset`. Existing snapshots are not affected.
     pub fn truncate_to(&mut self, offset: Offset) {
         let is_kept = |i| self.list.get(i).is_some_and(|e| e.offset() < offset);
         self.list.truncate(partition_point(self.len(), is_kept));
     }
 
-    /// How many entries it holds.
+    /// The number of entries.
     pub const fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Whether it holds none.
+    /// Whether the index has no entries.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -98,12 +98,12 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.list.last()
     }
 
-    /// What it holds now, for readers.
+    /// A snapshot of the current entries, for readers.
     pub fn snapshot(&self) -> ListSnapshot<E> {
         self.list.snapshot()
     }
 
-    /// The file's bytes from the entry `first` on: 0 for the whole file.
+    /// Encodes the entries from number `first` on. Pass 0 to get the whole file.
     pub fn encode_from(&self, first: usize) -> Vec<u8> {
         let entries = (first..self.len()).filter_map(|i| self.list.get(i));
         entries.flat_map(|entry| entry.encode(self.base)).collect()

@@ -1,6 +1,6 @@
 //! The index of a sealed segment.
 //!
-//! Lookups are safe on any bytes, and right once [`IndexBytes::verify`] was.
+//! Lookups never panic on corrupt bytes, but their results are reliable only after [`IndexBytes::verify`] has succeeded.
 
 use std::marker::PhantomData;
 
@@ -32,7 +32,7 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
     /// Checks every entry.
     ///
     /// # Errors
-    /// [`IndexError::Size`] or [`IndexError::NotRising`]: the file is to be rebuilt.
+    /// [`IndexError::Size`] or [`IndexError::NotRising`]. The caller must then rebuild the file.
     pub fn verify(&self) -> Result<(), IndexError> {
         let (base, size, entry_size) = (self.base, self.bytes.len(), E::SIZE);
         if size % entry_size != 0 {
@@ -57,12 +57,12 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
         self.bytes.len() / E::SIZE
     }
 
-    /// Whether there is none.
+    /// Whether the index has no entries.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The entry at `index`; `None` beyond the end and for an entry that cannot be one.
+    /// The entry at `index`, or `None` if `index` is out of bounds or the entry is invalid.
     pub fn get(&self, index: usize) -> Option<E> {
         let start = index.checked_mul(E::SIZE)?;
         E::decode(self.base, self.bytes.get(start..)?)

@@ -1,8 +1,8 @@
-//! What an entry of either index says of itself; the rest is the same for both.
+//! The trait for index entries, which lets the offset index and the time index share their code.
 
 use crate::ids::Offset;
 
-/// An entry of fixed size that lies behind the one before it.
+/// A fixed-size entry of a sorted index.
 #[expect(
     unnameable_types,
     reason = "sealed: the two entries of Kafka's formats are all there are"
@@ -11,15 +11,15 @@ pub trait IndexEntry: Copy {
     /// The entry's size in the file.
     const SIZE: usize;
 
-    /// The last offset of the batch that it stands for.
+    /// The last offset of the batch that the entry refers to.
     fn offset(self) -> Offset;
 
-    /// Whether it may stand behind `last`.
+    /// Whether this entry may follow `last` in an index.
     fn rises_above(self, last: Self) -> bool;
 
-    /// Its [`Self::SIZE`] bytes, for an offset that the format can express.
+    /// Encodes the entry as [`Self::SIZE`] bytes. Its offset must be within `i32::MAX` of `base`.
     fn encode(self, base: Offset) -> impl Iterator<Item = u8>;
 
-    /// The entry at the beginning of `bytes`; `None` if they are too few or cannot be one.
+    /// Decodes the entry at the start of `bytes`. Returns `None` if the entry is incomplete or invalid.
     fn decode(base: Offset, bytes: &[u8]) -> Option<Self>;
 }

@@ -1,16 +1,16 @@
-//! A list that one writer appends to while readers look at the part they know of.
+//! An append-only list with one writer and lock-free readers.
 //!
-//! An entry is written once and never again, so a reader that learned a length (together with the
-//! log's other positions) needs no lock. Chunks grow fourfold: nothing moves when the list grows,
-//! and an empty list allocates nothing.
+//! An entry never changes once it is written. A reader's snapshot is therefore just the shared storage and a length, which is published
+//! with the log's view. The entries are stored in chunks, each four times as large as the previous chunk. Growing the list moves no entry,
+//! and an empty list allocates no chunk.
 
 use std::sync::{Arc, OnceLock};
 
 const FIRST_CHUNK: usize = 16;
-/// 16 * (4^12 - 1) / 3 entries: more than any index file may hold.
+/// Twelve chunks hold 16 * (4^12 - 1) / 3 entries, which is about 89 million.
 const CHUNKS: usize = 12;
 
-/// The entries, shared. The owner sees to it that one thread writes, and knows how many entries readers may see.
+/// The storage that a list shares with its snapshots. `ActiveList` is its only writer, and tracks how many entries are valid.
 #[derive(Debug)]
 struct Cells<E> {
     chunks: [OnceLock<Box<[OnceLock<E>]>>; CHUNKS],
@@ -28,7 +28,7 @@ impl<E: Copy> Cells<E> {
         self.chunks.get(chunk)?.get()?.get(at)?.get().copied()
     }
 
-    /// False if the list ends before `index`.
+    /// Returns false if `index` exceeds the capacity or has already been written.
     fn put(&self, index: usize, entry: E) -> bool {
         let Some((chunk, at, size)) = place(index) else {
             return false;
@@ -41,7 +41,7 @@ impl<E: Copy> Cells<E> {
     }
 }
 
-/// The chunk of an entry, its place there and the chunk's size.
+/// Returns the number of the chunk that holds entry `index`, the entry's index within that chunk, and the chunk's size.
 fn place(index: usize) -> Option<(usize, usize, usize)> {
     let mut size = FIRST_CHUNK;
     let mut at = index;
@@ -55,7 +55,7 @@ fn place(index: usize) -> Option<(usize, usize, usize)> {
     None
 }
 
-/// The writer's end.
+/// The writer's handle to the list.
 #[derive(Debug)]
 pub(super) struct ActiveList<E> {
     cells: Arc<Cells<E>>,
@@ -100,7 +100,7 @@ impl<E: Copy> ActiveList<E> {
         self.get(self.len.checked_sub(1)?)
     }
 
-    /// Keeps the first `len` entries, in new cells: snapshots go on with the old ones.
+    /// Keeps the first `len` entries. They are copied to new storage, so that existing snapshots are not affected.
     pub(super) fn truncate(&mut self, len: usize) {
         if len >= self.len {
             return;
@@ -113,7 +113,7 @@ impl<E: Copy> ActiveList<E> {
     }
 }
 
-/// What the list held at one moment. Cheap to clone, shared with the writer.
+/// An immutable snapshot of a list. It shares the writer's storage, so it is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ListSnapshot<E> {
     cells: Arc<Cells<E>>,
@@ -121,12 +121,12 @@ pub struct ListSnapshot<E> {
 }
 
 impl<E: Copy> ListSnapshot<E> {
-    /// How many entries it holds.
+    /// The number of entries.
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether it holds none.
+    /// Whether the snapshot has no entries.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }

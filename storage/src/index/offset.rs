@@ -1,7 +1,7 @@
-//! The offset index: which byte of the segment to start reading at.
+//! The offset index, which maps an offset to the position in the segment file at which to start searching for it.
 //!
-//! An entry names the *last* offset of an indexed batch and the position of the batch's first byte,
-//! so the batch that holds a target begins at the floor entry's position or later.
+//! An entry holds the *last* offset of a batch and the position of that batch's first byte. The batch that contains a target offset begins
+//! at or after the position of the last entry whose offset is at most the target.
 
 use super::active::ActiveIndex;
 use super::bytes::IndexBytes;
@@ -59,11 +59,10 @@ pub type OffsetIndexSnapshot = ListSnapshot<OffsetEntry>;
 pub type OffsetIndexBytes<'a> = IndexBytes<'a, OffsetEntry>;
 
 impl ActiveOffsetIndex {
-    /// Adds an entry behind the last.
+    /// Appends an entry.
     ///
     /// # Errors
-    /// [`IndexError::Full`], [`IndexError::OutOfRange`], [`IndexError::NotRising`]; the index has
-    /// then not changed.
+    /// [`IndexError::Full`], [`IndexError::OutOfRange`] or [`IndexError::NotRising`]. After an error, the index is unchanged.
     pub fn append(&mut self, entry: OffsetEntry) -> Result<(), IndexError> {
         if self.is_full() {
             return Err(self.full());
@@ -71,14 +70,14 @@ impl ActiveOffsetIndex {
         self.push(entry)
     }
 
-    /// Whether the segment must roll before another entry.
+    /// Whether the index has no room for another entry, so that the segment must be rolled.
     pub const fn is_full(&self) -> bool {
         self.free_slots() == 0
     }
 }
 
 impl OffsetIndexSnapshot {
-    /// The last entry whose offset is at most `target`; `None`: start at the segment's beginning.
+    /// The last entry whose offset is at most `target`. If there is none, the search must begin at the start of the segment.
     pub fn floor(&self, target: Offset) -> Option<OffsetEntry> {
         floor(self.len(), |i| self.get(i), target)
     }
@@ -90,8 +89,8 @@ impl OffsetIndexBytes<'_> {
         floor(self.len(), |i| self.get(i), target)
     }
 
-    /// The first entry behind `after` whose position is at least `size` bytes further: an end that
-    /// a read of `size` bytes reaches. `None`: the index ends before.
+    /// The first entry whose position is at least `size` bytes beyond that of `after`, if there is one. It is an upper bound for a read of
+    /// `size` bytes.
     pub fn upper_bound(&self, after: OffsetEntry, size: u32) -> Option<OffsetEntry> {
         let end = after.position.checked_add(size)?;
         let is_before = |i| self.get(i).is_some_and(|entry| entry.position < end);

@@ -1,7 +1,7 @@
-//! Both indexes of one segment, kept by one rule on append and at recovery.
+//! Maintains the offset index and the time index of one segment, both on append and during recovery.
 //!
-//! Each batch is shown to [`SegmentIndex::observe`] in order; what comes out depends on the batches
-//! alone, so an index rebuilt by recovery equals the one that was lost.
+//! The caller passes each batch to [`SegmentIndex::observe`] in order. The entries depend only on the batches and the limits, so recovery
+//! rebuilds the same index that appending produced.
 
 use super::offset::{ActiveOffsetIndex, OffsetEntry};
 use super::time::{ActiveTimeIndex, TimeEntry};
@@ -15,7 +15,7 @@ use crate::time::WallMillis;
 pub struct IndexLimits {
     /// The most bytes that each index file may have.
     pub size_max: usize,
-    /// An entry is added when more than this many bytes were written since the last.
+    /// An entry is added when more than this many bytes have been written since the previous entry.
     pub interval: u64,
 }
 
@@ -33,7 +33,7 @@ impl Default for IndexLimits {
 pub struct TimestampOffset {
     /// The timestamp.
     pub timestamp: WallMillis,
-    /// The last offset of the first batch that has it.
+    /// The last offset of the first batch with this timestamp.
     pub offset: Offset,
 }
 
@@ -67,13 +67,13 @@ impl SegmentIndex {
         }
     }
 
-    /// Takes up the indexes of a segment that was closed in order.
+    /// Loads the indexes of a segment that was closed cleanly.
     ///
-    /// The bytes behind the last offset entry count as not indexed; showing the batches there to
-    /// [`Self::observe_tail`] restores the rest.
+    /// The files do not describe the batches from the last offset entry on. Pass those batches to [`Self::observe_tail`] to restore the
+    /// complete state.
     ///
     /// # Errors
-    /// The index files are to be rebuilt.
+    /// An index file is invalid, and the caller must rebuild the indexes.
     pub fn from_bytes(
         base: Offset,
         limits: IndexLimits,
@@ -100,23 +100,23 @@ impl SegmentIndex {
         })
     }
 
-    /// Whether a batch that ends at `last_offset` can go into this segment: there is a slot in both
-    /// indexes and the offset can be expressed.
+    /// Whether a batch that ends at `last_offset` fits this segment. Both indexes need a free slot, and the offset must be within
+    /// `i32::MAX` of the base offset.
     pub fn has_room_for(&self, last_offset: Offset) -> bool {
         let is_full = self.offsets.is_full() || self.times.is_full();
         !is_full && self.can_express(last_offset)
     }
 
-    /// Whether the offset can be expressed in this segment, room or not.
+    /// Whether the offset is within `i32::MAX` of the base offset, regardless of free slots.
     pub fn can_express(&self, last_offset: Offset) -> bool {
         relative(self.base, last_offset).is_ok()
     }
 
-    /// Takes notice of the batch that begins at `position` of the segment.
+    /// Updates the indexes for the next batch, which begins at `position` in the segment.
     ///
     /// # Errors
-    /// [`IndexError::Full`] or [`IndexError::OutOfRange`] if the segment was not rolled when
-    /// [`Self::has_room_for`] said so, [`IndexError::NotRising`] if batches came out of order.
+    /// [`IndexError::Full`] or [`IndexError::OutOfRange`] if the caller did not roll the segment after [`Self::has_room_for`] returned
+    /// false. [`IndexError::NotRising`] if the batches are out of order.
     pub fn observe(&mut self, batch: &BatchHeader, position: u32) -> Result<(), IndexError> {
         self.raise(batch);
         let entry = OffsetEntry {
@@ -124,7 +124,8 @@ impl SegmentIndex {
             position,
         };
         let is_due = self.bytes_since_entry > self.interval;
-        // No neighbour confirms the offsets on either side of a gap, so the index does. Half of its room is kept for lookups.
+        // Index the batches on both sides of an offset gap, because their offsets cannot be verified against each other. Such entries are
+        // added only while the index is less than half full, to leave room for regular entries.
         let is_gap = self
             .next_offset
             .is_some_and(|next| next < batch.base_offset())
@@ -147,9 +148,9 @@ impl SegmentIndex {
         Ok(())
     }
 
-    /// Removes what is at and above `offset`, the base offset of a batch. As after
-    /// [`Self::from_bytes`], the batches that remain behind the last offset entry are then to be
-    /// shown to [`Self::observe_tail`]. Snapshots keep what they saw.
+    /// Removes the entries at and above `offset`, which must be the base offset of a batch. Existing snapshots are not affected.
+    ///
+    /// As after [`Self::from_bytes`], pass the remaining batches from the last offset entry on to [`Self::observe_tail`].
     pub fn truncate_to(&mut self, offset: Offset) {
         self.offsets.truncate_to(offset);
         self.times.truncate_to(offset);
@@ -158,17 +159,17 @@ impl SegmentIndex {
         (self.next_offset, self.unindexed) = (None, None);
     }
 
-    /// Takes notice of a batch at or behind the last offset entry's position (from the segment's
-    /// beginning if there is no entry), after [`Self::from_bytes`] or [`Self::truncate_to`].
+    /// Restores the state after [`Self::from_bytes`] or [`Self::truncate_to`], without adding entries. Call it for each batch from the
+    /// position of the last offset entry on, or for all batches if there is no entry.
     pub fn observe_tail(&mut self, batch: &BatchHeader) {
         self.raise(batch);
         self.count(batch);
     }
 
-    /// Adds the closing entry of the time index: when the segment rolls or closes.
+    /// Adds the final entry of the time index. Call it when the segment is rolled or closed.
     ///
     /// # Errors
-    /// [`IndexError::NotRising`] never happens on batches shown in order.
+    /// [`IndexError::NotRising`], which cannot happen if the batches were observed in order.
     pub fn close(&mut self) -> Result<(), IndexError> {
         match self.max_timestamp {
             Some(TimestampOffset { timestamp, offset }) => {
@@ -195,7 +196,7 @@ impl SegmentIndex {
     }
 
     fn raise(&mut self, batch: &BatchHeader) {
-        // Compaction leaves empty batches: nobody who looks for a timestamp finds a record there.
+        // Ignore the empty batches that compaction leaves, because a timestamp lookup would find no record in them.
         if batch.record_count() == 0 {
             return;
         }

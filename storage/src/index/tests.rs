@@ -1,4 +1,4 @@
-//! The indexes against a full scan, and hostile bytes.
+//! Compares index lookups with a full scan, and feeds corrupt bytes to the indexes.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -13,7 +13,7 @@ fn offset(raw: u32) -> Offset {
     Offset::from(raw)
 }
 
-/// Batches as (offsets, value size, timestamp), laid out as a segment: (header, position) each.
+/// Lays out batches, given as (last offset delta, value size, timestamp), as a segment. Returns the header and position of each.
 fn segment(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHeader, u32)> {
     let (mut next, mut position) = (offset(BASE), 0);
     let mut out = Vec::new();
@@ -119,7 +119,7 @@ fn the_last_time_slot_is_for_closing() {
 }
 
 proptest! {
-    /// S8: whatever the index says, a scan from there finds what a scan from the start finds.
+    /// S8: a scan from the position that the index returns finds the same batch as a scan from the start of the segment.
     #[test]
     fn lookups_are_never_too_late(
         batches in vec((0..5_i32, 0..300_usize, -1..60_i64), 1..60),
@@ -179,7 +179,7 @@ proptest! {
         prop_assert_eq!(taken.encode_from(0), &times[..time_file.size_below(cut)]);
     }
 
-    /// After a clean close and reopening, the index goes on as if nothing had happened.
+    /// An index that is closed cleanly and reopened gets the same offset entries as an index that stayed open.
     #[test]
     fn a_reopened_index_goes_on(
         batches in vec((0..5_i32, 0..300_usize, -1..60_i64), 2..60),
@@ -189,7 +189,7 @@ proptest! {
         let batches = segment(&batches);
         let (first, second) = batches.split_at(at.index(batches.len()));
         let mut closed = index_of(first, limits);
-        // Cutting the log and reopening it restore the same state.
+        // Truncating a longer index must restore the same state as reopening does.
         let mut cut = index_of(&batches, limits);
         cut.truncate_to(second.first().unwrap().0.base_offset());
         let last = cut.offsets().last();

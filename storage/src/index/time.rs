@@ -1,7 +1,7 @@
-//! The time index: which offset to start looking for a timestamp at.
+//! The time index, which maps a timestamp to the offset at which to start searching for it.
 //!
-//! An entry (t, o) says that no batch up to offset o has a timestamp above t. The last slot of a
-//! file is kept for the entry that closes the segment.
+//! An entry (t, o) means that no batch up to offset o has a timestamp above t. The last slot of the index is reserved for the final entry,
+//! which is added when the segment is rolled or closed.
 
 use super::active::ActiveIndex;
 use super::bytes::IndexBytes;
@@ -15,9 +15,9 @@ use crate::time::WallMillis;
 /// One entry, with its offset made absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeEntry {
-    /// The highest timestamp so far.
+    /// The highest timestamp in the segment up to `offset`.
     pub timestamp: WallMillis,
-    /// The last offset of the batch that has it.
+    /// The last offset of the batch with that timestamp.
     pub offset: Offset,
 }
 
@@ -59,11 +59,11 @@ pub type TimeIndexSnapshot = ListSnapshot<TimeEntry>;
 pub type TimeIndexBytes<'a> = IndexBytes<'a, TimeEntry>;
 
 impl ActiveTimeIndex {
-    /// Adds an entry if its timestamp is above the last one's; else does nothing.
+    /// Appends an entry, unless the last entry already has the same or a higher timestamp.
     ///
     /// # Errors
-    /// [`IndexError::Full`] when only the closing slot is left, [`IndexError::OutOfRange`], and
-    /// [`IndexError::NotRising`] for a later time at an earlier offset.
+    /// [`IndexError::Full`] if only the reserved slot is left, [`IndexError::OutOfRange`] if the offset does not fit the segment, and
+    /// [`IndexError::NotRising`] if the entry has a higher timestamp but a lower offset than the last entry.
     pub fn append(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
         if self.is_full() {
             return Err(self.full());
@@ -71,7 +71,7 @@ impl ActiveTimeIndex {
         self.append_last(entry)
     }
 
-    /// As [`Self::append`], into the closing slot if need be.
+    /// Like [`Self::append`], but may use the slot that is reserved for the final entry.
     ///
     /// # Errors
     /// As [`Self::append`].
@@ -80,22 +80,21 @@ impl ActiveTimeIndex {
             .last()
             .is_none_or(|last| entry.timestamp > last.timestamp);
         match self.push(entry) {
-            // The last entry says as much already.
+            // The last entry already covers this timestamp.
             Err(IndexError::NotRising { .. }) if !is_later => Ok(()),
             result => result,
         }
     }
 
-    /// Whether the segment must roll before another entry: the closing slot stays free.
+    /// Whether no slot is left except the reserved one, so that the segment must be rolled.
     pub const fn is_full(&self) -> bool {
         self.free_slots() <= 1
     }
 }
 
 impl TimeIndexSnapshot {
-    /// The last entry whose timestamp is below `target`: everything up to its offset is too early,
-    /// so a search for the first record at or after `target` may start there. `None`: start at the
-    /// segment's beginning.
+    /// The last entry whose timestamp is below `target`. All records up to the entry's offset are older than `target`, so a search may
+    /// start there. If there is no such entry, the search must begin at the start of the segment.
     pub fn last_before(&self, target: WallMillis) -> Option<TimeEntry> {
         last_before(self.len(), |i| self.get(i), target)
     }

@@ -1,7 +1,7 @@
 //! Protects `meta.properties` with a checksum and a second copy.
 //!
-//! The checksum is a comment on the last line, so an earlier release ignores it and drops it when it rewrites the file. People
-//! edit the file too. A file without a valid checksum is therefore believed, unless it looks like the work of a bad disk.
+//! The checksum is a comment on the last line, so an earlier release ignores it, and drops it when rewriting the file. Operators may also
+//! edit the file. A file without a valid checksum is therefore trusted, unless its changes look like disk corruption.
 
 use std::io;
 use std::path::Path;
@@ -16,12 +16,12 @@ const BYTES_MAX: u64 = 64 << 10;
 const ASIDE: &str = "meta.properties.aside";
 /// The length of the line `#crc32=01234567`, with its newline.
 const CHECKSUM_LINE_SIZE: usize = 16;
-/// A file that differs from its copy in at most this many bits is damaged. Another id differs in about 60.
+/// A file that differs from its copy in at most this many bits counts as damaged. Replacing an id changes about 60 bits.
 const FLIPPED_BITS_MAX: u32 = 8;
 /// Only files up to this size are searched for a flipped bit, because the search takes quadratic time.
 const SEARCHED_SIZE_MAX: usize = 1 << 10;
 
-/// The contents of both files of a directory.
+/// The contents of a directory's `meta.properties` and of its copy.
 #[derive(Debug)]
 pub(crate) struct Stored {
     pub(crate) file: Option<Vec<u8>>,
@@ -40,7 +40,7 @@ impl Stored {
         })
     }
 
-    /// What the file held, if it is damaged or missing and that is known.
+    /// Returns the original contents if `meta.properties` is damaged or missing and they can be recovered.
     pub(crate) fn restored(&self) -> Option<Vec<u8>> {
         let copy = self.copy.as_ref().filter(|copy| is_intact(copy));
         match (&self.file, copy) {
@@ -60,7 +60,7 @@ impl Stored {
         (has(&self.file) && !has(&self.copy)).then_some(COPY)
     }
 
-    /// Makes both files say `properties`, with a checksum, unless they do already.
+    /// Writes `properties` with a checksum to both files, unless they are already up to date.
     pub(crate) fn renew(
         &self,
         fs: &dyn Fs,
@@ -95,7 +95,7 @@ fn is_intact(bytes: &[u8]) -> bool {
     text.is_some_and(|text| with_checksum(text) == bytes)
 }
 
-/// Whether `file` is `copy` after it was cut, overwritten or had bits flipped, rather than after somebody edited it.
+/// Whether `file` looks like a truncated, overwritten or bit-flipped version of `copy`, rather than a deliberately edited version.
 fn is_damaged(file: &[u8], copy: &[u8]) -> bool {
     let is_unreadable = !matches!(
         MetaProperties::decode(file),
@@ -113,7 +113,7 @@ fn is_damaged(file: &[u8], copy: &[u8]) -> bool {
     file.len() == copy.len() && flipped <= FLIPPED_BITS_MAX && !is_edit
 }
 
-/// Whether only the version or the node's id is another number.
+/// Whether the files differ only in the numeric values of `version` and `node.id`.
 fn differs_only_in_numbers(file: &[u8], copy: &[u8]) -> bool {
     let is_newline = |byte: &u8| *byte == b'\n';
     let mut lines = file.split(is_newline).zip(copy.split(is_newline));
@@ -126,7 +126,7 @@ fn differs_only_in_numbers(file: &[u8], copy: &[u8]) -> bool {
     })
 }
 
-/// The intact file from which this one differs in one bit, if there is one.
+/// Returns the repaired contents if flipping a single bit of `file` makes its checksum valid.
 fn without_flipped_bit(file: &[u8]) -> Option<Vec<u8>> {
     if file.len() > SEARCHED_SIZE_MAX {
         return None;

@@ -1,4 +1,4 @@
-//! One producer in one partition.
+//! The state of one producer in one partition, and the checks of its epoch and sequence numbers.
 
 use super::ProducerError;
 use crate::batch::{BatchHeader, EndTxnMarker};
@@ -8,12 +8,12 @@ use crate::time::WallMillis;
 /// A client may have five batches in flight, so a retry can be of any of the last five.
 const BATCHES_MAX: usize = 5;
 
-/// An idempotent batch, as far as its producer is concerned.
+/// The producer fields from the header of an idempotent batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerAppend {
-    /// The producer.
+    /// The producer id.
     pub id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
     /// The first record's sequence.
     pub first_sequence: Sequence,
@@ -24,7 +24,7 @@ pub struct ProducerAppend {
 }
 
 impl ProducerAppend {
-    /// `None` for a batch of a plain producer, and for a marker.
+    /// Reads the fields from a header. Returns `None` for a marker, and for a producer that is not idempotent.
     pub const fn of(header: &BatchHeader) -> Option<Self> {
         let (Some(id), Some(epoch)) = (header.producer_id(), header.producer_epoch()) else {
             return None;
@@ -45,7 +45,7 @@ impl ProducerAppend {
     }
 }
 
-/// Where a batch stands in the log: what its producer is answered.
+/// The offsets and timestamp of an appended batch, from which the produce response is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendedBatch {
     /// The first offset.
@@ -57,7 +57,7 @@ pub struct AppendedBatch {
 }
 
 impl AppendedBatch {
-    /// Where a batch that is in the log stands.
+    /// Reads the values from the header of a batch that is already in the log.
     pub const fn of(header: &BatchHeader) -> Self {
         Self {
             base_offset: header.base_offset(),
@@ -81,19 +81,19 @@ impl RememberedBatch {
     }
 }
 
-/// What the log says about one producer.
+/// The state of one producer in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
     pub(super) epoch: Option<ProducerEpoch>,
     /// The last batches of the current epoch, oldest first, at most five.
     pub(super) batches: Vec<RememberedBatch>,
-    /// Whether the log may have earlier batches that belong into `batches`, because a snapshot keeps only the last one.
+    /// Whether `batches` may lack earlier batches that are in the log, because a snapshot keeps only the last batch.
     pub(super) is_abridged: bool,
     pub(super) last_timestamp: WallMillis,
     /// -1 before the first marker.
     pub(super) coordinator_epoch: i32,
     pub(super) txn_first_offset: Option<Offset>,
-    /// Where this leader has appended the last marker that left the epoch as it was. In no snapshot.
+    /// The offset of the last `TxnVersion::V1` marker that this replica appended as the leader. It is not stored in snapshots.
     pub(super) last_v1_marker: Option<Offset>,
 }
 
@@ -160,8 +160,8 @@ impl ProducerEntry {
         (self.is_abridged && has_room).then_some(earliest.at.base_offset)
     }
 
-    /// Takes back the batches that a snapshot has left out. `earlier` are this producer's batches below
-    /// [`Self::forgotten_below`], the latest first. No more of them are read than are needed.
+    /// Restores the batches that a snapshot left out. `earlier` yields this producer's batches below [`Self::forgotten_below`], newest
+    /// first, and is consumed only as far as necessary.
     pub(super) fn recall(&mut self, earlier: impl Iterator<Item = BatchHeader>) {
         let mut appends = earlier.filter_map(|it| Some((ProducerAppend::of(&it)?, it)));
         while self.forgotten_below().is_some()
@@ -190,8 +190,8 @@ impl ProducerEntry {
         }
     }
 
-    /// A producer that the log knows nothing of may start anywhere: retention may have removed what
-    /// it sent. One that it knows goes on, or starts a new epoch at 0.
+    /// An unknown producer may start at any sequence number, because retention may have removed its earlier batches. A known producer must
+    /// continue its sequence, or start a new epoch at sequence 0.
     pub(super) fn check_sequence(&self, append: &ProducerAppend) -> Result<(), ProducerError> {
         let Some(epoch) = self.epoch else {
             return Ok(());
@@ -221,13 +221,14 @@ impl ProducerEntry {
         Ok(())
     }
 
-    /// Takes over a batch of the log.
+    /// Applies a data batch that is already in the log.
     pub(super) fn append(&mut self, header: &BatchHeader) {
         let at = AppendedBatch::of(header);
         if let Some(append) = ProducerAppend::of(header) {
             self.append_at(&append, at);
         } else {
-            // No leader accepts a batch without a sequence; the rest of the state still counts.
+            // Leaders reject a client's batch without a sequence. If the log has one anyway, still update the epoch, the timestamp and the
+            // transaction.
             self.enter_epoch(header.producer_epoch());
             self.touch(at, header.attributes().is_transactional());
         }
@@ -239,7 +240,7 @@ impl ProducerEntry {
             self.batches.remove(0);
         }
         if self.batches.capacity() == 0 {
-            // Most producers of a partition that has many never send a second one.
+            // Allocate room for only one batch. In a partition with very many producers, most never send a second batch.
             self.batches.reserve_exact(1);
         }
         let ProducerAppend {
@@ -255,7 +256,7 @@ impl ProducerEntry {
         self.touch(at, append.is_transactional);
     }
 
-    /// Takes over a marker. Returns the first offset of the transaction that it ends.
+    /// Applies a marker. Returns the first offset of the transaction that it ends, if one was open.
     pub(super) fn end_txn(
         &mut self,
         epoch: Option<ProducerEpoch>,

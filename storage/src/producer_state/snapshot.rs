@@ -1,7 +1,9 @@
 //! The snapshot file of a partition's producers, in Kafka's format.
 //!
-//! - Nothing of a file counts before its CRC is right.
-//! - A file is read piece by piece: a partition may remember millions of producers. See docs/formats/producer-snapshot.md.
+//! - No entry of a file may be used until the file's CRC has been verified.
+//! - A file is read in chunks, because a partition may have millions of producers.
+//!
+//! The format is described in docs/formats/producer-snapshot.md.
 
 use std::io::{self, Read};
 
@@ -12,12 +14,12 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
 const VERSION: i16 = 1;
-/// Version and CRC; the CRC covers what follows.
+/// The size of the version and CRC fields. The CRC covers all bytes after them.
 const CRC_END: usize = 6;
-/// Version, CRC and count.
+/// The size of the version, CRC and entry count fields.
 const HEAD_SIZE: usize = 10;
 const ENTRY_SIZE: usize = 46;
-/// Entries that are read at once.
+/// The number of entries that are read at once.
 const CHUNK_COUNT: usize = 1024;
 
 /// Why a snapshot file can't be used.
@@ -29,37 +31,37 @@ pub enum SnapshotError {
         /// The version found.
         version: i16,
     },
-    /// The bytes are not those that were written.
+    /// The file's contents do not match its CRC.
     #[error(
         "the producer snapshot is corrupt: its stored checksum (crc) is {claimed:08x}, but its content has {computed:08x}"
     )]
     Crc {
-        /// What the file says.
+        /// The CRC stored in the file.
         claimed: u32,
-        /// What its bytes say.
+        /// The CRC computed from the contents.
         computed: u32,
     },
-    /// The file is shorter or longer than its entries.
+    /// The file's size does not match its entry count.
     #[error("the producer snapshot's size of {size} bytes does not match its declared content")]
     Size {
         /// The file's size.
         size: u64,
     },
-    /// An entry that cannot be.
+    /// An entry has invalid values.
     #[error("producer snapshot entry {index} is invalid")]
     Entry {
-        /// Its place in the file.
+        /// The entry's index in the file.
         index: usize,
     },
 }
 
-/// Why a snapshot was not read.
+/// Why a snapshot could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadSnapshotError {
-    /// Its bytes can't be used.
+    /// The file's contents are invalid.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// Its bytes can't be had.
+    /// Reading the file failed.
     #[error("cannot read a producer snapshot")]
     Io(#[from] io::Error),
 }
@@ -68,13 +70,13 @@ pub(super) const fn size(count: usize) -> usize {
     HEAD_SIZE + count * ENTRY_SIZE
 }
 
-/// `entries` are `count` producers, lowest id first.
+/// `entries` must yield exactly `count` producers, in ascending order of id.
 pub(super) fn encode<'a>(
     count: usize,
     entries: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
     let mut out = Vec::with_capacity(size(count));
-    // A partition of more than 2^31 producers would not fit in memory by far.
+    // The count always fits in practice, because 2^31 producers would not fit in memory.
     let count = i32::try_from(count).unwrap_or(i32::MAX);
     out.extend(VERSION.to_be_bytes());
     out.extend([0; 4]);
@@ -101,7 +103,8 @@ pub(super) fn encode<'a>(
     out
 }
 
-/// Reads a snapshot of `size` bytes and shows its entries one after the other. They count only if this succeeds.
+/// Reads a snapshot of `size` bytes, and calls `each` for every entry. The CRC is checked last, so the caller must discard the entries if
+/// this fails.
 pub(super) fn read(
     mut source: impl Read,
     size: u64,
@@ -157,7 +160,7 @@ fn read_entry(c: &mut Cursor<'_>) -> Option<(ProducerId, ProducerEntry)> {
     let coordinator_epoch = c.i32()?;
     let txn_first_offset = Offset::from_wire(c.i64()?);
     let mut batches = Vec::new();
-    // After a marker, or when all batches are gone, there is no last batch.
+    // A producer may have no last batch, for example after a marker has bumped its epoch.
     if let (Some(last_sequence), Some(last_offset)) = (last_sequence, last_offset) {
         let delta = u32::try_from(offset_delta).ok()?;
         let base_offset = Offset::from_wire(last_offset.get().checked_sub(i64::from(delta))?)?;

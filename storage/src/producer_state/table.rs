@@ -1,7 +1,7 @@
-//! The producers of a partition in the order of their ids, in pages that copies of the table share.
+//! A table of a partition's producers, sorted by id and stored in copy-on-write pages.
 //!
-//! A partition may know millions of producers. A copy costs one reference for each page, and expiry looks only into the pages that
-//! may have an expired producer, so neither keeps the partition's writer for long.
+//! A partition may have millions of producers. Cloning the table copies only one reference for each page, and expiry visits only the pages
+//! that may hold an expired producer. Neither blocks the partition's writer for long.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::time::WallMillis;
 
 const PAGE_SLOTS_MAX: usize = 128;
 
-/// When this broker may have received a batch. Within these bounds, the batch's timestamp is believed.
+/// The time range in which this broker received a batch. The batch's timestamp, clamped to this range, is the time at which its producer
+/// counts as last seen.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Received {
     pub(crate) earliest: WallMillis,
@@ -50,7 +51,7 @@ struct Slot {
 }
 
 impl Slot {
-    /// The moment from which its expiry counts. A producer with an open transaction never expires.
+    /// The time from which the producer's expiry is counted. A producer with an open transaction never expires.
     fn idle_since(&self) -> WallMillis {
         match self.entry.txn_first_offset {
             Some(_) => WallMillis::MAX,
@@ -61,9 +62,9 @@ impl Slot {
 
 #[derive(Clone, Debug)]
 struct Page {
-    /// At most its lowest id, and above all ids of the page before.
+    /// A lower bound on the ids in this page. It is greater than all ids in the previous page.
     first: ProducerId,
-    /// No producer in it has been idle for longer.
+    /// A lower bound on the `idle_since` of all producers in this page.
     idle_since: WallMillis,
     slots: Arc<Vec<Slot>>,
 }
@@ -77,14 +78,14 @@ impl Page {
         }
     }
 
-    /// Moves the upper half of a page that is too full into a new one.
+    /// If the page is full, moves its upper half into a new page and returns that page.
     fn split(&mut self) -> Option<Self> {
         if self.slots.len() < PAGE_SLOTS_MAX {
             return None;
         }
         let lower = Arc::make_mut(&mut self.slots);
         let upper = lower.split_off(PAGE_SLOTS_MAX / 2);
-        // Ids mostly rise, so the lower half will hardly grow again.
+        // New producers mostly have higher ids, so the lower half is unlikely to grow again.
         lower.shrink_to_fit();
         Some(Self {
             first: upper.first()?.id,
@@ -113,7 +114,7 @@ pub(super) struct Table {
     pub(super) received: Received,
 }
 
-/// Replicas see a producer at different times, so those do not count.
+/// The comparison ignores when producers were last seen, because those times differ between replicas.
 impl PartialEq for Table {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
@@ -158,19 +159,19 @@ impl Table {
         Arc::make_mut(slots).get_mut(at)
     }
 
-    /// For a change that is no sign of life, and that neither opens nor ends a transaction.
+    /// Unlike `update`, this does not refresh the time at which the producer was last seen. The caller must not open or end a transaction.
     pub(super) fn get_mut(&mut self, id: ProducerId) -> Option<&mut ProducerEntry> {
         self.slot_mut(id).map(|slot| &mut slot.entry)
     }
 
-    /// Lets a known producer count as seen at `moment`, unless it was seen later.
+    /// Advances the time at which a known producer was last seen to `moment`, unless it is already later.
     pub(super) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
         if let Some(slot) = self.slot_mut(id) {
             slot.seen = slot.seen.max(moment);
         }
     }
 
-    /// Changes a producer, which is added if it is not known, and dates it by [`Self::received`].
+    /// Applies `change` to a producer, adding the producer if necessary. Sets the time at which it was last seen from [`Self::received`].
     pub(super) fn update<T>(
         &mut self,
         id: ProducerId,
@@ -206,7 +207,7 @@ impl Table {
         result
     }
 
-    /// No producer has been idle for longer. It may be too early until [`Self::expire`] has looked at its page.
+    /// A lower bound on the `idle_since` of all producers. It may be too early until [`Self::expire`] has processed the oldest page.
     pub(super) fn idle_since(&self) -> WallMillis {
         let oldest = self.pages.iter().map(|page| page.idle_since).min();
         oldest.unwrap_or(WallMillis::MAX)
@@ -230,7 +231,7 @@ impl Table {
         removed
     }
 
-    /// Shows `keeps` the producers with ids below `end`, and removes those that it rejects. It must not open or end a transaction.
+    /// Removes the producers with ids below `end` for which `keeps` returns false. `keeps` must not open or end a transaction.
     pub(super) fn retain_below(
         &mut self,
         end: i64,
@@ -270,7 +271,7 @@ mod tests {
         table.iter().map(|(id, _)| id.get()).collect()
     }
 
-    /// Each producer was seen at the moment of its id. They are added out of order.
+    /// Builds a table in which producer N was last seen at N milliseconds. The producers are added out of order.
     fn filled() -> Table {
         let mut table = Table::new();
         for raw in (1..=COUNT).map(|step| step * 2999 % COUNT) {

@@ -1,4 +1,4 @@
-//! The producers against a model that remembers every batch ever appended.
+//! Tests of the producer state, including a comparison with a model that remembers every appended batch.
 
 use std::collections::BTreeMap;
 
@@ -129,7 +129,7 @@ fn the_last_five_batches_are_recognised() {
         refused,
         Err(ProducerError::OutOfOrderSequence { .. })
     ));
-    // The same first sequence with another length is no retry.
+    // A batch with the same first sequence but a different record count is not a retry.
     let refused = check(&states, &append(0, 12, 1));
     assert!(matches!(
         refused,
@@ -156,8 +156,8 @@ fn sequences_go_on_over_the_wrap() {
     );
 }
 
-/// Two batches of one group: the second follows the first, a retry of the first is a duplicate of
-/// it, and if the write fails nothing has happened.
+/// A check sees the batches staged before it in the same group, both for sequence order and for duplicates. If the write fails, the state
+/// is unchanged.
 #[test]
 fn a_group_sees_what_it_prepared_and_leaves_no_trace_if_it_fails() {
     let mut states = ProducerStates::new(Offset::ZERO);
@@ -228,7 +228,7 @@ fn a_marker_ends_the_transaction_and_raises_the_epoch() {
         (entry.coordinator_epoch(), entry.epoch()),
         (3, Some(epoch(2)))
     );
-    // Nothing of the new epoch is there yet: it starts at 0.
+    // The new epoch has no batch yet, so its first sequence must be 0.
     assert_eq!(check(&states, &append(2, 0, 1)), Ok(Verdict::New));
     assert!(check(&states, &append(2, 3, 1)).is_err());
     assert_eq!(replay(&mut states, &marker(14, 2, true)), None);
@@ -253,7 +253,7 @@ fn only_idle_producers_expire() {
     assert!(states.get(id(7)).is_none() && states.get(id(8)).is_some());
 }
 
-/// Field by field as docs/formats/producer-snapshot.md says.
+/// Checks each field against docs/formats/producer-snapshot.md.
 #[test]
 fn a_snapshot_is_kafkas_bytes() {
     let mut states = ProducerStates::new(Offset::ZERO);
@@ -289,7 +289,7 @@ fn a_damaged_snapshot_is_refused() {
     }
 }
 
-/// All batches that were ever appended, and nothing else.
+/// A reference model that stores every batch ever appended.
 #[derive(Clone, Debug, Default)]
 struct Model {
     batches: BTreeMap<i64, Vec<(ProducerAppend, AppendedBatch)>>,
@@ -360,7 +360,7 @@ fn outcome(found: Result<Verdict, ProducerError>) -> Expected {
     }
 }
 
-/// A batch that a producer may send: the next one, an old one, or nonsense.
+/// A batch that a producer may send: its next batch, a retry, or a batch with a wrong epoch or sequence.
 #[derive(Clone, Debug)]
 struct Attempt {
     producer: i64,
@@ -396,7 +396,7 @@ impl Attempt {
             let count = at.last_offset.since(at.base_offset).unwrap() + 1;
             return (*old, u32::try_from(count).unwrap());
         }
-        // Close to the wrap, so that it happens.
+        // Start near `i32::MAX`, so that the sequence wraps during the test.
         let start = (0, sequence(i32::MAX - 4));
         let (at_epoch, next) = sent
             .last()
@@ -419,8 +419,7 @@ impl Attempt {
 }
 
 proptest! {
-    /// Groups of appends, some of which fail to be written, against the model; and property 11: the
-    /// state equals a replay of the log.
+    /// The checks agree with the model, even if the writes of some groups fail. The final state equals a replay of the log.
     #[test]
     fn it_agrees_with_the_model(
         groups in vec((vec(attempt(), 1..6), prop::bool::weighted(0.8)), 1..25),

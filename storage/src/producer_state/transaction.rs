@@ -1,8 +1,8 @@
-//! What a leader checks before a batch begins or ends a transaction in its partition (KIP-890).
+//! The checks that a leader makes before a batch begins or ends a transaction in its partition (KIP-890).
 //!
-//! - A batch begins a transaction only if the coordinator has confirmed that the partition is part of it, and no marker has
-//!   ended it since. Otherwise nobody would ever end it, and `read_committed` consumers would wait for good.
-//! - C4: a marker of an earlier producer epoch or an earlier coordinator ends nothing.
+//! - A batch may begin a transaction only if the coordinator has confirmed that the partition belongs to the transaction, and no marker has
+//!   ended the transaction since. Otherwise the transaction would hang, and block `read_committed` consumers forever.
+//! - C4: a marker with an outdated producer epoch or coordinator epoch is rejected.
 
 use super::{ProducerAppend, ProducerEntry, ProducerError, ProducerStates, StagedProducers};
 use crate::batch::EndTxnMarker;
@@ -19,12 +19,13 @@ pub enum TxnVersion {
     V2,
 }
 
-/// What the broker knows of the transaction that a batch belongs to. Other batches have the default.
+/// The protocol version and verification result for a transactional batch. Non-transactional batches use the default value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TxnContext {
-    /// The protocol of the request that brought the batch.
+    /// The transaction protocol of the request that carried the batch.
     pub version: TxnVersion,
-    /// Where the log ended before the coordinator was asked, if it was asked and has confirmed.
+    /// The log end offset just before the broker asked the coordinator to verify the transaction. It is `None` unless the coordinator
+    /// confirmed the transaction.
     pub verified_from: Option<Offset>,
 }
 
@@ -42,7 +43,8 @@ pub struct MarkerAppend {
 }
 
 impl ProducerStates {
-    /// Whether a transactional batch that [`Self::check`] found new continues an open transaction, or may begin one.
+    /// Checks that a transactional batch continues an open transaction or may begin one. Call it after [`Self::check`] has found the batch
+    /// to be new.
     ///
     /// # Errors
     /// [`ProducerError::NotVerified`], or [`ProducerError::OutOfOrderSequence`].
@@ -62,7 +64,7 @@ impl ProducerStates {
         if !context.verified_from.is_some_and(is_verified) {
             return Err(ProducerError::NotVerified { id });
         }
-        // An epoch of its own begins at 0, so a first batch that was lost on the way is noticed.
+        // In version 2, each transaction has a new epoch and starts at sequence 0. Any other start means that a batch was lost.
         let is_first = entry.is_none() && context.version == TxnVersion::V2;
         if is_first && append.first_sequence != Sequence::ZERO {
             return Err(ProducerError::OutOfOrderSequence {
@@ -74,7 +76,7 @@ impl ProducerStates {
         Ok(())
     }
 
-    /// Whether a marker may be appended, behind what is staged.
+    /// Checks whether a marker may follow the log and the staged batches.
     ///
     /// # Errors
     /// [`ProducerError::InvalidEpoch`], [`ProducerError::CoordinatorFenced`].
@@ -87,8 +89,9 @@ impl ProducerStates {
         let Some(entry) = self.latest(staged, id) else {
             return Ok(());
         };
-        // With nothing open, the same epoch is a marker that is sent again (KAFKA-19999). What is open in that epoch is the
-        // next transaction, unless there is no higher epoch to end it with.
+        // A version 2 marker carries the epoch after that of its transaction. A transaction that is open in the marker's epoch is therefore
+        // the next transaction, and the marker must not end it. The exception is the maximum epoch, which cannot be bumped. If no
+        // transaction is open, a marker with the current epoch is a harmless retry (KAFKA-19999).
         let is_of_earlier_transaction = append.version == TxnVersion::V2
             && entry.open_epoch() == Some(found)
             && found != ProducerEpoch::MAX;
@@ -106,7 +109,7 @@ impl ProducerStates {
 }
 
 impl StagedProducers {
-    /// Stages a marker that has passed [`ProducerStates::check_marker`], at the offset and with the time that it will have.
+    /// Stages a marker that has passed [`ProducerStates::check_marker`], with the offset and timestamp that it will get.
     pub fn add_marker(
         &mut self,
         states: &ProducerStates,
@@ -115,7 +118,8 @@ impl StagedProducers {
     ) {
         let entry = self.entry(states, append.id);
         entry.end_txn(Some(append.epoch), append.marker, timestamp);
-        // One of version 2 fences its transaction by its epoch, and may well come while the next one is verified.
+        // A version 2 marker already fences its transaction by bumping the epoch. It may also arrive while the next transaction is being
+        // verified, and must not invalidate that verification.
         if append.version == TxnVersion::V1 {
             entry.last_v1_marker = Some(offset);
         }

@@ -1,4 +1,4 @@
-//! Reads a segment's batches and checks everything about them that can be checked (S9).
+//! Reads the batches of a segment, and verifies their CRCs, offsets and leader epochs (S9).
 //!
 //! The CRC covers neither a batch's base offset nor its leader epoch. The base offset is confirmed by the neighbouring batches, or
 //! by the offset index where compaction has left a gap. The epoch is confirmed by the log's epochs. A batch is fully confirmed
@@ -14,7 +14,7 @@ use crate::fs::File;
 use crate::ids::Offset;
 use crate::index::{OffsetEntry, partition_point};
 
-/// What a segment's batches are checked against.
+/// The values against which a segment's batches are verified.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Expected<'a> {
     pub(crate) segment: VisibleSegment<'a>,
@@ -26,7 +26,7 @@ pub(crate) struct Expected<'a> {
 /// A position at which a batch is known to begin.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Anchor {
-    /// The batch before this position ends at this offset, or the segment begins there.
+    /// A position, and the offset at which the previous batch ends. At position 0, that is the segment's base offset.
     After(u64, Offset),
     /// The offset index has an entry for the batch.
     Indexed(OffsetEntry),
@@ -40,7 +40,7 @@ impl Anchor {
         }
     }
 
-    /// No batch before the anchor has this offset or a later one.
+    /// An offset that is greater than all offsets before the anchor's position.
     pub(crate) fn offset(self) -> Offset {
         match self {
             Self::After(_, offset) | Self::Indexed(OffsetEntry { offset, .. }) => offset,
@@ -48,10 +48,10 @@ impl Anchor {
     }
 }
 
-/// Looks up rising positions in a segment's offset index.
+/// Looks up entries of a segment's offset index by file position. The positions must be requested in ascending order.
 pub(crate) struct IndexCursor<'a> {
     segment: VisibleSegment<'a>,
-    /// The index and the number of the next entry. Most reads meet no gap and never open it.
+    /// The index and the number of its next entry. The index is opened lazily, because most reads find no offset gap.
     open: Option<(Box<dyn Entries + 'a>, usize)>,
 }
 
@@ -81,7 +81,7 @@ impl<'a> IndexCursor<'a> {
     }
 }
 
-/// The batches of a segment from an anchor on.
+/// Reads and verifies the batches of a segment, starting at an anchor.
 pub(crate) struct CheckedReader<'a> {
     batches: BatchReader<'a>,
     order: Order<'a>,
@@ -96,7 +96,7 @@ struct Order<'a> {
 }
 
 impl<'a> CheckedReader<'a> {
-    /// Reads `file`, which is the segment's, in pieces of `capacity` bytes.
+    /// Creates a reader with a buffer of `capacity` bytes. `file` must be the segment's log file.
     pub(crate) fn new(
         expected: Expected<'a>,
         file: &'a dyn File,
@@ -143,7 +143,8 @@ impl<'a> CheckedReader<'a> {
         Ok(header.is_some())
     }
 
-    /// Confirms the base offset of the batch that was read last. Nothing else confirms it if a gap precedes it.
+    /// Verifies the offsets of the last batch read against the next header or the segment's end. If an offset gap precedes that batch, this
+    /// may be the only check of its base offset.
     pub(crate) fn finish(&mut self) -> Result<(), ScanError> {
         let position = self.batches.position();
         let is_right = if self.batches.is_at_end() {
@@ -187,7 +188,8 @@ impl Order<'_> {
             && (epoch.is_none() || epoch == header.leader_epoch())
     }
 
-    /// Whether a batch may begin at `base`. A gap may also mean that the batch before it has a wrong base offset.
+    /// Whether the next batch may begin at `base`. A gap may come from a corrupt base offset in the previous batch, so that batch is then
+    /// compared with the index.
     fn may_follow(&mut self, base: Offset) -> bool {
         let next = self.next.offset();
         base == next

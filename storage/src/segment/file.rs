@@ -2,9 +2,9 @@
 //!
 //! - S7: a file with writes that no sync has covered keeps its descriptor. The kernel records a failed write-back in the inode, and
 //!   it may evict an inode that has no descriptor. A later sync would then succeed although the bytes were lost.
-//! - S5: a range keeps reading the same bytes. Before a file can lose its name, it is opened for the ranges that refer to it, and
-//!   it stays open until the last of them is dropped. If descriptors are short, those ranges fail to read instead.
-//! - A file that is opened again must be the file that was closed.
+//! - S5: the bytes of a `FileRange` never change. Before a file is renamed or removed, it is opened for the ranges that refer to it, and it
+//!   stays open until the last range is dropped. If no descriptor is available, reads of those ranges fail instead.
+//! - A reopened file must have the same inode and length as when it was closed.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -22,9 +22,9 @@ use crate::fs::{File, FileStat, OpenMode};
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// A range of this size always holds a descriptor, because it is sent with `sendfile`. A response has room for few such ranges.
+/// A range of at least this size always holds a descriptor, because it is sent with `sendfile`. Only a few such ranges fit in a response.
 const SENT_BYTES_MIN: u64 = 64 << 10;
-/// The references to a file that has no ranges: its segment's, and that of the caller who counts them.
+/// The reference count of a file that no range refers to. One reference is the segment's, and the other is the caller's.
 const OWN_REFERENCES: usize = 2;
 
 #[derive(Debug)]
@@ -41,29 +41,29 @@ pub(crate) struct SegmentFile {
 #[derive(Debug, Default)]
 struct State {
     open: Option<Arc<dyn File>>,
-    /// What the file was when it was last closed.
+    /// The file's inode and length when it was last closed.
     closed_as: Option<Identity>,
-    /// Whether it was used since the last search for idle files came by.
+    /// Whether the file was used since `close_if_idle` last examined it.
     is_used: bool,
     name: Name,
 }
 
-/// Whether the segment's name still leads to this file.
+/// Whether the segment's path still refers to this file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Name {
-    /// It does, and the file is told before that changes.
+    /// The path refers to this file, and `give_up_name` is called before that changes.
     #[default]
     Kept,
-    /// It may be taken away at any time, because the segment has left its log or the log was closed.
+    /// The file may be renamed or removed at any time, because the segment has left its log or the log was closed.
     Unguarded,
-    /// It is being taken away, and may soon lead to another file.
+    /// The file is being renamed or removed, and the path may soon refer to another file.
     Lost,
 }
 
-/// Tells a file from another one under the same name.
+/// Distinguishes a file from another file that has replaced it at the same path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Identity {
-    /// A file in memory has none.
+    /// `None` for an in-memory file.
     inode: Option<u64>,
     len: u64,
 }
@@ -82,7 +82,7 @@ impl Identity {
 }
 
 impl SegmentFile {
-    /// The file of the segment at `base`; `open` if the caller has opened it already.
+    /// Creates the handle for the segment at `base`. `open` is the file, if the caller has already opened it.
     pub(super) fn new(base: Offset, home: Arc<Home>, open: Option<Arc<dyn File>>) -> Arc<Self> {
         let file = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
@@ -106,7 +106,7 @@ impl SegmentFile {
         self.home.open_files()
     }
 
-    /// Closes idle files of the directory if it has too many. Returns false if it is still at its limit.
+    /// Closes idle files if the data directory has too many open. Returns false if the directory is still at its limit.
     fn make_room(&self) -> bool {
         self.table().is_none_or(OpenFiles::make_room)
     }
@@ -135,7 +135,8 @@ impl SegmentFile {
         state.open.clone()
     }
 
-    /// The descriptor, opened if necessary. A reader is not refused at the limit, because its file can be closed again at once.
+    /// Returns the descriptor, and opens the file if necessary. Readers may exceed the limit on open files, because their files can be
+    /// closed again without a sync.
     pub(super) fn hold(&self) -> io::Result<Arc<dyn File>> {
         if let Some(file) = self.use_if_open() {
             return Ok(file);
@@ -163,9 +164,11 @@ impl SegmentFile {
         Ok((self.open(&mut state, mode)?, is_new))
     }
 
-    /// What a range of `len` bytes reads through. A response may have more small ranges than the process has descriptors.
+    /// Returns the file through which a range of `len` bytes reads. A small range keeps a descriptor only if plenty are available, because
+    /// a response may have more small ranges than the process has descriptors.
     pub(super) fn for_range(self: &Arc<Self>, len: u64) -> io::Result<Arc<dyn File>> {
-        // The reference comes first: either a change of the name counts it, or the file is found open after that change.
+        // Take the reference first. A concurrent `give_up_name` then either sees it and keeps the file open, or finishes before `hold`
+        // checks the file.
         let reference: Arc<dyn File> = Arc::<Self>::clone(self);
         let descriptor = self.hold()?;
         let keeps_it = len >= SENT_BYTES_MIN || self.table().is_none_or(OpenFiles::has_plenty);
@@ -176,7 +179,7 @@ impl SegmentFile {
         if let Some(file) = &state.open {
             return Ok(Arc::clone(file));
         }
-        // Only the reader of an outdated view meets a name that is gone. That is no damage, and the next view will serve it.
+        // Only a reader with an outdated view gets here. This is not damage, and the reader can retry with the current view.
         if state.name == Name::Lost {
             return Err(Errno::AGAIN.into());
         }
@@ -204,15 +207,15 @@ impl SegmentFile {
         }
     }
 
-    /// Notes that the file's name is no longer safe, and opens the file if ranges refer to it. If that fails, the name counts
-    /// as unguarded, and the call may be repeated.
+    /// Records that the file may be renamed or removed, and opens it if ranges refer to it. If opening fails, the state is at least
+    /// `Name::Unguarded`, and the call may be repeated.
     pub(crate) fn give_up_name(self: Arc<Self>, name: Name) -> io::Result<()> {
         let mut state = self.lock();
         state.name = state.name.max(Name::Unguarded);
         if Arc::strong_count(&self) > OWN_REFERENCES && self.table().is_none_or(OpenFiles::can_pin)
         {
             match self.open(&mut state, OpenMode::Existing) {
-                // Somebody else has removed the file, so nothing is left to keep.
+                // The file has already been removed, so it cannot be kept open.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 opened => drop(opened?),
             }
@@ -221,18 +224,18 @@ impl SegmentFile {
         Ok(())
     }
 
-    /// Closes the descriptor if nothing needs it, and returns whether it did. If only a sync is missing, it asks for a flush.
+    /// Closes the descriptor if nothing needs it, and returns whether it did. If the file has unsynced writes, requests a flush instead.
     ///
     /// With `spares_used`, a file that was used since the last call is left alone.
     pub(super) fn close_if_idle(self: Arc<Self>, spares_used: bool) -> bool {
-        // Whoever has the lock is using the file.
+        // If another thread holds the lock, the file is in use.
         let Some(mut state) = self.state.try_lock() else {
             return false;
         };
         if std::mem::take(&mut state.is_used) && spares_used {
             return false;
         }
-        // This comes before the look at the mark, because a writer sets the mark while it still holds the descriptor.
+        // Check for holders before reading `unsynced`, because a writer sets that flag while it still holds the descriptor.
         let is_held = state.open.as_mut().and_then(Arc::get_mut).is_none();
         if self.is_unsynced() {
             drop(state);
@@ -264,7 +267,7 @@ impl SegmentFile {
         self.unsynced.load(Ordering::Acquire)
     }
 
-    /// Shortens the file to `size`, or replaces it with a shorter copy if it is linked. On the I/O thread only.
+    /// Truncates the file to `size`. A file with another hard link is replaced by a shorter copy instead. On the I/O thread only.
     pub(crate) fn cut(&self, size: u64) -> Result<(), Fault> {
         let file = self.hold().map_err(Fault::of_call)?;
         let (fs, path) = (&*self.home.fs, self.home.path(self.base, FileKind::Log));
@@ -303,7 +306,7 @@ impl File for SegmentFile {
             return Ok(());
         }
         let state = self.lock();
-        // The mark is cleared first, so a write during the sync sets it again. Holding the descriptor keeps it open instead.
+        // Clear the flag first, so that a write during the sync sets it again. The cloned descriptor keeps the file open during the sync.
         let was_unsynced = self.unsynced.swap(false, Ordering::AcqRel);
         let file = state.open.clone().filter(|_| was_unsynced);
         drop(state);
@@ -332,7 +335,7 @@ impl File for SegmentFile {
         self.hold()?.set_modified(modified)
     }
 
-    /// A descriptor that may be closed at any moment cannot be lent.
+    /// Always `None`, because the descriptor may be closed at any moment.
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None
     }

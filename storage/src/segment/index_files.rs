@@ -1,7 +1,7 @@
 //! The index files of a sealed segment, opened for one lookup.
 //!
-//! - They are read where the lookup needs them, never mapped: where a disk fails, an access to a map ends the process.
-//! - Each is checked whole before it is believed. One that is missing or damaged has no entries, and the log answers.
+//! - The files are read on demand instead of memory-mapped, because a disk error in a mapped file would kill the process.
+//! - Each file is verified in full before it is used. A missing or damaged file counts as empty, so the lookup scans the log instead.
 
 use std::cell::{OnceCell, RefCell};
 use std::io;
@@ -14,21 +14,21 @@ use super::{FileKind, Segment};
 use crate::fs::{File, OpenMode};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 
-/// Entries that are read at once: no more than a page.
+/// The number of entries that a lookup reads at once. They fit in one 4 KiB page.
 const BLOCK_COUNT: usize = 340;
-/// The same for a file that is read from its start to its end.
+/// The number of entries that are read at once while a whole file is verified.
 const WIDE_BLOCK_COUNT: usize = 64 * BLOCK_COUNT;
 
-/// What the checks of a segment's index files have found.
+/// The results of verifying a segment's index files.
 #[derive(Debug, Default)]
 pub(super) struct Checked {
-    /// The batches confirm each entry of the offset index that is used, so one check of that file is enough.
+    /// Whether the offset index has been verified. Once is enough, because each entry that is used is also checked against its batch.
     are_offsets_good: AtomicBool,
     /// Whether one of the files is missing or damaged. Neither is used until both are rebuilt.
     pub(super) is_bad: AtomicBool,
 }
 
-/// Both files, each opened when it is first asked.
+/// The offset index file and the time index file, each opened on first use.
 pub(crate) struct IndexFiles<'a> {
     segment: &'a Segment,
     offsets: OnceCell<Option<EntryFile<OffsetEntry>>>,
@@ -84,7 +84,7 @@ impl<'a> IndexFiles<'a> {
             let is_good = is_known_good || file.is_good(crc()?, is_good_end)?;
             Ok((file, is_good))
         });
-        // Asked after the file was opened: it was this segment's if it is not another's even now.
+        // Check after opening the file. If the segment still owns its index files now, the opened file is its own.
         if self.segment.is_disowned() {
             return None;
         }
@@ -95,7 +95,7 @@ impl<'a> IndexFiles<'a> {
             Err(_) if self.segment.file.has_left() => return None,
             Err(error) => error,
         };
-        // Anything else may not happen again.
+        // Only a damaged or missing file is rebuilt. Other errors may be transient.
         if matches!(
             reason.kind(),
             io::ErrorKind::InvalidData | io::ErrorKind::NotFound
@@ -137,10 +137,10 @@ struct EntryFile<E> {
     entries: PhantomData<E>,
 }
 
-/// What was read last.
+/// The most recently read block of entries.
 #[derive(Default)]
 struct Block {
-    /// The number of its first entry.
+    /// The number of the block's first entry.
     first: usize,
     bytes: Vec<u8>,
 }
@@ -159,7 +159,8 @@ impl<E: IndexEntry> EntryFile<E> {
         })
     }
 
-    /// Whether it holds whole entries that rise, and has the checksum `crc` if one is known.
+    /// Whether the file consists of complete entries in ascending order, matches `crc` if that is given, and has a last entry that
+    /// satisfies `is_good_end`.
     fn is_good(&self, crc: Option<u32>, is_good_end: impl Fn(E) -> bool) -> io::Result<bool> {
         let mut last: Option<E> = None;
         let mut hasher = crc32fast::Hasher::new();
@@ -179,7 +180,7 @@ impl<E: IndexEntry> EntryFile<E> {
             && last.is_none_or(is_good_end))
     }
 
-    /// The entry of this number; `None` beyond the end and for one that can't be. Reads `block_count` of them if need be.
+    /// Returns entry number `at`, or `None` if it is out of bounds or invalid. On a cache miss, reads a block of `block_count` entries.
     fn get(&self, at: usize, block_count: usize) -> io::Result<Option<E>> {
         if at >= self.count {
             return Ok(None);

@@ -1,7 +1,7 @@
-//! Keeps changes away from a segment file that also has a name outside its log, as after an import from Kafka (decision 0038).
+//! Avoids modifying a segment file that has a hard link outside its log, as after an import from Kafka (decision 0038).
 //!
-//! Only sealed segments are linked. Repairs and the cleaner write new files anyway, so two places need a copy first: the cut after a
-//! truncation, and a recovery that shortens a segment or makes it the active one.
+//! Only sealed segments are linked, and repairs and the cleaner always write new files. So the file must first be copied in only two cases:
+//! when a truncation shortens it, and when recovery shortens it or makes it the active segment.
 
 use std::io;
 use std::path::Path;
@@ -13,18 +13,18 @@ use crate::directory::Fault;
 use crate::fs::{File, Fs, OpenMode};
 use crate::log::aside::copy_bytes;
 
-/// Who can see a change to an open file.
+/// Where the hard links to an open segment file are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Names {
-    /// Only the log.
+    /// The file has no link outside the log.
     Own,
-    /// The log and somebody else.
+    /// The file is in the log, and has another link elsewhere.
     Shared,
-    /// The file has left the log, and the name that it still has may be somebody else's.
+    /// The segment's path no longer refers to the file, and the remaining link may be outside the log.
     Others,
 }
 
-/// Looks at the names of `file`, which was opened as `path`.
+/// Classifies the hard links of `file`, which was opened as `path`.
 pub(crate) fn names(file: &dyn File, path: &Path) -> io::Result<Names> {
     let open = file.fd().map(rustix::fs::fstat).transpose()?;
     let Some(open) = open.filter(|open| open.st_nlink > 0) else {
@@ -38,7 +38,7 @@ pub(crate) fn names(file: &dyn File, path: &Path) -> io::Result<Names> {
     }
 }
 
-/// Gives the name `path` to a synced copy of the first `size` bytes of `file`, and returns the copy. The caller syncs the directory.
+/// Replaces `path` with a synced copy of the first `size` bytes of `file`, and returns the copy. The caller syncs the directory.
 pub(crate) fn replace_with_copy(
     fs: &dyn Fs,
     path: &Path,
@@ -52,7 +52,7 @@ pub(crate) fn replace_with_copy(
     let placed = copy_bytes(file, 0..size, &*copy)
         .and_then(|()| fs.rename(&temporary, path).map_err(Fault::of_call));
     if placed.is_err() {
-        // Half a copy must not keep the disk full. If it stays, the next opening of the log removes it.
+        // Remove the partial copy, so that it does not keep the disk full. If that fails, the next opening of the log removes it.
         let _ = fs.remove(&temporary);
     }
     placed.map(|()| copy)

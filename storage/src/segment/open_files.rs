@@ -1,9 +1,10 @@
 //! Limits the number of segment files that a directory's logs keep open.
 //!
-//! - Up to two thirds of the limit nothing is closed. Above that, whoever opens a file first looks at a few others in turn, and
-//!   closes those that nobody has used since the previous look. Using a file that is open never involves this table.
-//! - An idle file with unsynced writes is flushed, and closed at a later look. The last third of the limit gives the disk time
-//!   for that. At the limit, writers that need another descriptor are refused until a flush has ended.
+//! - Below the *target*, which is two thirds of the limit, no file is closed. Above it, a thread that opens a file first visits a few other
+//!   files in round-robin order, and closes those that were not used since their previous visit. Using an open file never involves this
+//!   table.
+//! - An idle file with unsynced writes is flushed, and closed at a later visit. The last third of the limit leaves time for such flushes.
+//!   At the limit, a writer that needs another descriptor gets an error until a flush has completed.
 //! - Readers are never refused. They exceed the limit by a few percent at most, plus the large ranges that are being sent.
 
 use std::collections::VecDeque;
@@ -14,8 +15,8 @@ use ottla_platform::sync::Mutex;
 
 use super::file::SegmentFile;
 
-/// How many files are looked at, at most, before one is opened. A written file is closed at its third look, so the number of open
-/// files passes the target by 3 / `LOOKS_MAX` even if the disk keeps up.
+/// The maximum number of files that are visited before a file is opened. A written file is closed at its third visit, so the number of open
+/// files exceeds the target by a fraction of 3 / `LOOKS_MAX`, even if the disk keeps up.
 const LOOKS_MAX: usize = 64;
 /// Files may be pinned while fewer than this many are open, however low the limit is.
 const PINNED_MIN: usize = 16;
@@ -35,7 +36,8 @@ impl SegmentFiles {
         self.0.log_count.load(Ordering::Relaxed)
     }
 
-    /// Replaces [`Tuning::open_files`](crate::log_dir::Tuning::open_files). Files above a lower limit are closed when others are opened.
+    /// Overrides [`Tuning::open_files`](crate::log_dir::Tuning::open_files). After the limit is lowered, excess files are closed gradually
+    /// as other files are opened.
     pub fn set_limit(&self, limit: usize) {
         self.0.limit.store(limit.max(1), Ordering::Relaxed);
     }
@@ -46,7 +48,7 @@ pub(crate) struct OpenFiles {
     limit: AtomicUsize,
     count: AtomicUsize,
     log_count: AtomicUsize,
-    /// The open files in the order in which they are looked at, and some that have been dropped since.
+    /// The open files in round-robin order. The queue may also hold stale entries for files that have been dropped.
     turns: Mutex<VecDeque<Weak<SegmentFile>>>,
 }
 
@@ -68,7 +70,7 @@ impl OpenFiles {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// The number of open files from which on idle ones are closed.
+    /// The number of open files at which idle files start to be closed.
     fn target(&self) -> usize {
         let limit = self.limit();
         limit - limit / 3
@@ -79,13 +81,15 @@ impl OpenFiles {
         self.count() < self.limit() / 3
     }
 
-    /// Whether a file may be opened that stays open for as long as a reader likes. Such files must leave room for writers.
+    /// Whether another file may be pinned, that is, kept open for as long as a reader needs it. Pinned files must leave descriptors for
+    /// writers.
     pub(super) fn can_pin(&self) -> bool {
         let limit = self.limit();
         self.count() < PINNED_MIN.max(limit - limit / 6)
     }
 
-    /// How far flushes are behind: 0 up to halfway between the target and the limit, and 100 at the limit.
+    /// Measures how far flushes lag behind. The result is 0 until the number of open files is halfway from the target to the limit, and
+    /// rises to 100 at the limit.
     pub(crate) fn excess_percent(&self) -> usize {
         let span = (self.limit() / 6).max(1);
         let left = self.limit().saturating_sub(self.count());
@@ -113,7 +117,7 @@ impl OpenFiles {
         self.log_count.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Takes the file whose turn it is.
+    /// Removes the next file to visit from the queue.
     fn next(&self) -> Option<Arc<SegmentFile>> {
         let mut turns = self.turns.lock();
         std::iter::from_fn(|| turns.pop_front()).find_map(|file| file.upgrade())

@@ -1,16 +1,16 @@
-//! Reading a segment batch by batch, in order, with a buffer of a fixed size that grows only for a batch that is larger.
+//! Reads the batches of a segment sequentially. The buffer has a fixed size, and grows only to hold a larger batch.
 //!
-//! Every batch is checked (S4): what a round writes again was read whole.
+//! The CRC of every batch is checked (S4), so that callers such as the cleaner never rewrite damaged data.
 
 use crate::batch::{BatchHeader, BatchView, CRC_START, HEADER_SIZE};
 use crate::crc::Crc32c;
 use crate::fs::{File, read_from_disk};
 use crate::segment::scan::ScanError;
 
-/// The buffer grows to this size on the word of a header alone.
+/// The largest batch for which the buffer grows before the CRC has been checked.
 const UNCHECKED_BYTES_MAX: usize = 16 << 20;
 
-/// The batches of a file's first `size` bytes.
+/// Reads the batches in the first `size` bytes of a file.
 #[derive(Debug)]
 pub(crate) struct BatchReader<'a> {
     file: &'a dyn File,
@@ -18,11 +18,11 @@ pub(crate) struct BatchReader<'a> {
     /// Where in the file the unread part of the buffer begins.
     position: u64,
     buffer: Vec<u8>,
-    /// The unread part of the buffer.
+    /// `buffer[start..end]` is the unread part of the buffer.
     start: usize,
     end: usize,
     capacity: usize,
-    /// Bytes read since somebody asked.
+    /// The bytes read from the file since the last call of `take_bytes_read`.
     bytes_read: u64,
     /// Whether the file was opened to bypass the page cache.
     is_direct: bool,
@@ -43,7 +43,7 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    /// Reads a file for which [`bypass_cache`](crate::fs::bypass_cache) has succeeded.
+    /// Switches to aligned reads, for a file on which [`bypass_cache`](crate::fs::bypass_cache) has succeeded.
     pub(crate) fn set_direct(&mut self) {
         self.is_direct = true;
     }
@@ -68,12 +68,12 @@ impl<'a> BatchReader<'a> {
         BatchHeader::decode(unread).map_err(|_| ScanError::Corrupt { position })
     }
 
-    /// Whether the batch that was read last is the file's last one.
+    /// Whether all batches have been read.
     pub(crate) fn is_at_end(&self) -> bool {
         self.position >= self.size
     }
 
-    /// The bytes read since this was asked last.
+    /// Returns the number of bytes read from the file since the previous call.
     pub(crate) fn take_bytes_read(&mut self) -> u64 {
         std::mem::take(&mut self.bytes_read)
     }
@@ -113,7 +113,7 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    /// Moves past a batch whose header is in the buffer. Returns its CRC, or `None` if the file ends before it does.
+    /// Advances past a batch whose header is in the buffer. Returns its computed CRC, or `None` if the file ends inside the batch.
     fn pass(&mut self, size: usize) -> Result<Option<u32>, ScanError> {
         let (mut crc, mut left) = (Crc32c::new(), size - CRC_START);
         self.advance(CRC_START);
@@ -145,14 +145,14 @@ impl<'a> BatchReader<'a> {
         (header.size() <= unread.len()).then_some(header.size())
     }
 
-    /// Fills the buffer from the next batch on; the batch's size, or `None` if there is no whole one.
+    /// Reads the next batch into the buffer. Returns its size, or `None` if the batch is incomplete.
     fn read_more(&mut self) -> Result<Option<usize>, ScanError> {
         self.refill()?;
         if let Some(size) = self.whole_size() {
             return Ok(Some(size));
         }
         let (position, needed) = (self.position, self.peek()?.size());
-        // A length from damaged bytes must not make us allocate up to a whole segment.
+        // A corrupt length must not cause a huge allocation, so check it against the file size, and verify a large batch's CRC first.
         if needed as u64 > self.size - position {
             return Ok(None);
         }
@@ -250,7 +250,7 @@ mod tests {
         for at in [3, 9, 16, 40, 200, 9000, 90_000, bytes.len() - 1] {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x40;
-            // The base offset and the epoch are not under the CRC.
+            // The CRC does not cover the base offset and the leader epoch.
             if at > 7 {
                 assert!(bases(&path, &damaged).is_err(), "byte {at}");
             }

@@ -1,6 +1,6 @@
-//! Walking the batch headers of a log file without reading the records.
+//! Scans the batch headers of a log file, and skips the records.
 //!
-//! A walk is bounded by the size it is given, never by the file's length: bytes beyond belong to a write under way.
+//! A scan stops at the size that the caller gives, not at the end of the file. Later bytes may belong to a write in progress.
 
 use std::io;
 
@@ -8,13 +8,13 @@ use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::fs::File;
 use crate::time::WallMillis;
 
-/// Read at once: a page, which is also the usual distance of two index entries.
+/// The size of one read. It is one page, which is also the usual distance between two index entries.
 const CHUNK_BYTES: usize = 4096;
 
-/// Why a walk ended early.
+/// Why a scan of a segment failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ScanError {
-    /// There is no batch at a position where the log says one is.
+    /// There is no valid batch at a position where a batch must begin.
     #[error("no valid batch at position {position}")]
     Corrupt {
         /// Byte position in the segment.
@@ -25,7 +25,7 @@ pub enum ScanError {
     Io {
         /// Byte position in the segment.
         position: u64,
-        /// What the file said.
+        /// The operating system's error.
         source: io::Error,
     },
 }
@@ -98,7 +98,7 @@ impl<'a> HeaderScan<'a> {
         BatchHeader::decode(bytes).map_err(|_| ScanError::Corrupt { position })
     }
 
-    /// What the chunk holds from `position` on, if that is at least a header.
+    /// The buffered bytes from `position` on, if they include a complete header.
     fn chunk_at(&self, position: u64) -> Option<&[u8]> {
         let skip = usize::try_from(position.checked_sub(self.chunk_at)?).ok()?;
         self.chunk
@@ -107,7 +107,7 @@ impl<'a> HeaderScan<'a> {
     }
 }
 
-/// The timestamp of the first batch below `size`, if it has one.
+/// The maximum timestamp of the file's first batch. Returns `None` if `size` is 0 or the batch has no timestamp.
 pub(crate) fn first_timestamp(file: &dyn File, size: u64) -> Result<Option<WallMillis>, ScanError> {
     let first = HeaderScan::new(file, 0, size).next()?;
     let timestamp = first.map(|(_, header)| header.max_timestamp());

@@ -1,6 +1,6 @@
-//! Looking things up in the index of a segment, wherever it is: in memory until its files are written, then in the files.
+//! Lookups in a segment's indexes, whether those are still in memory or already in files.
 //!
-//! Hostile bytes (a torn or foreign file) lead to `None` or to a place that the log then refutes, never to a panic.
+//! A corrupt index never causes a panic. A lookup then returns `None`, or a wrong position that the caller detects when it reads the log.
 
 use crate::ids::Offset;
 use crate::index::{
@@ -35,12 +35,12 @@ pub(crate) trait Entries {
         index::last_before(self.time_count(), |at| self.time_at(at), timestamp)
     }
 
-    /// The entry of the highest timestamp; in files it is that of the whole segment.
+    /// The last entry of the time index. In an index file, it holds the highest timestamp of the whole segment.
     fn last_time(&self) -> Option<TimeEntry> {
         self.time_at(self.time_count().checked_sub(1)?)
     }
 
-    /// The entries of the segment at `base` that lie below `end`, to go on from; `None` if they are damaged.
+    /// Builds an appendable index from the entries below `end`, for the segment at `base`. Returns `None` if the entries are damaged.
     fn below(&self, base: Offset, end: Offset, limits: IndexLimits) -> Option<SegmentIndex> {
         let relative = |offset: Offset| u32::try_from(offset.since(base)?).ok();
         let mut offsets = Vec::new();
@@ -63,7 +63,7 @@ pub(crate) trait Entries {
     }
 }
 
-/// What the index of a segment held when it was last shown, or when the segment ended.
+/// An in-memory snapshot of a segment's indexes, taken when a view was published or when the segment was sealed.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredIndex {
     offsets: OffsetIndexSnapshot,
@@ -71,7 +71,7 @@ pub(crate) struct StoredIndex {
 }
 
 impl StoredIndex {
-    /// What the index of a growing segment holds now.
+    /// Takes a snapshot of the current entries.
     pub(crate) fn snapshot(index: &SegmentIndex) -> Self {
         Self {
             offsets: index.offsets().snapshot(),

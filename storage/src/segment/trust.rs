@@ -1,4 +1,4 @@
-//! Which bytes of a segment may go to a reader without a check: those that this process has lately written or verified (S9).
+//! Tracks which bytes of a segment this process has recently written or verified. Only those may be served without a new check (S9).
 //!
 //! Being in the page cache proves nothing, because read-ahead caches damaged pages too. A page that was used a few seconds ago is
 //! very unlikely to have been evicted and read again, and a caller that notices a disk read revokes all trust in the segment.
@@ -16,14 +16,14 @@ use crate::time::MonoMillis;
 /// How long bytes are trusted at most.
 const LATELY: Duration = Duration::from_secs(10);
 
-/// The moment at which some bytes were known to be right.
+/// The time at which some bytes were known to be intact, and the segment's revocation count at that time.
 #[derive(Clone, Copy, Debug)]
 struct Stamp {
     at: MonoMillis,
     revocations: u64,
 }
 
-/// The trust in one segment.
+/// Tracks the most recently verified bytes of one segment, and how often trust in the segment has been revoked.
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     revocations: AtomicU64,
@@ -38,7 +38,8 @@ pub(crate) struct Verified {
     pub(crate) offsets: Range<Offset>,
 }
 
-/// The positions from which on the active segment was written lately. The newer one replaces the older one every half period.
+/// Two marks in the active segment, older first. All bytes after a mark were written no earlier than the mark's time. A write adds a new
+/// mark and drops the older one once the newer mark is `LATELY / 2` old.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Written([Option<Mark>; 2]);
 
@@ -79,7 +80,7 @@ impl Trust {
 }
 
 impl Written {
-    /// Notes a write at `position`, where the log ends at `offset`.
+    /// Records a write that begins at `position`, with `offset` as its first offset.
     pub(crate) fn note(&mut self, trust: &Trust, position: u64, offset: Offset, now: MonoMillis) {
         let [_, newer] = self.0;
         if !newer.is_some_and(|mark| trust.holds(mark.stamp, now, LATELY / 2)) {

@@ -1,7 +1,7 @@
-//! A segment as one view sees it: with a size, and the index as it was then.
+//! A segment as one view sees it, with the size and the index that it had when the view was published.
 //!
-//! S8: an index lookup may lead too early, never too late, and where an index is damaged or gone the log itself
-//! answers, from its front.
+//! S8: an index only provides a position at or before the target of a search. If the index is damaged or missing, the search scans the
+//! segment from its start.
 
 use std::sync::Arc;
 
@@ -17,17 +17,17 @@ use crate::index::{IndexLimits, SegmentIndex};
 use crate::time::WallMillis;
 use crate::view::ReadError;
 
-/// The bytes below `size` of a segment.
+/// The first `size` bytes of a segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VisibleSegment<'a> {
     pub(crate) segment: &'a Arc<Segment>,
     pub(crate) size: u64,
-    /// The view's own snapshot if the segment was growing then.
+    /// The view's snapshot of the index, if this is the view's active segment.
     pub(crate) index: Option<&'a StoredIndex>,
 }
 
 impl<'a> VisibleSegment<'a> {
-    /// The entries of whichever index there is.
+    /// The segment's index entries, from memory if available and otherwise from the index files.
     pub(crate) fn entries(&self) -> Box<dyn Entries + 'a> {
         match (self.index, self.segment.index.load_full()) {
             (Some(index), _) => Box::new(index.clone()),
@@ -36,7 +36,7 @@ impl<'a> VisibleSegment<'a> {
         }
     }
 
-    /// The error of a read of this segment. If it shows damage, the segment becomes suspect.
+    /// Converts a scan error into a `ReadError`. If the error indicates damage, also marks the segment as suspect.
     pub(crate) fn fault(&self, source: ScanError) -> ReadError {
         self.segment.judge(&source);
         ReadError::Segment {
@@ -49,7 +49,7 @@ impl<'a> VisibleSegment<'a> {
         Anchor::After(0, self.base())
     }
 
-    /// A place at or before the batch that holds `offset`.
+    /// A batch boundary at or before the batch that holds `offset`.
     pub(crate) fn anchor(&self, offset: Offset) -> Anchor {
         self.search(|index| index.floor(offset))
             .map_or_else(|| self.start(), Anchor::Indexed)
@@ -66,7 +66,7 @@ impl<'a> VisibleSegment<'a> {
         })
     }
 
-    /// The bytes of whichever index there is, below `end`.
+    /// Builds an appendable index from this segment's index entries below `end`.
     pub(crate) fn index_below(&self, end: Offset, limits: IndexLimits) -> Option<SegmentIndex> {
         self.search(|index| index.below(self.base(), end, limits))
     }
@@ -101,13 +101,13 @@ impl<'a> VisibleSegment<'a> {
             .search(|index| index.floor(offset))
             .map_or(0, |entry| u64::from(entry.position));
         match self.scan_to(floor, offset) {
-            // The index led to no batch, or too far: it is a cache, so the log decides from its front.
+            // The index pointed at no valid batch, or past the target. Ignore it and scan from the start of the segment.
             Err(ScanError::Corrupt { .. }) if floor > 0 => self.scan_to(0, offset),
             result => result,
         }
     }
 
-    /// Where the batch ends that lies before `position`, at which another one or the end is; the base offset if none does.
+    /// The offset after the batch that ends at `position`, which must be a batch boundary. For position 0, this is the base offset.
     pub(crate) fn end_before(&self, position: u64) -> Result<Offset, ScanError> {
         let floor = position
             .checked_sub(1)
@@ -121,7 +121,7 @@ impl<'a> VisibleSegment<'a> {
             Ok(end)
         };
         match (end_from(floor.unwrap_or(0)), floor) {
-            // As above: the log decides where the index leads to no batch.
+            // The index pointed at no valid batch, so scan from the start of the segment.
             (Err(ScanError::Corrupt { .. }), Some(_)) => end_from(0),
             (result, _) => result,
         }
@@ -134,7 +134,7 @@ impl<'a> VisibleSegment<'a> {
         let mut scan = self.headers(from)?;
         while let Some((position, header)) = scan.next()? {
             if header.last_offset() >= offset {
-                // An index that leads to a batch beyond what was asked for may have skipped the right one.
+                // If the indexed batch already begins after `offset`, the index may have skipped the right batch.
                 let is_too_far = position == from && from > 0 && header.base_offset() > offset;
                 return if is_too_far {
                     Err(ScanError::Corrupt { position })
@@ -146,13 +146,14 @@ impl<'a> VisibleSegment<'a> {
         Ok(None)
     }
 
-    /// Where a search for `timestamp` starts: no batch before has a record that late.
+    /// The starting point of a search for `timestamp`. All records before that point are older.
     pub(crate) fn anchor_before(&self, timestamp: WallMillis) -> Anchor {
         let early = self.search(|index| index.last_before(timestamp));
         early.map_or_else(|| self.start(), |early| self.anchor(early.offset))
     }
 
-    /// The highest timestamp of a sealed segment: known, or the last entry of its time index, or its log's.
+    /// The highest timestamp of a sealed segment. Uses the cached value, or else the last time index entry, or else a scan of the batch
+    /// headers.
     pub(crate) fn sealed_max_timestamp(&self) -> Result<Option<MaxTimestamp>, ScanError> {
         if let Some(known) = self.segment.known_max_timestamp() {
             return Ok(*known);

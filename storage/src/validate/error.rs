@@ -1,26 +1,25 @@
-//! Why a client's batch is refused. Every variant stands for one error code of the protocol, which
-//! its doc names; the mapping itself is not this crate's.
+//! The errors of batch validation. The broker, not this crate, maps them to the protocol's error codes.
 
 use crate::batch::{BuildError, DecompressError, RecordError, UnknownCompression};
 use crate::ids::ProducerId;
 use crate::time::WallMillis;
 
-/// See the variants; the protocol's error name stands in brackets.
+/// Why a client's batch is rejected. Each variant names its protocol error code in parentheses.
 #[derive(Debug, thiserror::Error)]
 pub enum ValidateError {
-    /// Not even one whole batch (`INVALID_RECORD`).
+    /// The bytes do not hold a complete batch (`INVALID_RECORD`).
     #[error("{size} bytes of records hold no batch")]
     NoBatch {
         /// How many bytes were sent.
         size: usize,
     },
-    /// A message set of before Kafka 0.11 (`INVALID_RECORD`).
+    /// A message set in a format from before Kafka 0.11 (`INVALID_RECORD`).
     #[error("message format {magic} is not accepted, only record batches")]
     OldMagic {
         /// 0 or 1.
         magic: i8,
     },
-    /// No batch at all: its length or magic can't be (`CORRUPT_MESSAGE`).
+    /// The batch's length or magic byte is invalid (`CORRUPT_MESSAGE`).
     #[error("the records are corrupt")]
     Corrupt,
     /// More than one batch for a partition (`INVALID_RECORD`).
@@ -37,7 +36,7 @@ pub enum ValidateError {
         /// The base offset.
         offset: i64,
     },
-    /// Above `max.message.bytes` (`MESSAGE_TOO_LARGE`).
+    /// The batch exceeds `max.message.bytes` (`MESSAGE_TOO_LARGE`).
     #[error("a batch of {size} bytes is larger than max.message.bytes {size_max}")]
     TooLarge {
         /// The batch's size.
@@ -45,7 +44,7 @@ pub enum ValidateError {
         /// The limit.
         size_max: usize,
     },
-    /// Above `segment.bytes` (`RECORD_LIST_TOO_LARGE`).
+    /// The batch exceeds `segment.bytes` (`RECORD_LIST_TOO_LARGE`).
     #[error("a batch of {size} bytes is larger than segment.bytes {size_max}")]
     LargerThanSegment {
         /// The batch's size.
@@ -53,17 +52,17 @@ pub enum ValidateError {
         /// The limit.
         size_max: usize,
     },
-    /// The bytes are not those that the client hashed (`CORRUPT_MESSAGE`).
+    /// The batch's contents do not match its CRC (`CORRUPT_MESSAGE`).
     #[error(
         "the batch is corrupt: its stored checksum (crc) is {claimed:08x}, but its content has {computed:08x}"
     )]
     Crc {
-        /// What the header says.
+        /// The CRC stored in the header.
         claimed: u32,
-        /// What the bytes say.
+        /// The CRC computed from the contents.
         computed: u32,
     },
-    /// Number of records and offsets differ, or there is none (`INVALID_RECORD`).
+    /// The record count does not match the offset range, or the batch is empty (`INVALID_RECORD`).
     #[error("the batch claims {count} records and a last offset delta of {last_offset_delta}")]
     OffsetRange {
         /// The claimed number of records.
@@ -89,44 +88,43 @@ pub enum ValidateError {
         /// The producer.
         id: ProducerId,
     },
-    /// The bit that only compaction sets (`INVALID_RECORD`).
+    /// The batch has a delete horizon, which only compaction may set (`INVALID_RECORD`).
     #[error("clients may not set a delete horizon")]
     DeleteHorizon,
-    /// The bit that only a leader sets (`INVALID_TIMESTAMP`).
+    /// The batch has the timestamp type `LogAppendTime`, which only a leader may set (`INVALID_TIMESTAMP`).
     #[error("clients may not set the timestamp type LogAppendTime")]
     LogAppendTime,
     /// A codec number that does not exist (`UNSUPPORTED_COMPRESSION_TYPE`).
     #[error(transparent)]
     UnknownCompression(#[from] UnknownCompression),
-    /// zstd in a request older than it (`UNSUPPORTED_COMPRESSION_TYPE`).
+    /// The batch uses zstd, but the request's version does not support it (`UNSUPPORTED_COMPRESSION_TYPE`).
     #[error("zstd needs Produce version 7 or later")]
     ZstdTooEarly,
     /// The records section does not decompress (`INVALID_RECORD`).
     #[error("the records do not decompress: {0}")]
     Decompress(DecompressError),
-    /// The records section decompresses to too much (`MESSAGE_TOO_LARGE`).
+    /// The decompressed records exceed the size limit (`MESSAGE_TOO_LARGE`).
     #[error("the records decompress to more than {size_max} bytes")]
     DecompressedTooLarge {
         /// The limit.
         size_max: usize,
     },
-    /// The records section is not made of records (`INVALID_RECORD`).
+    /// The records cannot be decoded, or one of them exceeds the size limit (`INVALID_RECORD`).
     #[error(transparent)]
     Malformed(#[from] RecordError),
-    /// Some records break a rule; none of them is about time (`INVALID_RECORD`).
+    /// Some records are invalid, but not because of their timestamps (`INVALID_RECORD`).
     #[error("{} records are invalid", records.len())]
     InvalidRecords {
-        /// The first of them, lowest index first.
+        /// The first invalid records, up to a limit, in batch order.
         records: Vec<RejectedRecord>,
     },
-    /// Some records break a rule, one of them about time (`INVALID_TIMESTAMP`). Without a list, it
-    /// was the header's timestamps.
+    /// At least one timestamp is out of range (`INVALID_TIMESTAMP`). `records` is empty if only the header was checked.
     #[error("timestamps out of range in {} records", records.len())]
     InvalidTimestamps {
-        /// The first of them, lowest index first.
+        /// The first records that are invalid for any reason, up to a limit, in batch order.
         records: Vec<RejectedRecord>,
     },
-    /// The batch could not be written under the topic's codec (`UNKNOWN_SERVER_ERROR`).
+    /// Recompressing the batch with the topic's codec failed (`UNKNOWN_SERVER_ERROR`).
     #[error("cannot recompress the batch")]
     Recompress(#[from] BuildError),
 }
@@ -140,33 +138,33 @@ impl From<DecompressError> for ValidateError {
     }
 }
 
-/// A record that fails its batch: what the response lists as `recordErrors`.
+/// A record that caused its batch to be rejected. The response lists it in `recordErrors`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RejectedRecord {
-    /// Its index in the batch.
+    /// The record's index in the batch.
     pub index: u32,
-    /// What is wrong with it.
+    /// Why the record is invalid.
     pub reason: RejectReason,
 }
 
-/// What is wrong with a record.
+/// Why a record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {
-    /// A compacted topic can't keep it.
+    /// The record has no key, but the topic is compacted.
     #[error("a compacted topic does not accept a record without a key")]
     NoKey,
-    /// It is not where its index says.
+    /// The record's offset delta differs from its index in the batch.
     #[error("offset delta {delta} is not the record's index")]
     OffsetDelta {
         /// The record's delta.
         delta: i32,
     },
-    /// Further from the leader's clock than the topic allows.
+    /// The timestamp differs from the leader's clock by more than the topic allows.
     #[error("timestamp {timestamp} is out of range, the leader's clock says {now}")]
     Timestamp {
-        /// The record's time.
+        /// The record's timestamp.
         timestamp: WallMillis,
-        /// The leader's.
+        /// The leader's current time.
         now: WallMillis,
     },
 }

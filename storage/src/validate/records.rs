@@ -1,4 +1,4 @@
-//! The look at a client's records: each is checked on its way through, and written anew if the topic has another codec.
+//! Validates each record of a client's batch, and recompresses the batch in the same pass if the topic requires another codec.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -11,13 +11,13 @@ use crate::batch::{
 };
 use crate::time::WallMillis;
 
-/// A client learns of the first bad records; a list as long as the batch would let a small request
-/// ask for a large answer.
+/// The maximum number of invalid records that are reported. Without a limit, a small request could cause a very large response.
 const REJECTED_MAX: usize = 1000;
-/// What clients' batches usually decompress to, for each byte.
+/// The typical compression ratio of clients' batches, which is used to estimate the work in advance.
 const USUAL_EXPANSION: usize = 4;
 
-/// Checks every record of a batch from `source` to `target`, unless that takes more than `work_left`.
+/// Checks every record, and recompresses the batch from the codec `source` to `target` if they differ. Returns `Check::Longer` if that
+/// takes more than `work_left`.
 pub(super) fn check(
     batch: &BatchView<'_>,
     (source, target): (Compression, Compression),
@@ -77,7 +77,7 @@ pub(super) fn check(
     Ok(Check::Passed(Checked { max_timestamp }, rewritten))
 }
 
-/// What the records have shown so far.
+/// The results for the records checked so far.
 #[derive(Debug)]
 struct Verdict {
     max_timestamp: WallMillis,
@@ -108,7 +108,7 @@ impl Verdict {
         }
     }
 
-    /// The highest timestamp, `NONE` if there is none.
+    /// Fails if any record was rejected. Otherwise returns the highest timestamp, or `NONE` if no record has one.
     fn into_result(self) -> Result<WallMillis, ValidateError> {
         match self.rejected {
             records if self.is_time_wrong => Err(ValidateError::InvalidTimestamps { records }),
@@ -132,8 +132,7 @@ fn reject(record: &Outline, policy: &Policy, now: WallMillis) -> Option<RejectRe
     (!is_in_range).then_some(RejectReason::Timestamp { timestamp, now })
 }
 
-/// Under `LogAppendTime` the client's clock does not matter; a record without a time has none to
-/// be wrong.
+/// Whether the topic accepts this timestamp. A missing timestamp is always accepted, and so is any timestamp with `LogAppendTime`.
 #[inline]
 pub(super) fn is_time_in_range(timestamp: WallMillis, policy: &Policy, now: WallMillis) -> bool {
     let rules = &policy.timestamps;
@@ -144,7 +143,7 @@ pub(super) fn is_time_in_range(timestamp: WallMillis, policy: &Policy, now: Wall
         && timestamp.millis_since(now) <= rules.after_ms_max
 }
 
-/// The same records under another codec: their bytes do not change, so only the header does.
+/// Recompresses the records with another codec. Their uncompressed bytes do not change.
 struct Copy {
     codec: Compression,
     packer: Packer,
@@ -171,7 +170,7 @@ impl Copy {
 }
 
 impl Write for Copy {
-    /// Nothing is kept of a batch that has become too large.
+    /// Fails as soon as the output exceeds the size limit, so that an oversized batch is never buffered in full.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.packer.written() > self.size_max {
             return Err(io::ErrorKind::FileTooLarge.into());

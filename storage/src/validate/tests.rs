@@ -1,4 +1,4 @@
-//! Each rule refuses with its own error, and what passes is what the log may hold.
+//! Tests that each validation rule fails with its own error, and that an accepted batch is valid in a log.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -35,7 +35,7 @@ fn good() -> Vec<u8> {
     builder(Compression::None).build().unwrap()
 }
 
-/// The good batch with bytes replaced and the CRC made right again.
+/// Returns a valid batch with `bytes` written at position `at`, and with the CRC recomputed.
 fn patched(at: usize, bytes: &[u8]) -> Vec<u8> {
     rehashed(good(), at, bytes)
 }
@@ -104,8 +104,8 @@ fn framing_is_refused_first() {
     refuses!(patched(0, &[0xff]), ValidateError::BaseOffset { .. });
 }
 
-/// A flipped bit is a transmission error, which the client may retry; reported as a lie of the
-/// header it would be final.
+/// A flipped bit is a transmission error, so it must cause the retriable CRC error. An error about an invalid header would be fatal for the
+/// client.
 #[test]
 fn a_flipped_bit_is_corruption_and_nothing_else() {
     let (good, crc_end) = (good(), 21);
@@ -168,7 +168,7 @@ fn lying_records_are_refused() {
         ..Policy::default()
     };
     run(&mut patched(HEADER_SIZE, &[2]), &header).unwrap();
-    // The second record claims the third's offset: its delta is the fourth byte of a record.
+    // Give the second record the offset delta of the third. The delta is the fourth byte of a record.
     let record_size = good()[HEADER_SIZE..].len() / 3;
     let lie = patched(HEADER_SIZE + record_size + 3, &[4]);
     let ValidateError::InvalidRecords { records } = refusal(lie) else {
@@ -293,8 +293,8 @@ fn log_append_time_is_stamped_without_a_copy() {
     assert_eq!(stored.body(), BatchView::parse(&good()).unwrap().body());
 }
 
-/// Some clients send compressed batches with -1 as the maximum timestamp: time lookups would skip
-/// them, and retention would take them for ageless.
+/// Some clients send compressed batches with -1 as the maximum timestamp. Unless it is corrected, timestamp lookups skip those batches, and
+/// retention cannot tell their age.
 #[test]
 fn a_missing_maximum_is_found_even_in_a_compressed_batch() {
     for codec in Compression::ALL {
@@ -331,7 +331,7 @@ fn zstd_needs_a_request_that_knows_it() {
     run(&mut records, &Policy::default()).unwrap();
 }
 
-/// It was acknowledged, and no consumer got past it.
+/// Regression: a batch with invalid compressed data was acknowledged, and no consumer could read past it.
 #[test]
 fn garbage_under_a_codec_is_refused() {
     for codec in Compression::ALL.into_iter().skip(1) {
@@ -352,7 +352,7 @@ fn garbage_under_a_codec_is_refused() {
     }
 }
 
-/// Consumers meet the end of what they can read as late as the last record, or behind it.
+/// Truncated compressed data can make consumers fail, even if the cut is in or after the last record.
 #[test]
 fn a_compressed_section_that_is_cut_anywhere_is_refused() {
     for codec in Compression::ALL.into_iter().skip(1) {
@@ -371,7 +371,7 @@ fn a_compressed_section_that_is_cut_anywhere_is_refused() {
     }
 }
 
-/// What Kafka's own clients write is read by all of them; LZ4 has frames that they do not read.
+/// Java clients cannot read LZ4 data with linked blocks or several frames, although both are valid LZ4.
 #[test]
 fn lz4_that_java_does_not_read_is_refused() {
     use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
@@ -402,13 +402,13 @@ fn lz4_that_java_does_not_read_is_refused() {
         pack(BlockMode::Independent, &[one, other]),
     ] {
         refuses!(batch.clone(), ValidateError::Decompress(_));
-        // A log of before may hold it.
+        // An existing log may hold such a batch, so the broker must still be able to read it.
         let stored = BatchView::parse(&batch).unwrap();
         assert_eq!(stored.records(1 << 20).unwrap().body(), body);
     }
 }
 
-/// One record counts, not all of them together.
+/// The limit applies to each record, not to the sum of all records.
 #[test]
 fn a_record_may_take_so_much_after_decompression() {
     let size = good()[HEADER_SIZE..].len() / 3 - 1;
@@ -436,7 +436,8 @@ fn a_record_may_take_so_much_after_decompression() {
     }
 }
 
-/// A few bytes may stand for gigabytes: who has little time stops, and somebody with more begins again.
+/// A few compressed bytes may expand to gigabytes. A check with a small budget stops early, and succeeds when repeated with a larger
+/// budget.
 #[test]
 fn a_check_stops_where_its_work_ends() {
     let value = vec![0; 3 << 20];
@@ -525,8 +526,8 @@ fn a_batch_that_grows_over_the_limit_is_refused() {
 }
 
 proptest! {
-    /// A batch that hashes right and lies about anything else never panics, and what passes in full
-    /// is what a follower and recovery accept.
+    /// A batch with a valid CRC but corrupt contents never causes a panic. If it passes full validation, followers and recovery accept it
+    /// too.
     #[test]
     fn what_passes_is_a_batch(
         damage in vec((21..200_usize, any::<u8>()), 0..6),
@@ -562,8 +563,8 @@ proptest! {
     }
 }
 
-/// A record of next year would keep its segment until then, and all that is older behind it in the time index: more than
-/// an hour ahead is refused unless the topic says otherwise, whether or not somebody looks at the records.
+/// By default, a timestamp more than an hour in the future is rejected. A record dated next year would keep its segment from expiring until
+/// then, and later records in the segment would get no time index entries.
 #[test]
 fn records_of_the_future_are_refused() {
     let hour = 3_600_000;

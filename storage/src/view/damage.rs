@@ -1,4 +1,4 @@
-//! What a view shows of damage, and the scrub that looks for damage which no reader has met yet.
+//! Reports the holes and suspect segments of a view, and implements the scrub, which finds damage before a reader does.
 
 use std::io;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use crate::segment::checked::{Anchor, CheckedReader, Expected};
 use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Segment};
 
-/// What one step of a scrub has done.
+/// The result of one step of a scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scrubbed {
     /// The offset at which the next step continues, or `None` at the end of the log.
@@ -53,7 +53,7 @@ impl LogView {
         self.segments.iter().any(|segment| segment.is_suspect())
     }
 
-    /// Makes later reads verify their bytes, however lately those were written or verified.
+    /// Makes later reads verify their bytes, even if those were recently written or verified.
     pub fn distrust(&self) {
         self.segments
             .iter()
@@ -75,7 +75,7 @@ impl LogView {
             .visible(at)
             .filter(|segment| from < self.log_end && !segment.segment.is_hole());
         if let Some(segment) = segment {
-            // While file work is under way, the segment's names may still belong to other files.
+            // While the I/O thread has jobs pending for this log, the segment's paths may still refer to other files.
             let is_settled = || segment.segment.home().jobs.load(Ordering::Acquire) == 0;
             let was_settled = is_settled();
             let is_first_step = from <= segment.base().max(self.log_start);
@@ -120,7 +120,8 @@ impl LogView {
     }
 }
 
-/// Verifies the batches from `anchor` on, at least as far as the offset `through`, and returns where it stopped.
+/// Verifies batches from `anchor` on, until it has passed the offset `through` and read `bytes_max` bytes, or the segment ends. Returns
+/// where it stopped.
 fn read_from_disk(
     expected: Expected<'_>,
     anchor: Anchor,
@@ -128,7 +129,7 @@ fn read_from_disk(
     bytes_max: u64,
 ) -> Result<Anchor, ScanError> {
     let segment = expected.segment.segment;
-    // The open descriptor would still read a file that has been removed.
+    // Open the file by its path, because the segment's own descriptor would not reveal that the file has been removed.
     let file = segment
         .home()
         .fs

@@ -25,28 +25,28 @@ const ENDING: [u8; 6] = *b"\0\x01OTCK";
 /// Some batches of a log, ready to be stored.
 #[derive(Clone, Debug)]
 pub struct Excerpt {
-    /// The batches, followed by what is needed to read them.
+    /// The batches, followed by their aborted transactions and a trailer.
     pub bytes: Vec<u8>,
     /// The size of the batches alone.
     pub records_bytes: u64,
     /// The offset after the last batch.
     pub end: Offset,
-    /// The highest timestamp of their records.
+    /// The highest record timestamp in the batches.
     pub max_timestamp: WallMillis,
 }
 
-/// A segment, or its end, as retention sees it.
+/// The size and age of a segment, or of its last part, for retention decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentOutline {
-    /// The offset after its last batch.
+    /// The offset after the segment's last batch.
     pub end: Offset,
-    /// Its size.
+    /// The size in bytes.
     pub bytes: u64,
-    /// Its highest timestamp, or the time of the last write if no record has one.
+    /// The segment's highest timestamp, or the time of its last write if no record has a timestamp.
     pub newest: WallMillis,
-    /// Like `newest`, but the time of the last write also replaces a timestamp in the future.
+    /// The same as `newest`, except that a timestamp in the future is replaced by the time of the last write.
     pub written: WallMillis,
-    /// Whether it has stopped growing.
+    /// Whether the segment is sealed.
     pub is_sealed: bool,
 }
 
@@ -57,14 +57,14 @@ impl Excerpt {
     }
 }
 
-/// The batches, and the entries of their aborted transactions.
+/// Splits the bytes of an excerpt into its batches and its encoded aborted transactions.
 fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (rest, length) = bytes.strip_suffix(&ENDING)?.split_last_chunk()?;
     rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)
 }
 
 impl LogView {
-    /// Reads and verifies the first batches of `offsets`: at least one, and otherwise up to `bytes_max`.
+    /// Reads and verifies the first batches in `offsets`, up to `bytes_max` bytes but at least one batch.
     ///
     /// # Errors
     /// As [`LogView::read`].
@@ -94,7 +94,7 @@ impl LogView {
 
         let (mut end, mut max_timestamp) = (None, WallMillis::NONE);
         for batch in Batches::new(records) {
-            // This may become the only copy, so the trust in bytes that were written lately is not enough.
+            // The excerpt may become the only copy of these records, so check the CRC even if they were recently written.
             let Some(batch) = batch.ok().filter(crate::batch::BatchView::is_crc_valid) else {
                 range.distrust();
                 end = None;
@@ -114,8 +114,8 @@ impl LogView {
         })
     }
 
-    /// A log that consists of one excerpt and begins at `start`. `file` must hold `bytes`. Reads of the view verify nothing, so the
-    /// caller answers for the file (S9).
+    /// Creates a view of a log that consists of one excerpt and begins at `start`. `file` must hold `bytes`. Reads from this view are not
+    /// verified, so the caller must ensure that the file is intact (S9).
     ///
     /// # Errors
     /// The bytes are not an excerpt.
@@ -170,8 +170,8 @@ impl LogView {
         })
     }
 
-    /// The size of the batches from the one that holds `offsets.start` to the last one below `offsets.end`, and the number of their
-    /// segments. Returns `None` if any of them is lost or cannot be read.
+    /// Returns the total size of the batches in `offsets`, and the number of segments that hold them. Counts from the batch that holds
+    /// `offsets.start` to the last batch below `offsets.end`. Returns `None` if a batch is lost or cannot be read.
     pub fn measure(&self, offsets: Range<Offset>) -> Option<(u64, usize)> {
         let (mut bytes, mut segments) = (0, 0);
         for range in self.ranges(offsets) {
@@ -180,7 +180,7 @@ impl LogView {
         Some((bytes, segments))
     }
 
-    /// Whether any of these offsets has lost its record to the cleaner. Damaged ranges do not count, and only batch headers are read.
+    /// Whether compaction has removed any record in `offsets`. Holes caused by damage do not count. Only batch headers are read.
     ///
     /// # Errors
     /// A segment cannot be read.
@@ -226,7 +226,7 @@ impl LogView {
         }
     }
 
-    /// The segments that hold records at or above `from`. The size of the first one counts only from there.
+    /// Describes the segments that hold records at or above `from`. The size of the first segment is counted only from that offset on.
     ///
     /// # Errors
     /// A segment cannot be read.

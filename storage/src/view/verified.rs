@@ -1,4 +1,4 @@
-//! The check that a range of a segment gets before it goes to a reader (S9).
+//! Verifies a file range before it is handed to a reader (S9).
 
 use super::{FileRange, LogView};
 use crate::ids::Offset;
@@ -6,7 +6,7 @@ use crate::segment::checked::{Anchor, CheckedReader, Expected};
 use crate::segment::scan::ScanError;
 use crate::segment::trust::Verified;
 
-/// Bytes that are read at once: little enough to stay in the processor's cache until the CRC has been computed.
+/// The size of one read. It is small enough for the bytes to stay in the CPU cache until their CRC has been computed.
 const CHUNK_BYTES: u64 = 256 << 10;
 
 /// The batch at which a read begins, according to headers that are not verified.
@@ -18,8 +18,7 @@ pub(super) struct Start {
 }
 
 impl LogView {
-    /// Whether this process has lately written all records from `offset` on, so that they are very likely in the page cache.
-    /// The answer needs no file.
+    /// Whether this process has recently written all records from `offset` on, so that they are very likely in the page cache. Does no I/O.
     pub fn is_lately_written(&self, offset: Offset) -> bool {
         let Some(segment) = self.active_segment().filter(|it| it.base() <= offset) else {
             return false;
@@ -32,7 +31,8 @@ impl LogView {
         })
     }
 
-    /// Whether `range`, which was found for `offset`, is known to be right. With `verifies` it is read if necessary.
+    /// Whether `range`, which was located for `offset`, is known to be intact. If it is not trusted yet and `verifies` is set, reads and
+    /// verifies it.
     pub(super) fn check(
         &self,
         expected: Expected<'_>,
@@ -47,7 +47,8 @@ impl LogView {
             // The reader has no room for the first batch, and will come back for it.
             return Ok(true);
         }
-        // If the range is empty, the first batch claims to reach the reader's upper bound. A false claim would stop the reader for ever.
+        // An empty range means that the first batch's header extends to the reader's upper bound. Verify that batch anyway, because a
+        // corrupt header would block the reader forever.
         let end = start.position + range.len.max(1);
         let segment = expected.segment;
         let (trust, now) = (&segment.segment.trust, segment.segment.home().now());
