@@ -1,21 +1,21 @@
-//! The shapes of what this crate writes, as rkyv archives. docs/formats/ shows their bytes.
+//! The records that this crate writes to disk and to the network, serialized as rkyv archives. docs/formats/ describes their bytes.
 //!
-//! These types are formats: a field is never changed or reordered, an enum variant only appended,
-//! and either comes with a new version of every frame that holds it and a golden file.
+//! These types define formats. Never change or reorder a field, and add enum variants only at the end. Any change needs a new version of
+//! every frame that holds the type, and a new golden file.
 
 use rkyv::api::high::HighValidator;
 use rkyv::bytecheck::CheckBytes;
 use rkyv::rancor::Error;
 use rkyv::{Archive, Deserialize, Portable, Serialize};
 
-/// A position and the term it was written in.
+/// The index of an entry and the term in which it was written.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogIdRecord {
     pub(crate) term: u64,
     pub(crate) index: u64,
 }
 
-/// Whom this node voted for, and whether a majority did.
+/// This node's vote in a term. The vote is committed once a majority has granted it.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VoteRecord {
     pub(crate) term: u64,
@@ -31,7 +31,7 @@ pub(crate) struct MemberRecord {
     pub(crate) address: String,
 }
 
-/// One set of voters, or two during a change. Members that are in none are learners.
+/// The members and their voter sets. There is one set, or two during a change. A member that is in neither set is a learner.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MembershipRecord {
     pub(crate) voters: Vec<Vec<u64>>,
@@ -52,7 +52,7 @@ pub(crate) struct EntryRecord {
     pub(crate) payload: PayloadRecord,
 }
 
-/// What a snapshot covers.
+/// The metadata of a snapshot: the last entry that it covers, and the membership at that entry.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotRecord {
     pub(crate) last: Option<LogIdRecord>,
@@ -61,7 +61,7 @@ pub(crate) struct SnapshotRecord {
     pub(crate) id: String,
 }
 
-/// An archive's bytes. Archiving into memory has no way to fail.
+/// Serializes `value` as an archive.
 pub(crate) fn to_bytes<T>(value: &T) -> Vec<u8>
 where
     T: for<'a> Serialize<
@@ -77,7 +77,7 @@ where
     bytes.into_vec()
 }
 
-/// A view of an archive, if the bytes are one. Nothing in it is trusted beyond being well-formed.
+/// Returns a zero-copy view of an archive, or `None` if the bytes are malformed. Only the structure is validated, not the values.
 pub(crate) fn access<T>(bytes: &[u8]) -> Option<&T::Archived>
 where
     T: Archive,
@@ -86,7 +86,7 @@ where
     rkyv::access::<T::Archived, Error>(bytes).ok()
 }
 
-/// An owned value out of an archive, if the bytes are one.
+/// Deserializes an archive. Returns `None` if the bytes are malformed.
 pub(crate) fn from_bytes<T>(bytes: &[u8]) -> Option<T>
 where
     T: Archive,

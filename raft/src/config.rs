@@ -1,4 +1,4 @@
-//! What a node of the quorum must be told, with defaults for the rest.
+//! The settings of a Raft node, and their defaults.
 
 use std::time::Duration;
 
@@ -7,31 +7,31 @@ use crate::types::{ClusterId, DirectoryId, NodeId};
 /// The settings of one node.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
-    /// The cluster: calls from another one are refused.
+    /// The id of the cluster. The node refuses calls from other clusters.
     pub cluster: ClusterId,
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// The directory that holds its log: calls addressed to another one are refused.
+    /// The id of the directory that holds this node's log. The node refuses calls that are addressed to another directory.
     pub directory: DirectoryId,
-    /// How fast a lost leader is noticed.
+    /// The heartbeat interval and the election timeouts.
     pub timing: Timing,
-    /// The size of the files of the log, written in advance. It must be more than 64 KiB. A command that does not fit gets a larger
-    /// file, which is written before the command is taken.
+    /// The size of each preallocated log segment, in bytes. It must be more than 64 KiB. If a command does not fit, the log preallocates a
+    /// larger segment before it accepts the command.
     pub segment_size: u32,
-    /// The largest command that [`Raft::propose`](crate::Raft::propose) takes.
+    /// The size of the largest command that [`Raft::propose`](crate::Raft::propose) accepts, in bytes.
     pub command_size_max: u32,
     /// A snapshot is taken after this many entries, or after commands that would fill 16 segments.
     pub snapshot_every: u64,
-    /// Entries that stay in the log although a snapshot covers them, for followers a little behind.
+    /// The number of entries that stay in the log although a snapshot covers them, so that a slightly lagging follower needs no snapshot.
     pub entries_kept: u64,
     /// Where the log's writes and syncs run.
     pub io: IoMode,
-    /// The seed of the randomness in election timeouts; `None` takes one from the system.
+    /// The seed for randomizing election timeouts. With `None`, the system provides the randomness.
     pub seed: Option<u64>,
 }
 
 impl RaftConfig {
-    /// The settings of a node in production.
+    /// Returns the default settings for production.
     pub fn new(cluster: ClusterId, node: NodeId, directory: DirectoryId) -> Self {
         Self {
             cluster,
@@ -48,16 +48,16 @@ impl RaftConfig {
     }
 }
 
-/// How fast a lost leader is noticed. All nodes of a quorum should have the same.
+/// The timeouts that determine how fast a failed leader is detected. All nodes of a quorum should use the same values.
 ///
-/// None of it depends on how far the nodes are from each other: a leader's heartbeats don't wait for answers.
+/// The values do not depend on the latency between the nodes, because a leader sends heartbeats without waiting for responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two heartbeats of a leader.
+    /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// How long a voter keeps to the leader that it heard last, and votes for nobody else.
+    /// How long a voter rejects all candidates after it has last heard from its leader.
     pub lease: Duration,
-    /// What a node waits beyond the lease before it stands for election: a part of this, drawn anew each time.
+    /// The upper bound of the random delay between the end of the lease and the start of an election. Each wait draws a new delay.
     pub spread: Duration,
 }
 
@@ -74,9 +74,9 @@ impl Default for Timing {
 /// Where the log's writes and syncs run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IoMode {
-    /// On a thread of their own: production.
+    /// On a dedicated thread. Production uses this mode.
     Thread,
-    /// On the runtime, each group after a delay of up to this much: simulations on a virtual clock.
+    /// On the async runtime, with a random delay before each group of writes. Simulations on a virtual clock use this mode.
     Task {
         /// The longest time from a write to its completion.
         delay_max: Duration,

@@ -1,4 +1,4 @@
-//! Between openraft's types and what this crate writes of them.
+//! Conversions between openraft's types and the records that this crate serializes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,7 +79,8 @@ impl From<MembershipRecord> for Membership {
         let sets: Vec<BTreeSet<NodeId>> = sets
             .map(|set| set.into_iter().map(NodeId).collect())
             .collect();
-        // Only a broken peer names a voter that is no member. No directory has the default id, so that voter never answers.
+        // Only a faulty peer lists a voter that is not a member. Such a voter gets the default directory id, which no node has, so it never
+        // answers.
         let voters = sets.iter().flatten();
         let mut members: BTreeMap<NodeId, Member> =
             voters.map(|voter| (*voter, Member::default())).collect();
@@ -121,7 +122,7 @@ impl From<EntryRecord> for Entry {
     }
 }
 
-/// The entry in an archive; its command stays where it is in `bytes`.
+/// Decodes an archived entry without copying its command, which remains a slice of `bytes`.
 pub(crate) fn entry_in_place(bytes: &Bytes) -> Option<Entry> {
     let entry = archive::access::<EntryRecord>(bytes)?;
     let id = LogIdRecord {
@@ -152,7 +153,7 @@ impl From<&SnapshotMeta> for SnapshotRecord {
             last,
             membership_at: meta.last_membership.log_id().map(Into::into),
             membership: meta.last_membership.membership().into(),
-            // Equal on every node for an equal state, so that a transfer can go on from another.
+            // Equal states have the same id on every node, so that a transfer can be resumed by another sender.
             id: format!("{term}-{index}"),
         }
     }

@@ -1,14 +1,14 @@
-//! When this node stands for election, and for whom it votes.
+//! Decides when this node stands for election, and which candidates it votes for.
 //!
-//! openraft holds the pre-vote and the election, but its timer is off. That timer waits for openraft's lease, which never ends
-//! here (see [`voting`]). openraft also knows a voter by its id alone, so a node whose disk was replaced would count itself among
-//! the voters of the oldest entries that it reads, and lead them.
+//! openraft runs the pre-vote and the election, but this module replaces its election timer, for two reasons. First, that timer waits for
+//! openraft's lease, which is configured never to expire (see [`voting`]). Second, openraft identifies a voter by its node id alone. A node
+//! with a replaced disk would find its id among the voters in the oldest entries that it receives, and could become their leader.
 //!
-//! - A node stands after a silence whose length is drawn anew each time, and only if a majority grants its pre-vote.
-//! - It stands, and votes, only if the newest membership that it holds, committed or not, names it *with its directory*. The
-//!   first voters of a new cluster hold none yet, and vote.
-//! - A leader that others should replace, because its disk is full or it leaves the quorum, stops its heartbeats, so that one
-//!   of them takes over.
+//! - A node stands after a random election timeout, and only if a majority grants its pre-vote.
+//! - A node stands and votes only if its newest membership, committed or not, lists it *with its directory id*. The exception is a node
+//!   that has no membership yet. It may vote, because the first voters of a new cluster are in that state.
+//! - A leader is *unfit* if its disk is full or it is leaving the quorum. It then pauses its heartbeats, so that the other voters elect a
+//!   new leader.
 
 mod silence;
 mod standing;
@@ -33,16 +33,16 @@ pub(crate) use standing::Standing;
 use unfit_leader::UnfitLeader;
 pub(crate) use voting::ENGINE_LEASE;
 
-/// Between two looks of a leader whether it should go on.
+/// How often a leader checks whether it should step aside.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// What a voter that should not lead waits longer than others. Also longer than a leader like it steps aside, which is no
-/// better and no worse.
+/// The extra time that an unfit voter waits before it stands for election. It is longer than the pause of an unfit leader, because
+/// replacing one unfit leader with another gains nothing.
 const UNFIT_WAIT: Duration = unfit_leader::ASIDE.saturating_mul(2);
 
-/// A candidate writes its vote, its victory and its first entry, one after the other.
+/// A successful candidate makes three writes in sequence: its vote, its committed vote, and its first entry.
 const WRITES_PER_ELECTION: u32 = 3;
 
-/// Who this node is, how it keeps time, and what it watches.
+/// The state of the task that starts this node's elections.
 #[derive(Clone)]
 pub(crate) struct Elections {
     pub(crate) node: NodeId,
@@ -50,14 +50,14 @@ pub(crate) struct Elections {
     pub(crate) timing: Timing,
     pub(crate) silence: Silence,
     pub(crate) log: LogStore,
-    /// Whether this node leads and waits for another one to take over.
+    /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
     pub(crate) is_aside: Arc<AtomicBool>,
     /// Whether this node is about to leave the quorum.
     pub(crate) is_leaving: Arc<AtomicBool>,
 }
 
 impl Elections {
-    /// What the engine is at, and what this node is. The metrics tell of it a moment later.
+    /// Reads this node's Raft role and standing directly from the engine, because the engine's metrics lag slightly.
     async fn look(&self, engine: &Engine) -> Result<(ServerState, Standing), EngineFatal> {
         let (node, directory) = (self.node, self.directory);
         let look = engine.with_raft_state(move |state| {
@@ -70,7 +70,7 @@ impl Elections {
         look.await
     }
 
-    /// Stands at once if nobody else can win: waiting would only delay the start.
+    /// Starts an election at once if this node is the only voter. Waiting for the timeout would only delay startup.
     pub(crate) async fn stand_if_alone(&self, engine: &Engine) -> Result<(), EngineFatal> {
         let (_, standing) = self.look(engine).await?;
         if standing == Standing::Alone {
@@ -79,16 +79,16 @@ impl Elections {
         Ok(())
     }
 
-    /// Whether another voter would lead better: this one has no space, or leaves.
+    /// Whether this node should avoid leading, because its disk is full or it is leaving the quorum.
     pub(crate) fn is_unfit(&self) -> bool {
         self.log.is_full() || self.is_leaving.load(Ordering::Relaxed)
     }
 
-    /// Stands for election whenever it is time, until the engine stops.
+    /// Starts a pre-vote each time the election timeout expires, until the engine stops.
     pub(crate) async fn run(self, engine: Engine) {
         let mut unfit = UnfitLeader::default();
         let mut was_busy = false;
-        // The engine's end is the only error.
+        // This call fails only when the engine has stopped.
         while let Ok((state, standing)) = self.look(&engine).await {
             if state == ServerState::Leader {
                 self.lead(&engine, &mut unfit, standing).await;
@@ -113,8 +113,8 @@ impl Elections {
                 was_busy = false;
                 continue;
             }
-            // A slow answer may mean that the engine works on a leader's call, so the wait begins anew. Only once in a row:
-            // on a machine that is always slow no node would ever stand.
+            // If the engine answered slowly, it may be processing a call from the leader, so restart the timeout. Do not do that twice in a
+            // row, or a node on a permanently slow machine would never stand.
             let is_busy = asked.elapsed() > self.timing.heartbeat;
             if !standing.may_stand() || (is_busy && !was_busy) {
                 was_busy = is_busy;
@@ -129,7 +129,7 @@ impl Elections {
         }
     }
 
-    /// Goes on leading until something changes, or it is time to look again whether it should.
+    /// Pauses or resumes this leader's heartbeats as needed, then waits until the engine's state changes or the next check is due.
     async fn lead(&self, engine: &Engine, unfit: &mut UnfitLeader, standing: Standing) {
         let is_unfit = self.is_unfit() && standing != Standing::Alone;
         self.set_aside(engine, unfit.steps_aside(Instant::now(), is_unfit));

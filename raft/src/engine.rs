@@ -1,4 +1,4 @@
-//! openraft with its type parameters filled in. No other file names them.
+//! Aliases for openraft's types with this crate's type parameters filled in. The crate calls the openraft instance the *engine*.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,10 +36,10 @@ pub(crate) type EngineMetrics = openraft::RaftMetrics<Types>;
 pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<Types>;
 pub(crate) type Watch<T> = WatchReceiverOf<Types, T>;
 
-/// Stands in where openraft needs a node's id and there is no node.
+/// A placeholder for the places where openraft requires a node id although there is no node.
 pub(crate) const NOBODY: NodeId = NodeId(u64::MAX);
 
-/// What a proposer hands in and the state machine gets.
+/// The opaque bytes that a caller proposes and the state machine applies.
 #[derive(Clone, Default)]
 pub(crate) struct Command(pub(crate) Bytes);
 

@@ -1,7 +1,7 @@
 //! Removes the bytes of past commands from the disk, because a command may hold a secret.
 //!
-//! Only the log's ordinary steps are used: a new segment, a snapshot, and a purge of what the durable snapshot covers. No live file is
-//! written over, so a crash leaves a state that could also arise without an erasure.
+//! An erasure uses only ordinary operations. It starts a new segment, takes a snapshot, and purges the entries that the durable snapshot
+//! covers. It overwrites no file that is in use, so a crash leaves a state that could also arise without an erasure.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::log::SPARE;
 use crate::node::{LOG, Raft, SNAPSHOTS};
 use crate::types::LogIndex;
 
-/// The time between two looks at the progress of an erasure.
+/// The interval at which an erasure polls its progress.
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Raft {
@@ -36,8 +36,8 @@ impl Raft {
         Ok(files)
     }
 
-    /// Replaces this node's snapshot, and every entry that it has written so far, by a newer snapshot. The call waits while the disk
-    /// is full, and until the quorum has committed that far.
+    /// Replaces this node's snapshot, and every entry that it has written so far, with a newer snapshot. The call waits while the disk is
+    /// full, and until the quorum has committed those entries.
     ///
     /// # Errors
     ///
@@ -51,7 +51,8 @@ impl Raft {
             return Ok(());
         };
         while log.purged() < Some(last.0) {
-            // openraft ignores the request for a snapshot while it builds one, and puts off a purge while it sends the entries.
+            // Repeat the requests, because openraft ignores a snapshot request while it builds a snapshot, and postpones a purge while it
+            // replicates the entries.
             let metrics = self.metrics();
             if metrics.snapshot >= Some(last) {
                 self.trigger_purge(last).await?;
@@ -60,7 +61,8 @@ impl Raft {
             }
             self.pause().await?;
         }
-        // The writer removes segments after the group that holds the purge, which the first flush may be part of.
+        // The writer removes segments only after it has completed the group that contains the purge. The first flush may be part of that
+        // group, so only the second flush is sure to wait for the removal.
         log.flush().await.map_err(failed)?;
         log.flush().await.map_err(failed)
     }

@@ -1,4 +1,4 @@
-//! One error for each thing that a caller can ask of a node.
+//! The error types of a node's operations.
 
 use std::error::Error;
 use std::io;
@@ -7,35 +7,35 @@ use std::sync::Arc;
 
 use crate::types::NodeId;
 
-/// Why a node did not start. None of these goes away by trying again.
+/// The reason why a node failed to start. Retrying does not help with any of these.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot {action} {}", path.display())]
     Io {
-        /// What was tried, as a verb.
+        /// The operation that failed, as a verb phrase for the message.
         action: &'static str,
-        /// On which file.
+        /// The affected file or directory.
         path: PathBuf,
-        /// What it answered.
+        /// The file system's error.
         source: io::Error,
     },
-    /// The log or a snapshot is damaged where it was durable: the disk lied or something wrote here.
+    /// The log or a snapshot is damaged in a part that had been synced. Either the disk lost data, or another program changed the file.
     #[error("{} is damaged at byte {position}: {reason}", path.display())]
     Corrupt {
-        /// Which file.
+        /// The damaged file.
         path: PathBuf,
-        /// Where.
+        /// The byte position of the damage.
         position: u64,
-        /// How that was noticed.
+        /// A description of the check that failed.
         reason: &'static str,
     },
     /// A file was written by a newer version of this program.
     #[error("{} has format version {found}, newer than this program's {known}: run the newer release that wrote it", path.display())]
     NewerFormat {
-        /// Which file.
+        /// The file that cannot be read.
         path: PathBuf,
-        /// Its version.
+        /// The file's format version.
         found: u8,
         /// The newest version this program reads.
         known: u8,
@@ -43,12 +43,12 @@ pub enum StartError {
     /// The state machine refused its own snapshot.
     #[error("cannot restore the state from the snapshot {}", path.display())]
     Restore {
-        /// The snapshot.
+        /// The snapshot file.
         path: PathBuf,
-        /// Why.
+        /// The state machine's error.
         source: Box<dyn Error + Send + Sync>,
     },
-    /// Settings that contradict each other.
+    /// The settings are invalid or contradict each other.
     #[error("invalid settings: {0}")]
     Config(&'static str),
     /// The consensus engine did not start.
@@ -56,36 +56,36 @@ pub enum StartError {
     Engine(#[source] Fatal),
 }
 
-/// A node that can't go on: its process must end. Cheap to clone.
+/// An error after which the node cannot continue, so its process must exit. It is cheap to clone.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the quorum node stopped: {0}")]
 pub struct Fatal(pub Arc<dyn Error + Send + Sync>);
 
-/// Why a command was not applied.
+/// The reason why a proposal failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// This node does not lead, and the command was not taken: safe to send it to the leader.
+    /// This node is not the leader and did not accept the command. The caller can safely send it to the leader.
     #[error("not the leader (the leader is {leader:?})")]
     NotLeader {
-        /// Who leads, if known.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// The command was taken, and then the leadership ended or the node stopped: it may be applied
-    /// later, or never. Never report success.
+    /// The node accepted the command, but then lost its leadership or stopped. The command may or may not be applied later, so the caller
+    /// must not report success.
     #[error("the outcome is unknown: the leadership ended before the command was applied")]
     OutcomeUnknown,
-    /// The command was not taken: it can never fit.
+    /// The command was rejected because it exceeds the size limit.
     #[error("a command of {size} bytes is larger than {max}")]
     TooLarge {
-        /// Its size.
+        /// The size of the command, in bytes.
         size: usize,
-        /// The limit.
+        /// The limit, in bytes.
         max: usize,
     },
-    /// The command was not taken: the log has no space for more. Goes away when the disk has space.
+    /// The command was rejected because the log's disk is full. A retry can succeed once there is space.
     #[error("the disk of the quorum log is full")]
     DiskFull,
-    /// The command was not taken: the node has stopped.
+    /// The node has stopped. If it stopped during the call, the command may still be applied.
     #[error(transparent)]
     Stopped(#[from] Fatal),
 }
@@ -93,10 +93,10 @@ pub enum ProposeError {
 /// Why a barrier did not succeed. The caller may retry.
 #[derive(Debug, thiserror::Error)]
 pub enum BarrierError {
-    /// This node does not lead.
+    /// This node is not the leader.
     #[error("not the leader (the leader is {leader:?})")]
     NotLeader {
-        /// Who leads, if known.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
     /// No majority confirmed the leadership in time.
@@ -110,10 +110,10 @@ pub enum BarrierError {
 /// Why a quorum was not initialised.
 #[derive(Debug, thiserror::Error)]
 pub enum InitializeError {
-    /// The log holds something already: initialising again could fork the cluster.
+    /// The log is not empty, so initialising it again could fork the cluster.
     #[error("the quorum log is not empty")]
     NotEmpty,
-    /// The members named do not include this node with its directory.
+    /// The given members do not include this node with its directory id.
     #[error("the initial members do not include this node with its directory")]
     NotAMember,
     /// The node has stopped.
@@ -124,25 +124,25 @@ pub enum InitializeError {
 /// Why the membership was not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
-    /// This node does not lead.
+    /// This node is not the leader.
     #[error("not the leader (the leader is {leader:?})")]
     NotLeader {
-        /// Who leads, if known.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
     /// An earlier change is not committed yet.
     #[error("an earlier membership change is not committed yet")]
     InProgress,
-    /// A voter must be a learner first, and a quorum is never empty.
+    /// The change refers to a node that is not a member. A node must be added as a learner first.
     #[error("node {node} is not a learner yet")]
     NotALearner {
-        /// Who is missing.
+        /// The node that is not a member.
         node: NodeId,
     },
-    /// A quorum without voters.
+    /// The change would leave the quorum without voters.
     #[error("a quorum needs at least one voter")]
     NoVoters,
-    /// The change was taken, and then the leadership ended: it may be applied later, or never.
+    /// The node accepted the change, but then lost its leadership. The change may or may not be applied later.
     #[error("the outcome is unknown: the leadership ended before the change was applied")]
     OutcomeUnknown,
     /// The node has stopped.

@@ -1,8 +1,7 @@
-//! The formats: golden files of every one, round trips, and any bytes at all.
+//! Tests each format with golden files, round trips and arbitrary input.
 //!
-//! A golden file is what this version writes. If one of these tests fails, the format has changed:
-//! that takes a new version, a new golden file, and the old one stays and must still be read.
-//! `OTTLA_BLESS=1` writes the files that are missing.
+//! A golden file holds the bytes that this version writes. If a comparison fails, the format has changed. Such a change needs a new format
+//! version and a new golden file, and the old file must remain readable. `OTTLA_BLESS=1` writes the golden files that are missing.
 
 use std::path::Path;
 
@@ -279,7 +278,7 @@ proptest! {
         prop_assert_eq!(position, bytes.len());
     }
 
-    /// A frame in another place, or after another one, is not part of this history.
+    /// A frame is rejected if it has the wrong sequence number, or if it was written after a different predecessor.
     #[test]
     fn a_frame_of_another_history_does_not_continue_this_one(
         entry in any_entry(), sequence in 0..u64::MAX - 10, chain: u32, other: u32,
@@ -300,7 +299,7 @@ proptest! {
         read_all(&bytes);
     }
 
-    /// Bytes behind a right checksum, which random ones never have.
+    /// Gives the random bytes a valid checksum, so that they reach the archive decoder.
     #[test]
     fn any_archive_is_read_without_a_panic(
         body in prop::collection::vec(any::<u8>(), 0..300), kind in 0..8_u8,

@@ -1,10 +1,12 @@
-//! What this crate asks of a file system, and the real one.
+//! The file system interface that this crate uses, and its implementation on the real file system.
 //!
-//! The port is the whole contract about durability: bytes of a file are durable once [`File::sync`]
-//! returned, names of a directory once [`Fs::sync_dir`] returned, and nothing before that, but for
-//! the name of a new directory, which is durable when [`Fs::create_dir`] returns. A sync that failed
-//! is final: the caller must not try again, because the kernel may have dropped the dirty pages and
-//! a second call could claim success.
+//! The crate relies on these durability guarantees and no others:
+//!
+//! - A file's bytes are durable once [`File::sync`] has returned.
+//! - A directory's entries are durable once [`Fs::sync_dir`] has returned.
+//! - A new directory's own name is durable once [`Fs::create_dir`] has returned.
+//!
+//! The caller must never retry a failed sync. The kernel may have dropped the dirty pages, so a second call could falsely report success.
 
 #![allow(
     clippy::missing_errors_doc,
@@ -22,10 +24,10 @@ use std::sync::Arc;
 
 use std::os::unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _};
 
-/// The names in a file system.
+/// Operations on the paths and directories of a file system.
 pub trait Fs: fmt::Debug + Send + Sync {
-    /// Creates a directory in one that exists, its name durable when this returns. One that exists is
-    /// left alone, but its name is synced: a process that was killed may not have come to it.
+    /// Creates a directory in an existing parent, and makes its name durable. The name is synced even if the directory already exists,
+    /// because the process that created it may have been killed before the sync.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Creates an empty file for reading and writing. It fails if the name exists.
@@ -39,10 +41,10 @@ pub trait Fs: fmt::Debug + Send + Sync {
         self.open(path)
     }
 
-    /// Gives a file a new name in one step, replacing what had that name.
+    /// Renames a file atomically, replacing any file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file's name.
+    /// Unlinks a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// The names of the files and directories in `dir`, sorted.
@@ -54,7 +56,7 @@ pub trait Fs: fmt::Debug + Send + Sync {
 
 /// An open file.
 pub trait File: fmt::Debug + Send + Sync {
-    /// Its size in bytes.
+    /// Returns the file's size in bytes.
     fn size(&self) -> io::Result<u64>;
 
     /// Reads exactly `buf.len()` bytes from `position`.
@@ -66,16 +68,16 @@ pub trait File: fmt::Debug + Send + Sync {
     /// Makes everything written so far durable.
     fn sync(&self) -> io::Result<()>;
 
-    /// The file's content, for a file that will never change again.
+    /// Maps the file's content into memory. The file must never change again.
     fn map(&self) -> io::Result<Mapping>;
 }
 
-/// The content of a file that never changes: a memory map, or a copy on disks that have none.
+/// The content of an immutable file.
 #[derive(Debug)]
 pub enum Mapping {
-    /// The kernel's pages.
+    /// A memory map of the file.
     Map(memmap2::Mmap),
-    /// A copy.
+    /// A copy on the heap, for files that cannot be mapped.
     Copy(Vec<u8>),
 }
 
@@ -96,7 +98,7 @@ impl AsRef<[u8]> for Mapping {
     }
 }
 
-/// Whether there was no space: a state that passes, unlike other errors.
+/// Whether the error means that the disk is full. Unlike other I/O errors, this one is treated as temporary.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -104,7 +106,6 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// The whole content of a file.
 pub(crate) fn read_all(fs: &dyn Fs, path: &Path) -> io::Result<Vec<u8>> {
     let file = fs.open_to_read(path)?;
     let size = usize::try_from(file.size()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
@@ -113,7 +114,7 @@ pub(crate) fn read_all(fs: &dyn Fs, path: &Path) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// The names in `dir`; none if it does not exist.
+/// Lists the names in `dir`. The list is empty if the directory does not exist.
 pub(crate) fn list_if_there(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
     match fs.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -121,7 +122,7 @@ pub(crate) fn list_if_there(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> 
     }
 }
 
-/// Gives files of `dir` names that end in `.aside`, durably and in this order. Nothing reads such files.
+/// Durably appends `.aside` to the names of these files, in the given order. A node never loads such files.
 pub(crate) fn set_aside(
     fs: &dyn Fs,
     dir: &Path,
@@ -134,7 +135,7 @@ pub(crate) fn set_aside(
     Ok(())
 }
 
-/// The file system of the machine.
+/// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StdFs;
 
@@ -144,7 +145,8 @@ impl Fs for StdFs {
             Err(_) if dir.is_dir() => {}
             made => made?,
         }
-        // Commands may hold secrets, and files of an older release can be read by all. Some file systems have no modes.
+        // Restrict access, because commands may hold secrets and older releases created world-readable files. Ignore a failure, because
+        // some file systems do not support modes.
         let _ = std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700));
         let parent = dir.parent().unwrap_or(dir);
         self.sync_dir(parent)
@@ -183,7 +185,7 @@ impl Fs for StdFs {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(dir)? {
-            // A name that is not UTF-8 is not ours.
+            // This crate creates only UTF-8 names, so other names can be skipped.
             if let Ok(name) = entry?.file_name().into_string() {
                 names.push(name);
             }

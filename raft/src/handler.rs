@@ -1,9 +1,10 @@
-//! The called side of the quorum's network: who may speak to this node, and what it answers.
+//! Handles the Raft calls that other nodes make to this one, and validates each call before openraft sees it.
 //!
-//! Identities are checked before openraft sees a call: one for another cluster, node or directory has no
-//! effect. So a wiped disk can't acknowledge or vote in its predecessor's name. Who calls is not compared with the
-//! membership, which may be older here than there: a leader with a new disk must reach who was away when it
-//! came. What openraft takes on trust is checked too: the peer may be broken, or be somebody else.
+//! - A call that is addressed to another cluster, node or directory has no effect. A node with a wiped disk therefore cannot vote or
+//!   acknowledge entries in the name of its previous disk.
+//! - The caller is not checked against the membership, because this node's copy may be outdated. A leader with a new disk must be able to
+//!   reach a node that was down when that disk joined.
+//! - Values that openraft trusts without checking are validated here, because the peer may be faulty or an impostor.
 
 mod append;
 mod fork;
@@ -25,7 +26,7 @@ pub(crate) use fork::Fork;
 pub(crate) use pieces::Pieces;
 
 impl Raft {
-    /// Answers a peer's call. Bytes that are no call get an answer too: a refusal.
+    /// Answers a peer's call. A malformed request is answered with a refusal.
     pub async fn handle(&self, request: &[u8]) -> Vec<u8> {
         let inner = &*self.inner;
         let local = Identity {
@@ -66,7 +67,7 @@ impl Inner {
             return Err(Refusal::NotAddressed);
         }
         self.elections.silence.note_reached();
-        // openraft would take the call and answer once there is space.
+        // Refuse at once, because openraft would hold the call until the disk has space.
         if *self.log.blocked().borrow() {
             return Err(Refusal::DiskFull);
         }
@@ -144,7 +145,7 @@ impl Inner {
         Standing::of(self.config.node, self.config.directory, membership)
     }
 
-    /// A leader's call ends the silence, unless its term is over.
+    /// Restarts the election timer if the caller is a leader whose term is not outdated.
     fn hear(&self, vote: &VoteRecord) -> Option<Hearing> {
         let term = self
             .engine
@@ -174,8 +175,8 @@ fn is_well_formed(call: &Call) -> bool {
     call.vote().is_well_formed() && is_possible
 }
 
-/// Refuses to tell a leader or a candidate of a later vote for its own id: that is another disk's, under the same id. openraft
-/// would take it for its own, and lead in a term in which nobody elected it.
+/// Replaces the answer with a refusal if it would show the caller a later vote for the caller's own node id. That vote belongs to another
+/// disk with the same id. The caller's openraft would adopt the vote, and lead in a term in which it was not elected.
 fn unless_of_a_namesake(
     answer: Answer,
     asked: &VoteRecord,
@@ -200,7 +201,7 @@ fn append_answer(answer: &AppendResult<Types>) -> AppendAnswer {
     }
 }
 
-/// About what an entry takes in the log.
+/// Estimates the number of bytes that an entry occupies in the log.
 fn entry_size(entry: &crate::archive::EntryRecord) -> usize {
     let body = match &entry.payload {
         crate::archive::PayloadRecord::Command(bytes) => bytes.len(),

@@ -1,7 +1,7 @@
-//! Reads files of a quorum for people and tools: every frame of a segment, what a snapshot covers.
+//! Decodes log segments and snapshots for diagnostic tools.
 //!
-//! It takes any bytes, trusts none, and changes nothing. [`verify`] says whether a node would accept
-//! its files; the rest only shows what is there.
+//! These functions accept arbitrary bytes and change no file. [`verify`] checks whether a node would accept its files. The other functions
+//! only show the content.
 
 use crate::archive::{self, ArchivedPayloadRecord, EntryRecord, LogIdRecord, MembershipRecord};
 use crate::log::frame::{self, Content, FrameError, Link};
@@ -14,68 +14,68 @@ use crate::types::{DirectoryId, LogIndex, Member, NodeId, Term};
 /// A frame of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// The byte of the segment where it begins.
+    /// The frame's byte position in the segment.
     pub position: u64,
-    /// Its size in bytes, up to the next frame.
+    /// The frame's size in bytes, including its header and padding.
     pub size: u64,
-    /// Its number in the log's history.
+    /// The frame's sequence number, which counts across all segments.
     pub sequence: u64,
-    /// Bytes of the segment that were durable when it was written.
+    /// The number of bytes of the segment that were durable when the frame was written.
     pub durable: u64,
-    /// What it says.
+    /// The decoded content.
     pub item: Item,
 }
 
-/// What a frame says.
+/// The content of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// A segment begins, and this is what the log knew.
+    /// A segment header, which records the state of the log when the segment was started.
     Segment {
         /// The segment's number.
         number: u64,
-        /// The last entry before it.
+        /// The last entry before the segment.
         last: Option<(Term, LogIndex)>,
-        /// The last entry purged by then.
+        /// The last entry that had been purged when the segment was started.
         purged: Option<(Term, LogIndex)>,
     },
     /// An entry.
     Entry {
-        /// Its term.
+        /// The entry's term.
         term: Term,
-        /// Its index.
+        /// The entry's index.
         index: LogIndex,
-        /// What is in it.
+        /// The entry's content.
         payload: Payload,
     },
     /// A vote.
     Vote {
-        /// In which term.
+        /// The term of the vote.
         term: Term,
-        /// For whom.
+        /// The candidate that received the vote.
         voted_for: Option<NodeId>,
-        /// Whether a majority voted alike.
+        /// Whether a majority has granted the vote.
         is_committed: bool,
     },
     /// Entries up to this one are committed.
     Committed(LogIndex),
-    /// Entries from this index on are gone.
+    /// The entries from this index on were removed.
     Truncate(LogIndex),
-    /// Entries up to this one are gone.
+    /// The entries up to and including this index were removed.
     Purge(LogIndex),
 }
 
-/// What is in an entry.
+/// The content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// Nothing: a leadership began.
+    /// The empty entry that a new leader appends.
     Blank,
     /// A command.
     Command(Vec<u8>),
-    /// The members from here on.
+    /// A new membership, which applies from this entry on.
     Membership(Membership),
 }
 
-/// Who belongs to the quorum.
+/// The members of the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// The voters; two sets while a change is in progress.
@@ -84,30 +84,30 @@ pub struct Membership {
     pub members: Vec<(NodeId, Member)>,
 }
 
-/// Where a segment stops making sense.
+/// The place at which a segment or snapshot cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("at byte {position}: {reason}")]
 pub struct Damage {
-    /// The byte where a frame should begin.
+    /// The byte position at which decoding failed.
     pub position: u64,
-    /// Why there is none.
+    /// The reason why decoding failed.
     pub reason: &'static str,
 }
 
-/// What a snapshot covers.
+/// A decoded snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot<'a> {
-    /// The last entry in it.
+    /// The last entry that the snapshot covers.
     pub last: Option<(Term, LogIndex)>,
-    /// The members as of then.
+    /// The membership as of that entry.
     pub membership: Membership,
-    /// Its name among snapshots.
+    /// The snapshot's id, made of the term and index of its last entry.
     pub id: String,
     /// The state machine's bytes.
     pub state: &'a [u8],
 }
 
-/// The frames of a segment, in order. Only the last item can be damage: a torn tail, or worse.
+/// Iterates over the frames of a segment. The iteration ends after the first error, which is either a torn tail or real damage.
 pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
     let mut position = 0;
     let mut link: Option<Link> = None;
@@ -150,11 +150,11 @@ pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
     })
 }
 
-/// What a snapshot file says.
+/// Decodes a snapshot file.
 ///
 /// # Errors
 ///
-/// The bytes are no whole snapshot of a known version.
+/// The bytes are not an intact snapshot of a known version.
 pub fn snapshot(bytes: &[u8]) -> Result<Snapshot<'_>, Damage> {
     let view = snapshot::decode(bytes).map_err(|error| {
         let reason = match error {

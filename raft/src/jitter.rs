@@ -7,17 +7,17 @@ thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Makes the jitter of nodes on this thread repeatable; `None` leaves it to the system.
+/// Makes the jitter of all nodes on this thread repeatable. With `None`, the system provides the randomness.
 pub(crate) fn seed_this_thread(seed: Option<u64>) {
     SEED.set(seed);
 }
 
-/// A number in `0..=max`.
+/// Returns a random number in `0..=max`.
 pub(crate) fn up_to(max: u64) -> u64 {
     next() % max.saturating_add(1)
 }
 
-/// A number between 0 and 1.
+/// Returns a random number between 0 and 1.
 pub(crate) fn share() -> f64 {
     const STEPS: u32 = 1 << 16;
     let step = u32::try_from(up_to(STEPS.into())).unwrap_or_default();

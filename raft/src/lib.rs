@@ -1,16 +1,15 @@
-//! A durable replicated log of opaque commands. It knows nothing of Kafka.
+//! A durable, replicated log of opaque commands, built on openraft. It knows nothing about Kafka.
 //!
-//! A node is started with [`Raft::start`] and told once, by one node, who the members are. Commands
-//! go in by [`Raft::propose`] on the leader; every node's [`StateMachine`] sees the committed ones.
+//! Start each node with [`Raft::start`]. In a new quorum, exactly one node then sets the initial members. Submit commands to the leader
+//! with [`Raft::propose`]. Every node applies the committed commands to its [`StateMachine`].
 //!
 //! - Q1: committed entries are applied once, in order, on every node.
 //! - Q2: a term has at most one leader.
 //! - Q3: a barrier sees every commit that came before it.
-//! - Q4: nothing is acknowledged that a power cut can undo: votes and entries are synced first.
+//! - Q4: votes and entries are synced before they are acknowledged, so a power failure cannot undo them.
 //!
-//! A broken invariant, a failed sync and damage to what was durable end the node: see
-//! [`Raft::fatal`]. A full disk does not: new commands are refused while the log lives on the space
-//! it has written in advance.
+//! A broken invariant, a failed sync or damage to durable data stops the node (see [`Raft::fatal`]). A full disk does not. The node then
+//! rejects new commands, and uses the log's preallocated space for votes and elections.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -56,8 +55,8 @@ pub use types::{ClusterId, DirectoryId, Leadership, LogIndex, Member, NodeId, Pe
 /// A command that was applied on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Where it stands in the log.
+    /// The command's index in the log.
     pub index: LogIndex,
-    /// What the state machine answered.
+    /// The state machine's response.
     pub response: Vec<u8>,
 }

@@ -1,12 +1,13 @@
-//! The durable log: votes, entries, truncations and purges as one stream of checksummed frames.
+//! The durable Raft log. It stores votes, entries, truncations and purges as one stream of checksummed frames, in segment files that are
+//! preallocated with zeros.
 //!
-//! - The stream is append-only, across segments written in advance with zeros. A truncation is a
-//!   frame like any other, so old bytes are never written over and can never come back to life.
-//! - A frame's completion is reported after a sync that covers it (Q4). While one sync runs, what
-//!   arrives is queued; then it is written with one write and synced with one sync.
-//! - After a crash the log opens as a prefix of the stream that contains everything synced. The
-//!   rest of the segment is zeroed before anything is written behind the cut.
-//! - Damage before the durable position is never cut away: the log refuses to open.
+//! - The stream is append-only. A truncation is a frame like any other, so old frames are never overwritten and truncated entries cannot
+//!   reappear.
+//! - A write is reported as complete only after a sync that covers it (Q4). Frames that arrive during a sync are queued, and then share one
+//!   write and one sync.
+//! - After a crash, the log opens as a prefix of the stream that contains every synced frame. Recovery zeroes the rest of the segment
+//!   before anything is appended.
+//! - Recovery never truncates damage that lies before the durable position. The log refuses to open instead.
 
 mod durable;
 mod entries;

@@ -1,8 +1,8 @@
-//! The user's state machine as openraft sees it: fed in order, restored from the newest snapshot.
+//! Adapts the user's state machine to openraft.
 //!
-//! The state itself is never written except as a snapshot; a start replays the log behind it.
+//! The state is persisted only in snapshots. At startup, the node restores the newest snapshot and replays the later entries in order.
 //!
-//! Snapshots and large commands are worked on in another thread, so that the quorum's heartbeats go on meanwhile.
+//! Snapshots and large commands are processed on another thread, so that they do not delay the quorum's heartbeats.
 
 use std::io;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use crate::ports::StateMachine;
 use crate::snapshot::Snapshots;
 use crate::types::LogIndex;
 
-/// Commands of more bytes than this are applied in another thread.
+/// Once the commands of a batch exceed this many bytes, they are applied on another thread.
 const INLINE_SIZE_MAX: usize = 64 << 10;
-/// A snapshot is due after commands that would fill so many segments.
+/// A snapshot is due once the commands applied since the last snapshot would fill this many segments.
 const SEGMENTS_PER_SNAPSHOT: usize = 16;
 
 pub(crate) struct Machine {
-    /// Locked by one task only: the lock is for types that are `Send` and not `Sync`.
+    /// Only one task takes this lock. It exists because the state machine is `Send` but need not be `Sync`.
     user: Arc<Mutex<Box<dyn StateMachine>>>,
     io: IoMode,
     /// Bytes of the commands that were applied after the last snapshot.
@@ -79,12 +79,12 @@ impl Machine {
         self.applied.subscribe()
     }
 
-    /// How far the state goes; at the start, how far the snapshot does.
+    /// The last applied entry. Right after `open`, this is the last entry of the snapshot.
     pub(crate) fn last_applied(&self) -> Option<LogId> {
         self.last_applied
     }
 
-    /// Changes when so many bytes were applied that a snapshot should replace them.
+    /// Returns a receiver that is notified whenever enough bytes have been applied to make a snapshot due.
     pub(crate) fn snapshot_due(&self) -> watch::Receiver<()> {
         self.snapshot_due.subscribe()
     }
@@ -142,7 +142,7 @@ impl RaftStateMachine<Types> for Machine {
         }
         self.applied
             .send_replace(self.last_applied.map(|id| LogIndex(id.index)));
-        // A proposer that has its answer also finds its command among the applied ones.
+        // Respond only after publishing the applied index, so that a proposer always sees its own command as applied.
         for (responder, response) in responses {
             responder.send(response);
         }
@@ -198,7 +198,7 @@ impl RaftStateMachine<Types> for Machine {
     }
 }
 
-/// A state on its way to disk.
+/// A serialized state that has yet to be saved as a snapshot.
 pub(crate) struct Builder {
     meta: SnapshotMeta,
     state: SnapshotData,

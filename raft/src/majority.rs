@@ -1,17 +1,17 @@
 //! Whether a leader still has its majority. Pure.
 //!
-//! A leader that is cut off goes on calling itself the leader, because only another node can tell it of a newer term. Reports of
-//! health therefore count a leader only while a majority of the voters keeps answering it.
+//! A partitioned leader still considers itself the leader, because it can learn of a newer term only from another node. Health reports
+//! therefore count a leader only while a majority of the voters keeps answering it.
 
 use std::time::Duration;
 
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
-/// A voter counts for this long after its last answer. It is longer than the pause of a leader that steps aside.
+/// A voter counts as reachable for this long after its last response. This exceeds the heartbeat pause of a leader that steps aside.
 const ANSWER_COUNTS_FOR: Duration = Duration::from_secs(3);
 
-/// The voters that have not answered recently, if the others are not a majority.
+/// Returns the voters that have not answered recently, or `None` if a majority has answered.
 ///
 /// Each voter comes with the time since its last answer to the leader, which is zero for the leader itself.
 pub fn missing<Id>(voters: impl IntoIterator<Item = (Id, Option<Duration>)>) -> Option<Vec<Id>> {
@@ -21,7 +21,7 @@ pub fn missing<Id>(voters: impl IntoIterator<Item = (Id, Option<Duration>)>) -> 
     (heard.len() <= silent.len()).then(|| silent.into_iter().map(|(id, _)| id).collect())
 }
 
-/// Says that the quorum has no leader, because these voters do not answer the node that led it.
+/// Formats the message that `leader` has lost its majority because the `silent` voters do not answer.
 pub fn describe(leader: impl std::fmt::Display, silent: &[impl ToString]) -> String {
     let silent: Vec<_> = silent.iter().map(ToString::to_string).collect();
     format!(
@@ -32,7 +32,7 @@ pub fn describe(leader: impl std::fmt::Display, silent: &[impl ToString]) -> Str
 }
 
 impl Metrics {
-    /// On a node that calls itself the leader but has lost its majority, the voters that do not answer it.
+    /// Returns the voters that do not answer, if this node considers itself the leader but has lost its majority.
     ///
     /// While the voters change, the leader needs a majority of both the old and the new ones.
     pub fn lost_majority(&self) -> Option<Vec<NodeId>> {

@@ -1,13 +1,14 @@
-//! Who should be a member: the leader compares the membership with the disks that answer. Pure.
+//! Decides the next membership change. The leader compares the stored membership with the nodes that answer, and with the directory ids
+//! that they report. Pure.
 //!
-//! - A voter is a node *with its directory*. A disk that was replaced is another voter: the old one leaves, the new one
-//!   comes as a learner, catches up, and is promoted.
-//! - One step at a time, and a voter leaves only while a majority of all voters, without it, answers: else the
-//!   change could not be committed, and would stop everything that comes after it.
-//! - A change that its leader did not live to end is ended first: until then a majority of both sides is needed, and
-//!   the lists of voters look as if all were done.
-//! - The stored membership wins: nobody leaves because `--peers` does not name it. `--peers` says where the members are.
-//! - From three voters on their number is odd: four bear the loss of one, as three do, and need one more to answer.
+//! - A voter is identified by its node id *and its directory id*. When a disk is replaced, the leader removes the old voter, adds the node
+//!   as a learner, and promotes it once it has caught up.
+//! - The leader makes one change at a time. It removes a replaced voter only if the other voters that answer are a majority of all voters.
+//!   Otherwise the change could not be committed, and would block all later entries.
+//! - A change that a previous leader left unfinished is completed first. Until then, commits need a majority of both the old and the new
+//!   voters, although the list of voters may look final.
+//! - The stored membership takes precedence over `--peers`, which supplies addresses. No member is removed for being absent from `--peers`.
+//! - With three or more voters, their number is kept odd. Four voters tolerate one failure, as three do, but need one more response.
 //!
 //! This file has the rules for the nodes of `--peers`. [`Seating`] adds those for roles, joined nodes, dead voters and operators' orders.
 
@@ -25,24 +26,24 @@ pub use seats::{Seating, Step, are_voters_chosen};
 
 /// A member that has not answered for this long does not count as healthy.
 const HEALTHY: Duration = Duration::from_secs(1);
-/// A learner that is this close to the end of the log is promoted: the rest comes with the next appends.
+/// A learner can be promoted once it lags by at most this many entries. The next appends deliver the rest.
 const NEAR: u64 = 100;
 
-/// A node that answered, with the disk that it has now.
+/// A node that has answered, with its current directory id and address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// The id that it introduced itself with.
+    /// The id that the node reported.
     pub node: NodeId,
-    /// Its directory, and where it listens.
+    /// The node's directory id and quorum address.
     pub member: Member,
 }
 
-/// Nodes that somebody takes out of the quorum, whatever they answer.
+/// The nodes that are being removed from the quorum, whether or not they answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leaving {
-    /// They follow, and do not vote.
+    /// The nodes that must not vote, but remain learners.
     pub votes: BTreeSet<NodeId>,
-    /// They are no members.
+    /// The nodes that must leave the membership altogether.
     pub members: BTreeSet<NodeId>,
 }
 
@@ -61,24 +62,24 @@ pub fn is_vote_due(voter_count: usize, waiting_count: usize) -> bool {
 /// The next change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A node follows without a vote.
+    /// Adds a node as a learner.
     AddLearner(Seen),
-    /// A learner's disk was replaced: it leaves, to come again.
+    /// Removes a learner whose disk was replaced, so that it can be added again with its new directory id.
     RemoveLearner(NodeId),
-    /// A learner is no member any more.
+    /// Removes a learner that is leaving the quorum.
     Dismiss(NodeId),
-    /// These vote from now on. A voter that is not among them is no member any more.
+    /// Sets the voters. Former voters that are not in the set leave the membership.
     Voters(BTreeSet<NodeId>),
-    /// These vote from now on. A voter that is not among them goes on as a learner.
+    /// Sets the voters. Former voters that are not in the set become learners.
     FewerVotes(BTreeSet<NodeId>),
-    /// A member is the one it was, at another place.
+    /// Changes a member's address and keeps its directory id.
     Address(NodeId, String),
 }
 
-/// The next step, if one is due. `metrics` are those of the leader, `seen` the nodes of its cluster that answer.
+/// Returns the next change, if one is due. `metrics` are the leader's, and `seen` lists the nodes of its cluster that answer.
 pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
     if let [_, .., after] = &metrics.voter_sets[..] {
-        // With its vote a leader that leaves gives up its place, too: openraft lets an observer go on leading.
+        // A leader that loses its vote must leave the membership too, because openraft would let it keep leading as a learner.
         let after = after.clone();
         let stays = after.contains(&metrics.node);
         return Some(if stays {
@@ -97,7 +98,7 @@ pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Optio
     })
 }
 
-/// Takes the votes of those that leave. Their leader has to let another node lead first.
+/// Demotes the voters that are leaving. If the leader is one of them, nothing happens until another node leads.
 fn withdrawal(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
     let voters = || metrics.voters.keys().copied();
     let mut after: BTreeSet<_> = voters().filter(|node| leaving.may_vote(*node)).collect();
@@ -108,7 +109,7 @@ fn withdrawal(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Cha
         if let Some(next) = ready(metrics, seen, leaving).first() {
             after.insert(*next);
         } else if after.len() > 2 {
-            // One that does not answer first.
+            // Demote one more voter to keep the number odd, preferably one that does not answer.
             let others = after.iter().copied().filter(|node| *node != metrics.node);
             let last = others.max_by_key(|node| (!is_healthy(metrics, *node), *node));
             after.retain(|node| Some(*node) != last);
@@ -130,7 +131,7 @@ fn is_possible(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
         .all(|set| healthy(set) > set.len() / 2)
 }
 
-/// The learners that could vote now.
+/// Returns the learners that are ready for promotion.
 fn ready(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> BTreeSet<NodeId> {
     let has_same_disk = |seen: &&Seen| {
         let known = metrics.observers.get(&seen.node);
@@ -147,7 +148,7 @@ fn change_for(metrics: &Metrics, seen: &Seen, all: &[Seen], leaving: &Leaving) -
     let has_same_disk = |known: &Member| known.directory == seen.member.directory;
     let known = metrics.voters.get(&node);
     let known = known.or_else(|| metrics.observers.get(&node));
-    // Where two addresses lead to one node, it stays at the one that it has.
+    // If a node answers at two addresses, keep the stored one.
     let is_known_there = |known: &Member| {
         let mut of_node = all.iter().filter(|other| other.node == node);
         of_node.any(|other| other.member == *known)
@@ -189,14 +190,14 @@ fn is_healthy(metrics: &Metrics, node: NodeId) -> bool {
     since.is_some_and(|since| since < HEALTHY)
 }
 
-/// Whether a majority of the voters is healthy without this one.
+/// Whether the healthy voters other than `node` are a majority of all voters.
 fn can_do_without(metrics: &Metrics, node: NodeId) -> bool {
     let others = metrics.voters.keys().filter(|voter| **voter != node);
     let healthy = others.filter(|voter| is_healthy(metrics, **voter));
     healthy.count() > metrics.voters.len() / 2
 }
 
-/// Whether a learner has the entry that made it one, without which it does not vote, and nearly all of the log.
+/// Whether a member has nearly the whole log, including the latest membership entry. A node does not vote until its membership lists it.
 fn is_near(metrics: &Metrics, node: NodeId) -> bool {
     let end = metrics
         .replicas
@@ -207,7 +208,7 @@ fn is_near(metrics: &Metrics, node: NodeId) -> bool {
     })
 }
 
-/// What to say of a change, for the log.
+/// Formats a log message that describes `change`. `voters` are the voters before the change.
 pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
     match change {
         Change::AddLearner(seen) => format!("node {} joins the quorum as an observer", seen.node),
@@ -238,7 +239,7 @@ pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
     }
 }
 
-/// What is missing for a leader, if too few voters are there; `seen` are the nodes that answer, this one among them.
+/// Explains why no leader can be elected, if too few voters are available. `seen` lists the nodes that answer, including this one.
 pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
     let voters = &metrics.voters;
     if voters.is_empty() {
@@ -255,7 +256,7 @@ pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
         .find_map(|set| describe_missing_of(set, voters, seen))
 }
 
-/// The same for one set of voters, of which a majority is needed.
+/// Describes the missing voters of one voter set, if the remaining ones are not a majority of that set.
 fn describe_missing_of(
     set: &BTreeSet<NodeId>,
     voters: &BTreeMap<NodeId, Member>,
@@ -304,7 +305,7 @@ mod tests {
         }
     }
 
-    /// Node 1 leads voters 1 to `count`, each on the disk of its number, all healthy and caught up.
+    /// Returns the metrics of node 1 as the leader of voters 1 to `count`. All are healthy and caught up, and node n has disk n.
     pub(super) fn leader_of(count: u8) -> Metrics {
         let nodes = || (1..=count).map(|node| NodeId(u64::from(node)));
         let replica = Replica {
@@ -330,7 +331,7 @@ mod tests {
         }
     }
 
-    /// While nobody leaves.
+    /// Returns the next change when no node is leaving.
     fn due(metrics: &Metrics, seen: &[Seen]) -> Option<Change> {
         next_change(metrics, seen, &Leaving::default())
     }
@@ -348,7 +349,7 @@ mod tests {
     fn nothing_changes_while_everybody_is_who_it_was() {
         let all = [seen(1, 1), seen(2, 2), seen(3, 3)];
         assert_eq!(due(&leader_of(3), &all), None);
-        // Nor because somebody does not answer.
+        // Nodes that do not answer cause no change either.
         assert_eq!(due(&leader_of(3), &all[..1]), None);
     }
 
@@ -379,7 +380,7 @@ mod tests {
         metrics.membership_at = near.log_end;
         let none = due(&metrics, &wiped);
         assert_eq!(none, None, "it does not know yet that it may vote");
-        // It was wiped again on the way.
+        // The disk is wiped again before the promotion.
         let again = Some(Change::RemoveLearner(NodeId(3)));
         assert_eq!(due(&metrics, &[seen(3, 8)]), again);
     }
@@ -389,7 +390,7 @@ mod tests {
         let mut metrics = leader_of(3);
         silence(&mut metrics, 2);
         assert_eq!(due(&metrics, &[seen(3, 9)]), None);
-        // Of two voters the other one alone is no majority.
+        // With two voters, the remaining voter alone is not a majority.
         assert_eq!(due(&leader_of(2), &[seen(2, 9)]), None);
         let mut metrics = leader_of(5);
         silence(&mut metrics, 4);
@@ -410,7 +411,7 @@ mod tests {
         assert!(said.contains("2 of its 3 voters"), "{said}");
         let missing = "node 1 runs with a new or emptied disk, node 2 does not answer.";
         assert!(said.contains(missing), "{said}");
-        // A wiped disk knows no voters.
+        // A node with a wiped disk knows no voters.
         let wiped = describe_missing(&leader_of(0), &[seen(3, 9)]).unwrap();
         assert!(wiped.contains("new to the quorum"), "{wiped}");
     }
@@ -431,14 +432,14 @@ mod tests {
         }
         let both = [moved(3), seen(3, 3)];
         assert_eq!(due(&metrics, &both), None, "it has two names");
-        // Another disk at another place is another voter.
+        // If the directory has changed as well as the address, the node counts as a different voter.
         let mut other = moved(3);
         other.member.directory = DirectoryId([9; 16]);
         assert_eq!(due(&metrics, &[other]), Some(voters(&[1, 2])));
     }
 
-    /// The leader that promoted node 3 died half-way. Nobody went on: then either of the other two took the quorum with
-    /// it, and nothing said why.
+    /// Regression: the leader died halfway through promoting node 3, and its successor did not finish the change. The loss of either node 1
+    /// or node 2 then stopped the quorum, without any explanation in the log.
     #[test]
     fn a_change_that_was_cut_short_is_ended_before_anything_else() {
         let mut metrics = leader_of(3);
@@ -482,10 +483,10 @@ mod tests {
         assert_eq!(after(&metrics, &[5]), Some(fewer(&[1, 3, 4])));
         assert_eq!(after(&leader_of(3), &[3]), Some(fewer(&[1, 2])));
         assert_eq!(after(&leader_of(2), &[2]), Some(fewer(&[1])));
-        // Somebody else has to lead first, and a node alone has nobody to leave it to.
+        // The leader does not demote itself. Another node must lead first, which is impossible in a quorum of one.
         assert_eq!(after(&leader_of(5), &[1]), None);
         assert_eq!(after(&leader_of(1), &[1]), None);
-        // Of the two that are left one does not answer.
+        // One of the two remaining voters does not answer.
         let mut metrics = leader_of(3);
         silence(&mut metrics, 2);
         assert_eq!(after(&metrics, &[3]), None);
@@ -501,7 +502,7 @@ mod tests {
         assert_eq!(due(&metrics, &seen), None, "a fourth voter helps nobody");
         let taken = next_change(&metrics, &seen, &leaving(&[3], &[]));
         assert_eq!(taken, Some(fewer(&[1, 2, 4])));
-        // It leaves, too.
+        // The learner is leaving too, so it cannot replace the voter.
         let taken = next_change(&metrics, &seen, &leaving(&[3, 4], &[]));
         assert_eq!(taken, Some(fewer(&[1, 2])));
         let gone = next_change(&metrics, &seen, &leaving(&[], &[4]));

@@ -1,53 +1,51 @@
-//! What a node tells about itself, for `DescribeQuorum` and for people.
+//! The status that a node reports for `DescribeQuorum` and for diagnostics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::types::{LogIndex, Member, NodeId, Term};
 
-/// A picture of one node at one moment.
+/// The status of one node at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metrics {
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// The latest term it has seen.
+    /// The latest term that this node has seen.
     pub term: Term,
     /// The leader of that term, once known.
     pub leader: Option<NodeId>,
-    /// One past the last entry of its log.
+    /// The index after the last entry of this node's log.
     pub log_end: LogIndex,
     /// One past the last entry known to be committed.
     pub high_watermark: LogIndex,
-    /// The last entry applied to its state machine.
+    /// The last entry applied to the state machine.
     pub applied: Option<LogIndex>,
-    /// The last entry in its snapshot.
+    /// The last entry that the current snapshot covers.
     pub snapshot: Option<LogIndex>,
     /// The last entry that the log no longer holds.
     pub purged: Option<LogIndex>,
-    /// The voters, of both sides while a change is in progress.
+    /// The voters. During a membership change, this includes both the old and the new ones.
     pub voters: BTreeMap<NodeId, Member>,
-    /// The sets of voters of each of which a commit needs a majority: one, or two while a change is in progress, the
-    /// last of them the voters after it. A leader that did not begin the change has to end it, with
-    /// [`Raft::change_voters`](crate::Raft::change_voters) of that last set.
+    /// The voter sets. A commit needs a majority of each. There are two sets during a membership change, with the new voters last. A leader
+    /// that inherits an unfinished change must complete it, by passing the last set to [`Raft::change_voters`](crate::Raft::change_voters).
     pub voter_sets: Vec<BTreeSet<NodeId>>,
     /// The learners, which Kafka calls observers.
     pub observers: BTreeMap<NodeId, Member>,
-    /// The entry that says so; `None` before there is one.
+    /// The index of the entry that set the current membership, or `None` if there is no membership yet.
     pub membership_at: Option<LogIndex>,
-    /// On the leader, how far each member is, itself included. Empty elsewhere.
+    /// On the leader, the replication progress of every member, including the leader. Empty on other nodes.
     pub replicas: BTreeMap<NodeId, Replica>,
-    /// The log has no space for more commands, or a snapshot waits for some.
+    /// Whether the log has no space for more commands, or a snapshot is waiting for space.
     pub is_disk_full: bool,
 }
 
-/// How far a member is, as its leader knows it.
+/// A member's replication progress, as known to the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replica {
-    /// One past the last entry it has acknowledged as durable; `None` before its first answer.
+    /// The index after the last entry that the member has acknowledged as durable, or `None` before its first response.
     pub log_end: Option<LogIndex>,
-    /// How long ago it last answered; `None` if never in this process.
+    /// The time since the member last answered, or `None` if it has never answered this process.
     pub since_answer: Option<Duration>,
-    /// How long ago it last had everything that the leader's log had; `None` if never in this
-    /// process.
+    /// The time since the member last had the leader's whole log, or `None` if this leader has not seen it caught up.
     pub since_caught_up: Option<Duration>,
 }

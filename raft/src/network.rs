@@ -1,8 +1,8 @@
-//! The calling side of the quorum's network: openraft's calls as the messages that all releases know.
+//! Sends openraft's calls to other nodes, translated into this crate's messages, which stay compatible across releases.
 //!
-//! Entries and snapshots have one connection, and heartbeats and votes the other, so a large call delays no heartbeat. openraft
-//! sends the next heartbeat only after the answer to the last. Between distant nodes that silence would cost an election, so more
-//! heartbeats go out while it waits.
+//! Entries and snapshots use one connection, and heartbeats and votes use another, so a large call never delays a heartbeat. openraft sends
+//! a heartbeat only after the previous one has been answered. Between distant nodes that gap would trigger an election, so this module
+//! sends additional heartbeats while openraft waits.
 //!
 //! An observer holds no elections, so it gets few heartbeats. New entries and commits still reach it at once.
 
@@ -33,19 +33,19 @@ use crate::rpc::{Answer, AppendAnswer, Call, Identity, Refusal};
 use crate::types::{ClusterId, Member, NodeId, Peer};
 use line::{CallError, Line};
 
-/// After a call that found nobody.
+/// The backoff after a call that did not reach a voter.
 const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(20);
-/// The same for each KiB of a large append, which is expensive to build again.
+/// The backoff for each KiB of a failed append, because a large request is expensive to build again.
 const KIB_BACKOFF: Duration = Duration::from_micros(30);
-/// Between two heartbeats to an observer.
+/// The interval between heartbeats to an observer.
 const OBSERVER_HEARTBEAT: Duration = Duration::from_millis(500);
-/// After a call that did not reach an observer.
+/// The backoff after a call that did not reach an observer.
 const OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
-/// After a snapshot that was not taken. Its first piece is large, and a forked node refuses it until an operator acts.
+/// The backoff after a failed snapshot transfer. Each attempt sends a large piece, and a forked node refuses it until an operator acts.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
-/// A failed call with entries is repeated within this time.
+/// How long a peer counts as failing after a failed append or snapshot. The leader retries the call within this time.
 const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(3);
-/// How long a voter must be without a leader before its pre-vote counts for a process that no member has called.
+/// A process that no member has ever called may be a clone. It counts a pre-vote only if the voter grants it again after this delay.
 const UNREACHED_WAIT: Duration = Duration::from_secs(2);
 const SNAPSHOT_PIECE_SIZE: usize = 1 << 20;
 
@@ -56,18 +56,18 @@ pub(crate) struct Network {
     pub(crate) cluster: ClusterId,
     pub(crate) local: Identity,
     pub(crate) contacts: Arc<Contacts>,
-    /// Between two heartbeats of a leader.
+    /// The interval between a leader's heartbeats.
     pub(crate) heartbeat: Duration,
     pub(crate) silence: Silence,
-    /// Whether this node leads and waits for another one to take over.
+    /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
     pub(crate) is_aside: Arc<AtomicBool>,
-    /// Tells who votes, once the engine runs.
+    /// The engine's metrics, which show whether a peer is a voter. This is set once the engine has started.
     pub(crate) server: Arc<OnceLock<Watch<ServerMetrics>>>,
     pub(crate) log: LogStore,
 }
 
-/// When each peer last answered. A peer whose disk is full or hangs, or that has forked, still answers heartbeats. Those answers do
-/// not count while it takes no entries, because it is of no use to the quorum.
+/// The time of each peer's last response. A peer that has forked, or whose disk is full or hung, still answers heartbeats. Those responses
+/// are ignored while the peer accepts no entries, because it cannot help to commit any.
 #[derive(Debug, Default)]
 pub(crate) struct Contacts(Mutex<BTreeMap<NodeId, Contact>>);
 
@@ -125,7 +125,7 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Network {
-    /// Asks a voter to stand for election. Returns whether it said that it does.
+    /// Asks a voter to stand for election, and returns whether it agreed.
     pub(crate) async fn ask_to_stand(&self, target: NodeId, node: &Member, vote: &Vote) -> bool {
         let is_standing = self.connect(target, node).ask_to_stand(vote).await;
         matches!(is_standing, Ok(true))
@@ -152,9 +152,9 @@ impl Network {
 pub(crate) struct Connection {
     line: Arc<Line>,
     is_for_heartbeats: bool,
-    /// The additional heartbeats that are under way.
+    /// The additional heartbeats that are in flight.
     heartbeats: JoinSet<()>,
-    /// The least pause after a failure, which depends on what the call costs.
+    /// The minimum backoff after a failure. It is longer for calls that are expensive to repeat.
     pause: Duration,
 }
 
@@ -172,7 +172,8 @@ impl Connection {
                     && server.changed().await.is_ok()
                 {}
             };
-            // openraft merges the heartbeats that fall due meanwhile.
+            // Delay a heartbeat to an observer, unless it is promoted meanwhile. openraft merges the heartbeats that fall due during the
+            // delay.
             if timeout(OBSERVER_HEARTBEAT, is_voter).await.is_err() {
                 return line.call(CallClass::Consensus, call).await;
             }
@@ -184,7 +185,7 @@ impl Connection {
         }
     }
 
-    /// Returns the peer's vote after the last piece, or as soon as it is a later one.
+    /// Sends a snapshot in pieces and returns the peer's vote. Stops early if that vote is higher than `vote`.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, CallError> {
         let mut rest = snapshot.snapshot.as_slice();
         let mut offset = 0;
@@ -198,7 +199,7 @@ impl Connection {
                 is_last: after.is_empty(),
             };
             let answer = self.line.call(CallClass::Snapshot, call).await?;
-            // After a mismatch, too, openraft sends the snapshot again from its beginning.
+            // A mismatch is handled like any other error, after which openraft resends the snapshot from the start.
             let Answer::Snapshot { vote: theirs } = answer else {
                 return Err(CallError::OtherAnswer);
             };
@@ -226,7 +227,7 @@ impl Connection {
         };
         match self.line.call(CallClass::Consensus, call).await {
             Ok(Answer::PreVote { is_granted }) => Ok(is_granted),
-            // An earlier release cannot read the question, and decides in the election itself.
+            // An older release cannot decode a pre-vote. Count it as granted, and let that node decide in the real election.
             Err(CallError::Refused(Refusal::Malformed)) => Ok(true),
             Ok(_) => Err(CallError::OtherAnswer),
             Err(error) => Err(error),
@@ -267,7 +268,7 @@ impl RaftNetworkV2<Types> for Connection {
             (Answer::Append(AppendAnswer::HigherVote(vote)), _) => {
                 Ok(Err(AppendError::HigherVote(vote.into())))
             }
-            // No log conflicts with its own beginning, and no release answers with a partial success.
+            // A conflict is impossible without a previous entry, and no release answers with a partial success.
             _ => Err(CallError::OtherAnswer.into()),
         }
     }
@@ -294,7 +295,8 @@ impl RaftNetworkV2<Types> for Connection {
         rpc: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        // No call ever reaches a clone of a running node, so such a process lets the others go first. A new quorum has no callers yet.
+        // A process that no member has called may be a clone of a running node, so it lets the other voters stand first. This does not
+        // apply in a new quorum, where no calls have been made yet.
         let has_had_leader = rpc.last_log_id.is_some_and(|id| id.index > 0);
         let may_be_clone = has_had_leader && !self.line.network.silence.is_reached();
         let mut is_granted = self.would_vote(&rpc).await?;
@@ -302,7 +304,7 @@ impl RaftNetworkV2<Types> for Connection {
             sleep(UNREACHED_WAIT).await;
             is_granted = self.would_vote(&rpc).await?;
         }
-        // The answer names no vote and no log. openraft learns nothing from the lowest ones.
+        // A pre-vote response carries neither a vote nor a log id. Pass the lowest values, which have no effect on openraft.
         Ok(VoteResponse::new(Vote::new(0, NOBODY), None, is_granted))
     }
 
@@ -326,21 +328,21 @@ impl RaftNetworkV2<Types> for Connection {
             return Err(CallError::OtherAnswer.into());
         };
         let last = last.map(Into::into);
-        // A committed vote means that the other node follows a leader, and refuses for that reason and not for its log.
+        // A committed vote means that the peer follows a leader. It then refused because of that leader, not because of its log.
         if !is_granted && !vote.is_committed {
             silence.refused(last.cmp(&rpc.last_log_id));
         }
         Ok(VoteResponse::new(Vote::from(vote), last, is_granted))
     }
 
-    /// A leader that has left the quorum tells every voter who should follow it. Only the successor is called.
+    /// When a leader has left the quorum, openraft calls this for every voter to announce the successor. Only the successor is contacted.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         if *request.to_node_id() == self.line.peer.id {
-            // If it does not stand, the voters hold an ordinary election.
+            // If the successor declines, the voters hold an ordinary election.
             self.ask_to_stand(request.from_leader()).await?;
         }
         Ok(Ok(()))

@@ -1,4 +1,4 @@
-//! A node of the quorum: what the rest of the program holds.
+//! The public handle of a Raft node. It connects openraft with the log, the state machine, the network and the election timer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -41,17 +41,17 @@ use crate::{Applied, Metrics};
 #[cfg(test)]
 mod tests;
 
-/// Where the log lies in the node's directory.
+/// The subdirectory that holds the log.
 pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
-/// Entries that one append carries at most; [`LogStore`] limits their bytes.
+/// The maximum number of entries in one append. [`LogStore`] limits their total size.
 const APPEND_ENTRIES_MAX: u64 = 300;
-/// For a majority to answer. That can take two round trips, because openraft first waits for the heartbeat that is under way.
+/// How long a barrier waits for a majority. That can take two round trips, because openraft first waits for the heartbeat in flight.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// A running node of a quorum. Clones are the same node.
+/// A handle to a running node of a quorum. Clones refer to the same node.
 ///
-/// It lives on the runtime that started it. Every method may be called from any thread.
+/// The node runs on the runtime that started it. Every method may be called from any thread.
 #[derive(Clone)]
 pub struct Raft {
     pub(crate) inner: Arc<Inner>,
@@ -62,14 +62,14 @@ pub(crate) struct Inner {
     pub(crate) engine: Engine,
     pub(crate) log: LogStore,
     pub(crate) elections: Elections,
-    /// What has arrived of the snapshot that a leader is sending.
+    /// The received part of the snapshot that a leader is sending.
     pub(crate) pieces: Mutex<Pieces>,
     pub(crate) fork: Fork,
     snapshots: Snapshots,
     pub(crate) network: Network,
-    /// Shared by the commands under way. A transfer of the leadership takes it exclusively.
+    /// Each proposal in progress holds this lock in shared mode. A leadership transfer takes it exclusively.
     pub(crate) proposing: tokio::sync::RwLock<()>,
-    /// Keeps the order of the commands that wait for a new leader to take office.
+    /// Keeps proposals in order while they wait for a new leader to commit its first entry.
     turn: tokio::sync::Mutex<()>,
     progress: Progress,
     applied: watch::Receiver<Option<LogIndex>>,
@@ -86,8 +86,8 @@ impl std::fmt::Debug for Raft {
 }
 
 impl Raft {
-    /// Whether a log was begun in `dir`: [`Raft::start`] begins one where there is none, so whoever knows that there was
-    /// one has to ask first.
+    /// Whether `dir` holds a log. [`Raft::start`] creates a log if there is none, so a caller that expects an existing log must check
+    /// first.
     ///
     /// # Errors
     ///
@@ -96,14 +96,14 @@ impl Raft {
         LogStore::is_begun(fs, &dir.join(LOG))
     }
 
-    /// Opens the log and the snapshots in `dir`, restores the state machine and joins the quorum
-    /// that the log tells of. Must be called within a tokio runtime.
+    /// Opens the log and the snapshots in `dir`, restores the state machine, and rejoins the quorum that is recorded there. Must be called
+    /// within a tokio runtime.
     ///
-    /// A quorum whose only voter is this node elects it at once.
+    /// If this node is the only voter, it elects itself at once.
     ///
     /// # Errors
     ///
-    /// What is on disk can't be read, is damaged where it was durable, or is of a newer version.
+    /// The settings are invalid, or the files are unreadable, damaged in a synced part, or of a newer version.
     pub async fn start(
         config: RaftConfig,
         fs: Arc<dyn Fs>,
@@ -114,7 +114,7 @@ impl Raft {
         Self::start_boxed(config, fs, dir, transport, Box::new(machine)).await
     }
 
-    /// The body of an `async fn` is compiled by each crate that awaits it, and this one contains all of openraft. The box keeps it here.
+    /// Boxes the future so that it is compiled only in this crate. Otherwise each crate that awaits it would compile all of openraft again.
     fn start_boxed(
         config: RaftConfig,
         fs: Arc<dyn Fs>,
@@ -231,7 +231,7 @@ impl Raft {
         self.inner.engine.is_initialized().await.map_err(fatal)
     }
 
-    /// Begins a quorum of these voters. Exactly one node of a new cluster calls this, once.
+    /// Creates a quorum with these voters. Exactly one node of a new cluster calls this, once.
     ///
     /// # Errors
     ///
@@ -267,8 +267,8 @@ impl Raft {
     ///
     /// # Errors
     ///
-    /// See [`ProposeError`]: all but `OutcomeUnknown` and `Stopped` say that the command was not
-    /// taken. After `Stopped` the outcome is unknown too if the node stopped meanwhile.
+    /// See [`ProposeError`]. The command may still be applied after `OutcomeUnknown`, or after `Stopped` if the node stopped during the
+    /// call. All other errors mean that the command was not accepted.
     pub async fn propose(&self, command: Vec<u8>) -> Result<Applied, ProposeError> {
         let inner = &*self.inner;
         inner.check_running()?;
@@ -301,7 +301,7 @@ impl Raft {
                     leader: forward.leader_id,
                 })
             }
-            // The entry was cut off here, but another node may hold it and lead next.
+            // The entry was truncated here, but another node may hold it and become the next leader.
             Err(RaftError::APIError(_)) => Err(ProposeError::OutcomeUnknown),
             Err(RaftError::Fatal(error)) => Err(ProposeError::Stopped(fatal(error))),
         }
@@ -320,7 +320,7 @@ impl Raft {
         if leader != Some(inner.config.node) {
             return Err(BarrierError::NotLeader { leader });
         }
-        // The question would keep the others from electing a leader with space.
+        // A barrier sends heartbeats, which would keep the other voters from replacing this unfit leader.
         if inner.elections.is_aside.load(Ordering::Relaxed) {
             return Err(BarrierError::NoQuorum);
         }
@@ -348,7 +348,7 @@ impl Raft {
         }
     }
 
-    /// Who leads, as it changes.
+    /// Watches the current term and leader.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.clone()
     }
@@ -358,7 +358,7 @@ impl Raft {
         self.inner.config.node
     }
 
-    /// Who leads now. Unlike [`Raft::metrics`], this costs the same however many members there are.
+    /// Returns the current leader. Unlike with [`Raft::metrics`], the cost does not grow with the number of members.
     pub fn leader(&self) -> Option<NodeId> {
         self.inner.current_leader().1
     }
@@ -368,27 +368,27 @@ impl Raft {
         self.inner.elections.silence.heard().map(|at| at.elapsed())
     }
 
-    /// Notes that a member has reached this process in some other way, which shows that it is not a clone.
+    /// Records that a member has reached this process outside Raft, which shows that the process is not a clone of a running node.
     pub fn note_reached(&self) {
         self.inner.elections.silence.note_reached();
     }
 
-    /// How long the write to the log that is under way has taken so far.
+    /// How long the current write to the log has taken so far.
     pub fn write_age(&self) -> Duration {
         self.inner.log.writes().age()
     }
 
-    /// Whether this node refuses the leader's entries and snapshots, because they contradict what is committed here.
+    /// Whether this node refuses the leader's entries and snapshots because they contradict its own committed entries.
     pub fn is_forked(&self) -> bool {
         self.inner.fork.is_found()
     }
 
-    /// How long the writes to the log have lately taken at least.
+    /// The shortest duration among the recent writes to the log.
     pub fn write_time(&self) -> Duration {
         self.inner.log.writes().usual()
     }
 
-    /// Waits until the membership is no longer that of the entry `at`. Returns `false` if the node has stopped.
+    /// Waits until the index of the current membership entry differs from `at`. Returns `false` if the node has stopped.
     pub async fn membership_after(&self, at: Option<LogIndex>) -> bool {
         let mut metrics = self.inner.engine.server_metrics();
         let changed = metrics
@@ -396,12 +396,12 @@ impl Raft {
         changed.await.is_ok()
     }
 
-    /// The last entry applied to the state machine; entries that are not commands count.
+    /// Watches the index of the last applied entry, which need not be a command.
     pub fn applied(&self) -> watch::Receiver<Option<LogIndex>> {
         self.inner.applied.clone()
     }
 
-    /// A picture of this node now.
+    /// Returns this node's current status.
     pub fn metrics(&self) -> Metrics {
         let inner = &*self.inner;
         let engine = inner.engine.metrics().borrow_watched().clone();
@@ -436,8 +436,7 @@ impl Raft {
         }
     }
 
-    /// Adds a node that follows without a vote, or changes what is known of it. Returns where
-    /// the change stands in the log; the node catches up later.
+    /// Adds a node as a learner, and returns the index of the membership entry. This does not wait for the node to catch up.
     ///
     /// # Errors
     ///
@@ -451,7 +450,7 @@ impl Raft {
         self.change(ChangeMembers::AddNodes(added), false).await
     }
 
-    /// Says where a member is now. Its directory stays: the same voter at another place.
+    /// Changes a member's address. The member keeps its directory id, and therefore its identity.
     ///
     /// # Errors
     ///
@@ -473,8 +472,8 @@ impl Raft {
         self.change(ChangeMembers::SetNodes(set), false).await
     }
 
-    /// Makes these nodes, all of them voters or learners already, the voters. A voter that is not
-    /// among them leaves the quorum.
+    /// Replaces the set of voters. Each of these nodes must already be a voter or a learner. Former voters that are not in the set leave
+    /// the quorum.
     ///
     /// # Errors
     ///
@@ -498,13 +497,13 @@ impl Raft {
             .await
     }
 
-    /// Says whether this node is about to leave the quorum: another voter leads then, if one can.
+    /// Sets whether this node is about to leave the quorum. A leaving node lets another voter lead, if one can.
     pub fn set_leaving(&self, is_leaving: bool) {
         let elections = &self.inner.elections;
         elections.is_leaving.store(is_leaving, Ordering::Relaxed);
     }
 
-    /// Makes the change that [`members::next_change`](crate::members::next_change) found due.
+    /// Carries out a change that [`members::next_change`](crate::members::next_change) has returned.
     ///
     /// # Errors
     ///
@@ -522,7 +521,7 @@ impl Raft {
         }
     }
 
-    /// With `keeps_learners`, whoever loses its vote goes on as a learner.
+    /// Proposes a membership change. With `keeps_learners`, removed voters become learners instead of leaving the quorum.
     async fn change(
         &self,
         change: ChangeMembers<NodeId, Member>,
@@ -551,13 +550,13 @@ impl Raft {
                     _ => MembershipError::InProgress,
                 })
             }
-            // A change may have two steps, and the first may have been taken.
+            // A change can have two steps, and the first may already have taken effect.
             Err(RaftError::APIError(_)) => Err(MembershipError::OutcomeUnknown),
             Err(RaftError::Fatal(error)) => Err(MembershipError::Stopped(fatal(error))),
         }
     }
 
-    /// Has a snapshot taken in the background.
+    /// Requests a snapshot, which is taken in the background.
     ///
     /// # Errors
     ///
@@ -566,8 +565,8 @@ impl Raft {
         self.inner.engine.trigger().snapshot().await.map_err(fatal)
     }
 
-    /// Has the log forget its entries up to this one, as far as a snapshot covers them. It may take until no follower is being sent
-    /// them: see [`Metrics::purged`].
+    /// Requests a purge of the entries up to `upto`, as far as a snapshot covers them. The purge may be delayed while they are being sent
+    /// to a follower. [`Metrics::purged`] shows the progress.
     ///
     /// # Errors
     ///
@@ -577,8 +576,8 @@ impl Raft {
         trigger.purge_log(upto.0).await.map_err(fatal)
     }
 
-    /// Waits until this node can't go on, and says why: the process must end. It never returns
-    /// while the node is well, nor because of [`Raft::shutdown`].
+    /// Waits for a fatal error, after which the process must exit. This never returns while the node is healthy, and [`Raft::shutdown`]
+    /// does not make it return.
     pub async fn fatal(&self) -> Fatal {
         let mut watched = self.inner.fatal.clone();
         loop {
@@ -586,14 +585,13 @@ impl Raft {
                 return fatal.clone();
             }
             if watched.changed().await.is_err() {
-                // Shut down: there is nothing to wait for any more, and nothing to report.
+                // The node was shut down normally, so there will never be an error to report.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Stops the node and makes what it knows durable. Later calls answer `Stopped`, and the directory is not
-    /// touched any more.
+    /// Stops the node and flushes its log. Later calls fail with `Stopped`, and the node no longer touches its directory.
     pub async fn shutdown(&self) {
         self.inner.snapshots.stop_waiting();
         self.inner.log.stop_waiting();
@@ -601,13 +599,13 @@ impl Raft {
             tracing::warn!(%error, "the consensus engine did not stop cleanly");
         }
         self.inner.snapshots.close().await;
-        // An error was reported as fatal already; what was acknowledged is durable anyway.
+        // Any error has already been reported as fatal, and all acknowledged writes are durable without this flush.
         let _ = self.inner.log.flush().await;
     }
 }
 
 impl Inner {
-    /// The log or a snapshot waits for space.
+    /// Whether the log or a snapshot is waiting for disk space.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.log.is_full() || self.snapshots.is_full()
     }
@@ -619,7 +617,7 @@ impl Inner {
         }
     }
 
-    /// Who leads, as far as this node can know: it hears of nothing while its log waits for space.
+    /// Returns the current term and leader. The leader is unknown while the log waits for space, because the node then refuses all calls.
     fn current_leader(&self) -> (Term, Option<NodeId>) {
         let is_blocked = *self.log.blocked().borrow();
         let named = leadership_of(&self.engine.server_metrics().borrow_watched());
@@ -628,8 +626,8 @@ impl Inner {
         (named.term, leader)
     }
 
-    /// Waits until this leader has committed an entry of its own term, because openraft refuses changes until then. Returns the
-    /// term, or who leads instead.
+    /// Waits until this leader has committed an entry of its own term, because openraft refuses changes until then. Returns the term. If
+    /// this node is not the leader, the error holds the current leader, if known.
     async fn term_in_office(&self) -> Result<Term, Option<NodeId>> {
         let _turn = self.turn.lock().await;
         let (term, leader) = self.current_leader();
@@ -652,14 +650,14 @@ impl Inner {
         Ok(term)
     }
 
-    /// Returns once this node is known not to lead `term` any more, or can't know it because its log waits for space.
+    /// Waits until this node is no longer the leader of `term`, or cannot tell because its log is waiting for space.
     async fn leadership_lost(&self, term: Term) {
         let mut metrics = self.engine.server_metrics();
         let leader = Some(self.config.node);
         let lost = metrics.wait_until(|now| leadership_of(now) != Leadership { term, leader });
         let mut blocked = self.log.blocked();
         tokio::select! {
-            // Without a sender the engine is gone, and with it the leadership.
+            // An error means that the engine has stopped, which also ends the leadership.
             _ = lost => {}
             _ = blocked.wait_for(|is_blocked| *is_blocked) => {}
         }
@@ -674,7 +672,7 @@ fn leadership_of(server: &ServerMetrics) -> Leadership {
     } = server.vote;
     let leader = leader_id.voted_for;
     let is_current = committed && server.current_leader == Some(leader);
-    // A leader that has left the quorum keeps its vote.
+    // After a leader has left the quorum, its stored vote still names it as the leader.
     let has_resigned =
         leader == server.id && matches!(server.state, ServerState::Learner | ServerState::Follower);
     Leadership {
@@ -697,7 +695,7 @@ fn engine_config(config: &RaftConfig) -> Result<Config, StartError> {
     let engine_config = Config {
         cluster_name: "ottla".to_owned(),
         heartbeat_interval: millis(config.timing.heartbeat),
-        // Elections begin when this crate says so, and a leader that restarts waits for that too.
+        // This crate decides when elections start. A leader that restarts must be elected again.
         enable_elect: false,
         enable_leader_restore: Some(false),
         election_timeout_min: millis(config.timing.lease),
@@ -715,8 +713,8 @@ fn engine_config(config: &RaftConfig) -> Result<Config, StartError> {
         .map_err(|_| StartError::Config("a lease must be longer than a heartbeat"))
 }
 
-/// Bounds the bytes of the log, since the engine only counts entries. The entries after the previous snapshot stay, for followers
-/// that are a little behind.
+/// Limits the log's size in bytes, because openraft's snapshot policy only counts entries. The entries after the previous snapshot are kept
+/// for slightly lagging followers.
 async fn snapshot_when_due(engine: Engine, mut due: watch::Receiver<()>) {
     while due.changed().await.is_ok() {
         let previous = engine.metrics().borrow_watched().snapshot;
@@ -728,7 +726,7 @@ async fn snapshot_when_due(engine: Engine, mut due: watch::Receiver<()>) {
     }
 }
 
-/// Follows the engine and the log for as long as the engine lives.
+/// Spawns a task that publishes leadership changes, and the first fatal error of the engine or the log.
 fn watch_engine(
     engine: &Engine,
     log: &LogStore,
@@ -737,7 +735,7 @@ fn watch_engine(
     let (leadership, leadership_watch) = watch::channel(Leadership::default());
     let (fatal_sender, fatal_watch) = watch::channel(None);
     let metrics = engine.metrics();
-    // On a leader, only the full metrics change with each heartbeat.
+    // Wait on the server metrics, because a leader's full metrics change with every heartbeat.
     let mut server = engine.server_metrics();
     let node = server.borrow_watched().id;
     let mut log_failure = log.failure();
@@ -746,7 +744,7 @@ fn watch_engine(
     tokio::spawn(async move {
         let mut has_ended = false;
         loop {
-            // This node refuses all calls, and the others elect a leader of which it does not hear.
+            // A blocked node refuses all calls, so it would not learn of a newly elected leader.
             let is_blocked = *blocked.borrow_and_update();
             let is_lost = *leader_lost.borrow_and_update();
             let stopped = metrics.borrow_watched().running_state.clone().err();
@@ -754,7 +752,7 @@ fn watch_engine(
             now.leader = known_leader(node, now.leader, is_lost).filter(|_| !is_blocked);
             leadership.send_if_modified(|current| std::mem::replace(current, now) != now);
             let log_failed = log_failure.borrow_and_update().clone();
-            // openraft also calls it a stop when its state machine's task has failed.
+            // openraft also reports `Stopped` when the state machine's task has failed, so that error is harmless only during a shutdown.
             let stopped =
                 stopped.filter(|error| *error != EngineFatal::Stopped || !log.is_closing());
             if let Some(reason) = log_failed.or_else(|| stopped.map(fatal)) {
@@ -765,7 +763,7 @@ fn watch_engine(
                 return;
             }
             tokio::select! {
-                // The engine publishes the reason for its end last, so that takes one more look.
+                // The engine publishes its error last, so run the loop once more after the channel has closed.
                 changed = server.changed() => has_ended = changed.is_err(),
                 changed = log_failure.changed() => if changed.is_err() { return },
                 changed = blocked.changed() => if changed.is_err() { return },

@@ -1,6 +1,6 @@
-//! What this crate asks of its user: a state machine to feed and a transport to speak through.
+//! The traits that the user of this crate implements: a state machine and a network transport.
 //!
-//! Both see bytes only. The third port, the file system, is in [`fs`](crate::fs).
+//! Both handle only opaque bytes. The traits for the file system are in [`fs`](crate::fs).
 
 use std::error::Error;
 use std::future::Future;
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use crate::types::{LogIndex, Peer};
 
-/// What the committed commands do. The calls come one at a time, in log order (Q1), but not always on one thread.
+/// The state to which committed commands are applied. Calls come one at a time and in log order (Q1), but not always on the same thread.
 pub trait StateMachine: Send + 'static {
-    /// Applies the command at `index` and returns its answer for the proposer. It is total: a
-    /// command that makes no sense is an answer too, the same one on every node.
+    /// Applies the command at `index` and returns the response for the proposer. This cannot fail. Even an invalid command must produce a
+    /// response, which must be the same on every node.
     fn apply(&mut self, index: LogIndex, command: &[u8]) -> Vec<u8>;
 
     /// The whole state as bytes for [`StateMachine::restore`]. Equal states give equal bytes.
@@ -22,7 +22,7 @@ pub trait StateMachine: Send + 'static {
     ///
     /// # Errors
     ///
-    /// Bytes that are no snapshot, or of a version this node does not know: the node stops.
+    /// The bytes are not a valid snapshot, or have an unknown version. The node then stops.
     fn restore(
         &mut self,
         index: LogIndex,
@@ -40,25 +40,25 @@ pub enum CallClass {
     Snapshot,
 }
 
-/// Why a call brought no answer. Whether the peer acted on it is unknown.
+/// The reason why a call returned no response. The peer may or may not have processed the request.
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
     /// There is no connection and none could be made.
     #[error("cannot connect to the peer")]
     Unreachable(#[source] Box<dyn Error + Send + Sync>),
-    /// The connection broke, or time ran out.
+    /// The connection broke, or the call timed out.
     #[error("the request to the peer failed")]
     Broken(#[source] Box<dyn Error + Send + Sync>),
 }
 
-/// The answer to a call, later.
+/// A future that resolves to the response to a call.
 pub type CallFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Vec<u8>, TransportError>> + Send + 'a>>;
 
 /// Carries a request to a peer's [`Raft::handle`](crate::Raft::handle) and its answer back.
 pub trait Transport: Send + Sync + 'static {
-    /// Calls `peer`. The future is dropped when the caller no longer waits; `timeout` says when
-    /// that will be, for what the transport does in the background.
+    /// Calls `peer`. The caller drops the future after `timeout` at the latest, so the transport can use that value to limit its background
+    /// work.
     fn call<'a>(
         &'a self,
         peer: &'a Peer,

@@ -1,4 +1,4 @@
-//! How far each member is, and when it last had everything: what `DescribeQuorum` shows.
+//! Tracks each member's replication progress and the time when it was last caught up, for `DescribeQuorum`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::types::{LogIndex, NodeId};
 pub(crate) struct Progress(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 
 impl Progress {
-    /// Follows the engine for as long as it lives.
+    /// Spawns a task that tracks the progress until the engine stops.
     pub(crate) fn start(engine: &Engine) -> Self {
         let progress = Self::default();
         let noted = progress.clone();
@@ -41,7 +41,7 @@ impl Progress {
     fn note(&self, metrics: &EngineMetrics) {
         let mut caught_up = self.0.lock();
         let Some(replication) = &metrics.replication else {
-            // Times noted in an earlier leadership say nothing in the next.
+            // This node is not the leader. The recorded times would be meaningless in its next leadership.
             caught_up.clear();
             return;
         };
@@ -67,7 +67,7 @@ impl Progress {
             } else {
                 contacts.last(*node)
             };
-            // While nothing changes nothing is noted: then every answer shows it caught up.
+            // The recorded time advances only when the metrics change. For a member that has the whole log, use its last response instead.
             let has_all = matching >= metrics.last_log_index;
             let seen = if has_all {
                 answered
@@ -85,7 +85,7 @@ impl Progress {
     }
 }
 
-/// The members that have acknowledged entries to this leader. openraft forgets that only of a member whose log has shrunk.
+/// The members that have acknowledged entries to this leader. openraft resets a member's progress only if that member's log has shrunk.
 #[derive(Default)]
 struct Acknowledged {
     vote: Option<Vote>,
@@ -93,7 +93,7 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// The members that have lost what they had acknowledged at the last call.
+    /// Returns the members that have lost acknowledged entries since the previous call.
     fn lost_since_last(&mut self, metrics: &EngineMetrics) -> Vec<NodeId> {
         let Some(replication) = &metrics.replication else {
             self.members.clear();

@@ -1,4 +1,4 @@
-//! Reads what is left of a quorum on a node that does not run, and begins a new quorum from it.
+//! Recovers a quorum that has lost its majority, by reading a stopped node's files and creating a new quorum from them.
 //!
 //! - Every intact entry that continues the snapshot counts, whether or not this node knew it to be committed. The lost leader may
 //!   have acknowledged it.
@@ -22,10 +22,10 @@ use crate::repair;
 use crate::snapshot::{self, io_error};
 use crate::types::{LogIndex, Member, NodeId, Term};
 
-/// How far the first term of the new quorum lies above the last one that this node saw.
+/// The distance between the last term that this node saw and the first term of the new quorum.
 const TERM_MARGIN: u64 = 1_000_000;
 
-/// What the files of a stopped node say of its quorum.
+/// The state of a quorum, as far as it can be read from the files of a stopped node.
 #[derive(Debug)]
 pub struct Remains {
     /// The last entry that the state includes. Of two nodes, the one with the greater value has the newer state.
@@ -34,9 +34,9 @@ pub struct Remains {
     pub lost_count: u64,
     /// The voters and observers of the latest membership that can be read.
     pub members: BTreeMap<NodeId, Member>,
-    /// Those of them that vote.
+    /// The members that are voters.
     pub voters: BTreeSet<NodeId>,
-    /// The damage for which a node would refuse the files.
+    /// The damage that would prevent a node from starting with these files.
     pub damage: Vec<StartError>,
     /// The index after every entry and snapshot in the files.
     end: u64,
@@ -93,7 +93,7 @@ impl Remains {
         let members = membership.nodes().map(|(id, it)| (*id, it.clone()));
         Ok(Self {
             last: last.map(|id| (Term(id.term), LogIndex(id.index))),
-            // What an undamaged log holds behind a gap is part of a torn write.
+            // In an undamaged log, entries after a gap belong to a torn write, so they do not count as lost.
             lost_count: if damage.is_empty() {
                 0
             } else {
@@ -173,7 +173,8 @@ fn restore(
     Ok(Some(meta))
 }
 
-/// Puts `entry` in its place if it continues `history`. After lost frames, only an equal term proves that it does.
+/// Truncates `history` at the entry's index, and appends the entry if it continues the history. After lost frames, the entry must also have
+/// the same term as its predecessor, because nothing else proves that they belong together.
 fn extend(
     history: &mut Vec<EntryRecord>,
     base: Option<LogIdRecord>,

@@ -1,4 +1,4 @@
-//! Checks the files of a node that does not run, and deals with damaged ones before it starts.
+//! Checks the files of a stopped node, and repairs damaged files or sets them aside before the node starts.
 
 use std::io;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub fn verify(fs: &dyn Fs, dir: &Path) -> Vec<StartError> {
     }
 }
 
-/// The log purges only what a durable snapshot covers. Without this check openraft would continue with an empty state.
+/// Checks that the snapshot covers all purged entries. If the snapshot is missing, openraft would otherwise start with an empty state.
 pub(crate) fn check_coverage(
     dir: &Path,
     purged: Option<u64>,

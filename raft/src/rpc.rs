@@ -1,7 +1,7 @@
-//! The calls between nodes as bytes: a checksummed frame around an archive.
+//! The wire format of Raft calls. Each message is an rkyv archive in a checksummed frame.
 //!
-//! Every call and every answer names the cluster, its sender and its addressee with their
-//! directories. docs/formats/raft-rpc.md has the table.
+//! Every request and response carries the cluster id, and the node and directory ids of its sender and its recipient.
+//! docs/formats/raft-rpc.md describes the layout.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ const MAGIC: u32 = u32::from_le_bytes(*b"OTRP");
 const VERSION: u8 = 1;
 const HEADER_SIZE: usize = 16;
 
-/// Who speaks to whom.
+/// The cluster, sender and recipient of a message.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) cluster: [u8; 16],
@@ -20,7 +20,7 @@ pub(crate) struct Address {
     pub(crate) to: Identity,
 }
 
-/// A node and the directory that makes it that node.
+/// A node id and a directory id, which together identify a member.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) node: u64,
@@ -81,7 +81,7 @@ pub(crate) enum Answer {
     Snapshot {
         vote: VoteRecord,
     },
-    /// The piece does not continue what was received.
+    /// The piece does not continue the part of the snapshot that has been received.
     SnapshotMismatch {
         expected: (String, u64),
         found: (String, u64),
@@ -115,12 +115,12 @@ impl Call {
 }
 
 impl VoteRecord {
-    /// Whether the vote can exist: a leader has an id, and openraft panics on a term that overflows.
+    /// Whether the vote is valid. A committed vote must name a leader, and the term must be far from an overflow, on which openraft panics.
     pub(crate) fn is_well_formed(self) -> bool {
         self.term <= u64::MAX / 2 && (self.voted_for.is_some() || !self.is_committed)
     }
 
-    /// Whether the two votes name different leaders of one term, which voters with restored disks can elect.
+    /// Whether the two votes name different leaders for the same term. This can happen if voters were restored from backups.
     pub(crate) fn is_rival_of(self, other: Self) -> bool {
         self.is_committed && other.is_committed && self.term == other.term && self != other
     }
@@ -159,12 +159,11 @@ pub(crate) fn encode_response(response: &Response) -> Vec<u8> {
     seal(Kind::Response, &archive::to_bytes(response))
 }
 
-/// Reads a request; the refusal is what to answer if it is none.
+/// Decodes a request. On failure, returns the refusal to send back.
 pub(crate) fn decode_request(bytes: &[u8]) -> Result<Request, Refusal> {
     archive::from_bytes(open(Kind::Request, bytes)?).ok_or(Refusal::Malformed)
 }
 
-/// Reads a response.
 pub(crate) fn decode_response(bytes: &[u8]) -> Result<Response, Refusal> {
     archive::from_bytes(open(Kind::Response, bytes)?).ok_or(Refusal::Malformed)
 }

@@ -1,11 +1,10 @@
-//! Snapshots on disk: one file, written aside, synced, renamed, and kept in memory.
+//! Stores snapshots. Each snapshot is one file, which is written under a temporary name, synced and renamed. The newest snapshot is also
+//! kept in memory.
 //!
-//! A file under its final name is complete and never changes. Damage in one is therefore damage to
-//! something durable, and the directory refuses to open. A running node never reads the file again, so
-//! it cannot pass later damage on to another node.
+//! A file under its final name is complete and never changes. An invalid file is therefore damage rather than a torn write, and opening the
+//! directory fails. A running node never loads the file again, so it cannot pass later damage on to another node.
 //!
-//! A full disk is a state, and openraft ends the node for an error: who saves waits until there is
-//! space.
+//! On a full disk, saving waits for space instead of failing, because openraft stops the node on any storage error.
 
 mod format;
 #[cfg(test)]
@@ -29,12 +28,12 @@ use crate::jitter;
 
 const SUFFIX: &str = ".snapshot";
 const UNFINISHED: &str = "snapshot.unfinished";
-/// Between two looks for space on a full disk.
+/// The delay before a snapshot is retried on a full disk.
 const SPACE_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) use format::{DecodeError, decode, encode};
 
-/// The snapshots in a directory, of which the newest counts. Clones are the same directory.
+/// A handle to the snapshot directory, in which only the newest snapshot is used. Clones share the same state.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshots(Arc<Inner>);
 
@@ -43,21 +42,21 @@ struct Inner {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     io: IoMode,
-    /// Held while a file is written: one writer at a time. Never taken on the runtime, where the
-    /// heartbeats would stop for as long as the disk takes.
+    /// Held while a file is written, so that there is only one writer. Production code never takes this lock on the async runtime, where
+    /// waiting for the disk would stop the heartbeats.
     writing: Mutex<Writing>,
-    /// Held for a moment only.
+    /// This lock is never held during I/O.
     current: Mutex<Option<Current>>,
     coverage: watch::Sender<Coverage>,
-    /// A snapshot waits for space.
+    /// Whether a snapshot is waiting for disk space.
     is_full: AtomicBool,
-    /// Nobody waits for space any more.
+    /// Set at shutdown. Saving on a full disk then fails instead of waiting.
     is_closing: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
 struct Writing {
-    /// Nothing is written any more: the directory may belong to the next start.
+    /// Set at shutdown to forbid further writes, because a restarted node may already be using the directory.
     is_closed: bool,
 }
 
@@ -132,7 +131,7 @@ pub(crate) fn store(
     let path = dir.join(format!("{index:020}{SUFFIX}"));
     let unfinished = dir.join(UNFINISHED);
     if let Err(error) = write(fs, &unfinished, &encode(meta, state)) {
-        // A full disk gets its space back; whatever else went wrong, the next writer cleans up.
+        // Free the space in case the disk is full. If the removal fails too, the next snapshot removes the file.
         let _ = fs.remove(&unfinished);
         return Err(error);
     }
@@ -190,15 +189,15 @@ impl Snapshots {
         self.0.current().clone()
     }
 
-    /// Changes when a snapshot has become durable, or could not.
+    /// Returns a receiver that is notified when a snapshot has become durable, or when saving it has failed.
     pub(crate) fn coverage(&self) -> watch::Receiver<Coverage> {
         self.0.coverage.subscribe()
     }
 
-    /// Returns once no file is being written, and none will be.
+    /// Waits for the write in progress, if any, and forbids further writes.
     pub(crate) async fn close(&self) {
         let inner = Arc::clone(&self.0);
-        // The lock may be held for as long as a file takes.
+        // Taking the lock can block for as long as it takes to write a snapshot.
         let closed = tokio::task::spawn_blocking(move || inner.writing().is_closed = true);
         drop(closed.await);
     }
@@ -208,13 +207,12 @@ impl Snapshots {
         self.0.is_full.load(Ordering::Relaxed)
     }
 
-    /// From here on a full disk is an error: the node stops.
+    /// Makes saving on a full disk fail from now on, so that the node can shut down.
     pub(crate) fn stop_waiting(&self) {
         self.0.is_closing.send_replace(true);
     }
 
-    /// Makes a snapshot durable. An older one than the current is dropped. On a full disk it tries
-    /// again until there is space.
+    /// Makes a snapshot durable, unless it is older than the current one. On a full disk, this retries until there is space.
     pub(crate) async fn save(&self, meta: SnapshotMeta, state: Arc<Vec<u8>>) -> io::Result<()> {
         let mut is_closing = self.0.is_closing.subscribe();
         loop {
@@ -237,7 +235,7 @@ impl Snapshots {
                     return saved;
                 }
             }
-            // Either way it is tried once more.
+            // Retry after the delay, or one last time when the shutdown begins.
             drop(tokio::time::timeout(SPACE_DELAY, is_closing.changed()).await);
         }
     }
@@ -272,7 +270,7 @@ impl Inner {
         self.fs
             .create_dir(&self.dir)
             .map_err(io_error("create directory", &self.dir))?;
-        // A process that was killed may have left names that are not durable yet.
+        // A killed process may have left directory entries that are not durable yet.
         self.fs
             .sync_dir(&self.dir)
             .map_err(io_error("sync directory", &self.dir))?;

@@ -1,6 +1,7 @@
 //! Hands the leadership to a chosen voter.
 //!
-//! openraft's own transfer needs messages that earlier releases lack, and a leader whose successor fails takes no command again.
+//! openraft's own transfer is not used. It needs messages that older releases lack, and if the successor fails, the old leader never
+//! accepts a command again.
 //!
 //! The leader holds back new commands, waits until the voter has its whole log, and asks it to stand for election at once. That
 //! is an ordinary election, so safety does not depend on anything in this file.
@@ -20,10 +21,10 @@ use crate::types::NodeId;
 const TRANSFER_WITHIN: Duration = Duration::from_secs(3);
 
 impl Raft {
-    /// Lets the voter `to` lead, and returns once it does.
+    /// Transfers the leadership to the voter `to`, and returns once that voter is the leader.
     ///
     /// # Errors
-    /// This node does not lead, or the voter did not take over in time.
+    /// This node is not the leader, or `to` is not a voter or was not elected in time.
     pub async fn transfer(&self, to: NodeId) -> Result<(), OrderError> {
         let transferred = timeout(TRANSFER_WITHIN, self.hand_over(to)).await;
         transferred.unwrap_or(Err(OrderError::OutcomeUnknown))
@@ -31,7 +32,7 @@ impl Raft {
 
     async fn hand_over(&self, to: NodeId) -> Result<(), OrderError> {
         let inner = &*self.inner;
-        // For one lease after its own election, a leader refuses its vote like any other voter.
+        // Wait for one lease after this leader's own election. Until then, it would reject the successor like any other voter.
         let elected = inner
             .engine
             .with_raft_state(openraft::RaftState::vote_last_modified)
@@ -68,7 +69,7 @@ impl Raft {
 }
 
 impl Inner {
-    /// Stands for election at the request of the leader that has `vote`. Returns whether this node does.
+    /// Starts an election at the request of the leader with `vote`. Returns `false` if this node declines.
     pub(crate) fn stand_for(&self, vote: VoteRecord) -> bool {
         let is_current = self.engine.server_metrics().borrow_watched().vote == vote.into();
         if !is_current || !self.standing().may_stand() || self.elections.is_unfit() {
@@ -79,7 +80,8 @@ impl Inner {
         tokio::spawn(async move {
             // These calls fail only if the engine has stopped.
             drop(engine.trigger().elect(false).await);
-            // With three voters, the old leader's vote is enough. The others refuse theirs until their leases have ended.
+            // With three voters, the old leader's vote is enough. Other voters refuse until their leases have expired, so retry once after
+            // that.
             sleep(timing.lease + timing.spread / 10).await;
             let now = engine.server_metrics().borrow_watched().vote;
             if !now.committed && now.leader_id.term == vote.term.saturating_add(1) {

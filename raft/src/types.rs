@@ -1,4 +1,4 @@
-//! The numbers and identities of a quorum. Each has a type, so that none can stand for another.
+//! The numbers and identifiers of a quorum. Each has its own type, so that they cannot be mixed up.
 
 use std::fmt;
 
@@ -23,15 +23,15 @@ macro_rules! number {
 }
 
 number! {
-    /// A member of the quorum, voter or learner. With its directory it is an identity.
+    /// The id of a voter or learner. A member is identified by this id together with its directory id.
     NodeId
 }
 number! {
-    /// A leadership's number: at most one leader in each (Q2).
+    /// A Raft term. Each term has at most one leader (Q2).
     Term
 }
 number! {
-    /// The position of an entry in the replicated log: ascending from 0.
+    /// The number of an entry in the replicated log, starting at 0.
     LogIndex
 }
 
@@ -60,29 +60,29 @@ uuid! {
     ClusterId
 }
 uuid! {
-    /// The directory that holds a node's log. A wiped disk has another one, and with it no vote.
+    /// The id of the directory that holds a node's log. A wiped disk gets a new id, so it does not inherit the old disk's vote.
     DirectoryId
 }
 
-/// What a membership entry says of a node besides its id.
+/// The data that the membership stores for each node id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// The directory that holds its log.
+    /// The id of the directory that holds the node's log.
     pub directory: DirectoryId,
-    /// `host:port` of its quorum listener.
+    /// The `host:port` of the node's quorum listener.
     pub address: String,
 }
 
-/// A node as the transport needs to know it.
+/// The destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Whom to reach.
+    /// The peer's node id.
     pub id: NodeId,
-    /// Where, and with which directory.
+    /// The peer's address and directory id.
     pub member: Member,
 }
 
-/// Who leads, as far as this node knows.
+/// The current term and its leader, as far as this node knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// The latest term this node has seen.

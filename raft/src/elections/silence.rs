@@ -1,4 +1,5 @@
-//! How long no leader was heard of, and how long that may last.
+//! The election timer. It measures the *silence*, which is the time since this node last heard from a leader or took part in an election.
+//! The timeout depends on the last such event and on the speed of the disk.
 
 use std::cmp::Ordering;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -14,25 +15,25 @@ use crate::config::Timing;
 use crate::jitter;
 use crate::log::SYNC_MAX;
 
-/// Doublings of the pause between elections that nobody won.
+/// The maximum number of times that the backoff between failed elections doubles.
 const DOUBLINGS_MAX: u32 = 3;
 
-/// Split votes explain this many elections without a leader. After more, some voter is probably slow, and every wait grows.
+/// Split votes can explain this many failed elections in a row. Beyond that a voter is probably slow, so all timeouts grow.
 const ORDINARY_ELECTIONS: u32 = 3;
 const SLACK_MAX: Duration = Duration::from_secs(10);
 
-/// What the silence follows.
+/// The event that last restarted the election timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Last {
     /// A leader's call, or this node's start.
     Leader,
-    /// This node's vote for another. It may win, and its first call takes as long again.
+    /// This node voted for another candidate. The timeout doubles, to give that candidate time to win and to send its first call.
     Vote,
-    /// So many attempts in a row, including pre-votes, in which this node was not elected.
+    /// This node tried to get elected. The value counts its consecutive attempts, including pre-votes.
     Candidacy(u32),
-    /// The refusal of a voter with a longer log, which this node can't win against and would only disturb.
+    /// A voter with a longer log rejected this node. This node cannot win against that voter, and would only disturb its election.
     LongerLog,
-    /// The refusal of a voter with a shorter log, which can't win either: it was ahead in its terms, and has said so.
+    /// A voter with a shorter log rejected this node because the voter's term was ahead. That voter cannot win, so this node retries soon.
     ShorterLog,
 }
 
@@ -43,15 +44,15 @@ struct Lasting {
 }
 
 impl Lasting {
-    /// Whether this node has not stood for election since it last heard a leader. Only then does a full disk make it wait
-    /// longer: if it did so before each attempt, the others' terms would run ahead, and it may be the only one that can win.
+    /// Whether this node has yet to stand for election. An unfit node waits longer only before its first attempt. If it did so before every
+    /// attempt, the other voters' terms would stay ahead of its own, even when it is the only node that can win.
     fn is_before_elections(self) -> bool {
         !matches!(self.last, Last::Candidacy(_) | Last::ShorterLog)
     }
 
-    /// How long it may last. `draw` is between 0 and 1.
+    /// Returns the election timeout. `draw` is a random number between 0 and 1.
     fn limit(self, timing: &Timing, draw: f64) -> Duration {
-        // Voters that heard the leader a moment later keep to it for a moment longer.
+        // The delay has a minimum, because other voters may have heard the leader slightly later, and their leases then expire later.
         let beyond = timing.spread.mul_f64(0.2 + 0.8 * draw);
         match self.last {
             Last::Leader => timing.lease + beyond,
@@ -63,10 +64,11 @@ impl Lasting {
 }
 
 impl Last {
-    /// The additional wait of a node whose last write took `write`, after so many `elections` that brought no leader.
+    /// Returns the extra timeout that allows for slow disks. `write` is the duration of this node's last write, and `elections` is the
+    /// number of failed elections.
     fn slack(self, timing: &Timing, write: Duration, elections: u32) -> Duration {
         let for_disks = match self {
-            // A leader's heartbeats cover a shorter write.
+            // A leader keeps sending heartbeats during the first `SYNC_MAX` of a write.
             Self::Leader => (write * 2).saturating_sub(SYNC_MAX),
             _ => write * WRITES_PER_ELECTION,
         };
@@ -76,27 +78,27 @@ impl Last {
     }
 }
 
-/// The time since a leader was heard. Clones are the same node's.
+/// A node's election timer. Clones share the same state.
 #[derive(Clone, Debug)]
 pub(crate) struct Silence(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     lasting: Mutex<Lasting>,
-    /// Calls of a leader that the engine works on: there is no silence while it is busy with them.
+    /// The number of calls from a leader that the engine is processing. The timer cannot expire while there are any.
     calls: AtomicUsize,
     /// When a leader last called.
     heard: Mutex<Option<Instant>>,
-    /// The elections in which this node has stood or voted since it last had a leader.
+    /// The number of elections in which this node has stood or voted since it last had a leader.
     elections: AtomicU32,
-    /// The last term in which this node has stood.
+    /// The last term in which this node was a candidate.
     stood_in: AtomicU64,
     /// Whether any member has called this process.
     is_reached: AtomicBool,
     is_leader_lost: watch::Sender<bool>,
 }
 
-/// A leader's call that is being answered.
+/// A guard that keeps the election timer from expiring while this node handles a call from the leader.
 pub(crate) struct Hearing(Silence);
 
 impl Drop for Hearing {
@@ -122,7 +124,7 @@ impl Silence {
         }))
     }
 
-    /// A leader of this node's term, or a later one, calls.
+    /// Records a call from the leader of this node's term or of a later term.
     pub(crate) fn hear_leader(&self) -> Hearing {
         self.0.calls.fetch_add(1, Relaxed);
         self.has_leader();
@@ -130,14 +132,14 @@ impl Silence {
         Hearing(self.clone())
     }
 
-    /// This node leads, or hears its leader.
+    /// Resets the timer and the count of failed elections, because this node is the leader or has heard from the leader.
     pub(super) fn has_leader(&self) {
         self.begin_anew();
         self.0.elections.store(0, Relaxed);
         self.0.is_leader_lost.send_if_modified(std::mem::take);
     }
 
-    /// Whether the leader has been silent for too long. The engine still names it, because a pre-vote does not change the term.
+    /// Watches whether the leader has timed out. The engine still reports that leader, because a pre-vote does not change the term.
     pub(crate) fn leader_lost(&self) -> watch::Receiver<bool> {
         self.0.is_leader_lost.subscribe()
     }
@@ -155,18 +157,18 @@ impl Silence {
         self.0.is_reached.load(Relaxed)
     }
 
-    /// As if a leader had just been heard.
+    /// Restarts the timer, as if a leader had just called.
     pub(crate) fn begin_anew(&self) {
         self.note(Last::Leader);
     }
 
-    /// This node voted for another one, or will once its lease has ended.
+    /// Records that this node has voted for another candidate, or will do so once its lease has expired.
     pub(crate) fn voted(&self) {
         self.0.elections.fetch_add(1, Relaxed);
         self.note(Last::Vote);
     }
 
-    /// A voter refused this node; `log` is how its log compares with the one here.
+    /// Records that a voter has rejected this node. `log` is `Greater` if the voter's log is ahead of this node's.
     pub(crate) fn refused(&self, log: Ordering) {
         match log {
             Ordering::Greater => self.note(Last::LongerLog),
@@ -175,7 +177,7 @@ impl Silence {
         }
     }
 
-    /// This node asks a voter for its vote in `term`.
+    /// Records that this node is requesting a vote in `term`. Only the first request of each term counts.
     pub(crate) fn stands_in(&self, term: u64) {
         if self.0.stood_in.fetch_max(term, Relaxed) < term {
             self.0.elections.fetch_add(1, Relaxed);
@@ -183,7 +185,7 @@ impl Silence {
         }
     }
 
-    /// This node asks for pre-votes.
+    /// Records that this node is starting a pre-vote.
     pub(super) fn canvasses(&self) {
         self.0.is_leader_lost.send_replace(true);
         let count = match self.lasting().last {
@@ -193,7 +195,7 @@ impl Silence {
         self.note(Last::Candidacy(count.saturating_add(1)));
     }
 
-    /// Whether somebody was heard since, or a leader's call is being worked on.
+    /// Whether the timer was restarted after `moment`, or a call from a leader is in progress.
     pub(super) fn has_ended_since(&self, moment: Instant) -> bool {
         self.lasting().since > moment || self.0.calls.load(Relaxed) > 0
     }
@@ -208,8 +210,8 @@ impl Silence {
         lasting.lock()
     }
 
-    /// Returns once it has lasted too long. The first time it may last longer by what `more` says then.
-    /// `write` tells how long the last write to the log took.
+    /// Waits until the election timeout expires. `more` returns an extra delay that applies only before this node's first attempt. `write`
+    /// returns the duration of the last write to the log.
     pub(super) async fn too_long(
         &self,
         timing: &Timing,
@@ -220,7 +222,8 @@ impl Silence {
         loop {
             let lasting = *self.lasting();
             let limit = lasting.limit(timing, jitter::share());
-            // What came while this task slept may have ended a while ago: that is not late.
+            // If the timer was restarted while this task slept, the new deadline may already have passed. That must not count as a late
+            // wake-up.
             let mut due = (lasting.since + limit).max(Instant::now());
             sleep_until(due).await;
             let mut longer = lasting
@@ -230,7 +233,7 @@ impl Silence {
                 longer += more();
             }
             let end = due + longer;
-            // In steps, so that a long wait does not outlast the leader that ends it.
+            // Sleep in steps, so that a restart of the timer cuts a long wait short.
             while due < end && self.lasting().since == lasting.since {
                 due = end.min(due + timing.lease);
                 sleep_until(due).await;
@@ -240,8 +243,8 @@ impl Silence {
             } else if self.0.calls.load(Relaxed) > 0 {
                 self.begin_anew();
             } else if due.elapsed() > timing.heartbeat && !was_late {
-                // This process woke up late: it was stopped or starved, and what the leader said meanwhile may still be
-                // unread. If it happens twice in a row, nothing was: then the silence counts.
+                // This process woke up late because it was suspended or starved, so calls from the leader may still be unread. Wait once
+                // more. If no call arrives during that wait either, the timeout counts.
                 was_late = true;
                 self.begin_anew();
             } else {
@@ -271,7 +274,7 @@ mod tests {
         assert!(longest < Duration::from_secs(2), "{longest:?}");
     }
 
-    /// With one voter dead, the one with the longest log may be the one without space: nobody else can win.
+    /// When one voter is dead, the voter with the full disk may have the longest log, and then no other voter can win.
     #[tokio::test(start_paused = true)]
     async fn who_waits_longer_does_so_once_and_not_between_elections() {
         let (silence, timing) = (Silence::new(), Timing::default());

@@ -1,14 +1,14 @@
-//! What a node is in a membership: an id counts only together with its directory.
+//! Determines a node's role in a membership. A node counts as a member only if both its node id and its directory id match.
 
 use crate::engine::Membership;
 use crate::types::{DirectoryId, NodeId};
 
-/// What a node is in a membership.
+/// A node's role in a membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// There is no membership yet: it is one of a new cluster's first nodes, or an empty one that waits to be led.
+    /// The node has no membership yet. It is one of a new cluster's first nodes, or an empty node that is waiting for a leader.
     Unknown,
-    /// The membership does not name it, or names its id with another directory.
+    /// The membership does not list the node, or lists its id with another directory.
     Stranger,
     Learner,
     Voter,
@@ -36,12 +36,12 @@ impl Standing {
         }
     }
 
-    /// Whether its vote counts. A learner votes: it may have been promoted by an entry that it has not received.
+    /// Whether the node may grant votes. A learner may, because an entry that it has not received yet may have promoted it.
     pub(crate) fn may_vote(self) -> bool {
         self != Self::Stranger
     }
 
-    /// Whether it may lead.
+    /// Whether the node may stand for election.
     pub(crate) fn may_stand(self) -> bool {
         matches!(self, Self::Voter | Self::Alone)
     }
@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(standing(&membership(&[2, 3], &all)), Standing::Learner);
         let without = membership(&[2, 3], &all[1..]);
         assert_eq!(standing(&without), Standing::Stranger);
-        // Its disk was replaced, and the entry is from before.
+        // The node's disk was replaced after this membership was written.
         assert_eq!(standing(&membership(&[1], &[(1, 9)])), Standing::Stranger);
     }
 }

@@ -1,16 +1,17 @@
-//! When a leader that others should replace lets one of them lead: its disk is full, or it leaves the quorum. Pure.
+//! Decides when a leader pauses its heartbeats to let another voter lead, because its disk is full or it is leaving the quorum. Pure.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// It steps aside after so long. The wait doubles each time: where no voter is better, a new leader helps nobody.
+/// How long a leader stays unfit before it steps aside. The wait doubles after each failed attempt, because stepping aside is useless while
+/// no other voter is fit.
 const WAIT: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_hours(1);
-/// How long the others have to elect one of them.
+/// How long the leader pauses its heartbeats so that the other voters can hold an election.
 pub(super) const ASIDE: Duration = Duration::from_secs(2);
 
-/// A leader that may be unfit.
+/// Tracks how long the leader has been unfit.
 #[derive(Debug)]
 pub(super) struct UnfitLeader {
     since: Option<Instant>,
@@ -27,7 +28,7 @@ impl Default for UnfitLeader {
 }
 
 impl UnfitLeader {
-    /// Whether it is time to let another node lead. If none does, the leader goes on for a longer time.
+    /// Whether the leader should pause its heartbeats now. If no other node is elected, it waits longer before the next pause.
     pub(super) fn steps_aside(&mut self, now: Instant, is_unfit: bool) -> bool {
         if !is_unfit {
             *self = Self::default();
@@ -54,10 +55,10 @@ mod tests {
             |seconds, is_unfit| leader.steps_aside(begin + Duration::from_secs(seconds), is_unfit);
         assert!(!at(0, true));
         assert!(at(1, true) && at(2, true));
-        // Nobody took over.
+        // No other voter was elected.
         assert!(!at(3, true) && !at(4, true));
         assert!(at(5, true));
-        // It was fit for a moment.
+        // A moment of being fit resets the wait.
         assert!(!at(6, false) && !at(7, true) && at(8, true));
     }
 }

@@ -1,9 +1,11 @@
-//! For whom this node votes, and how long it keeps to its leader.
+//! Answers requests for votes and pre-votes, and enforces the lease during which a voter rejects all candidates.
 //!
-//! openraft has one lease for two purposes: a voter refuses candidates while it lasts, and a leader takes commands only while a
-//! majority has answered a call that was sent within it. A lease that is short enough for a quick election would stop all commands
-//! between distant nodes. So openraft's lease is [`ENGINE_LEASE`], and this file decides when a voter's lease has ended. It tells
-//! openraft in the only way there is, as if the leader had handed over. Safety does not depend on any lease.
+//! openraft uses one lease for two purposes. A voter rejects candidates during the lease, and a leader accepts commands only if a majority
+//! has answered a call that was sent within the lease. A lease that is short enough for a quick election would therefore block all commands
+//! between distant nodes.
+//!
+//! So openraft gets the very long [`ENGINE_LEASE`], and this module decides when a voter's lease has expired. The only way to tell openraft
+//! is to pretend that the leader has transferred its leadership. Safety does not depend on any lease.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,28 +20,28 @@ use crate::engine::{Engine, EngineFatal, LogId, Membership, NOBODY, Types, Vote}
 use crate::node::Inner;
 use crate::types::NodeId;
 
-/// openraft's lease, which must never end by itself.
+/// The lease that openraft is configured with. It must never expire on its own.
 pub(crate) const ENGINE_LEASE: Duration = Duration::from_hours(24 * 365);
 
-/// Has openraft ask for pre-votes, and stand for election if a majority grants them before a leader calls.
+/// Makes openraft start a pre-vote. It then stands for election if a majority grants the pre-vote before a leader calls.
 pub(super) async fn canvass(engine: &Engine) -> Result<(), EngineFatal> {
     let vote = engine.with_raft_state(|state| *state.vote_ref()).await?;
     let end_of_lease = TransferLeaderRequest::new(vote, NOBODY, None);
-    // Only the successor can refuse a transfer.
+    // Only the target of a transfer can refuse it, and this transfer has no target.
     let _ = engine.handle_transfer_leader(end_of_lease).await?;
     engine.trigger().elect(true).await
 }
 
-/// While the voters change, this takes a majority of both the old and the new ones.
+/// Whether the voters that satisfy `counts` are a majority. A joint configuration needs a majority of both the old and the new voters.
 fn is_majority(membership: &Membership, counts: impl Fn(NodeId) -> bool) -> bool {
     let mut sets = membership.get_joint_config().iter();
     sets.all(|set| set.iter().filter(|voter| counts(**voter)).count() > set.len() / 2)
 }
 
-/// What this node compares a candidate with.
+/// This node's vote and last log entry, against which it judges a candidate.
 struct Position {
     vote: Vote,
-    /// The time since it gave that vote, or last heard that leader.
+    /// The time since this node cast the vote, or since it last heard from the leader that the vote names.
     vote_age: Option<Duration>,
     last: Option<LogId>,
 }
@@ -51,7 +53,7 @@ impl Position {
 }
 
 impl Inner {
-    /// Answers a candidate for `vote` whose log ends with `last`.
+    /// Answers a request for `vote` from a candidate whose log ends with `last`.
     pub(crate) async fn vote(
         &self,
         vote: Vote,
@@ -63,8 +65,8 @@ impl Inner {
             return Ok(refusal);
         }
         if self.keeps_to_leader(&own) {
-            // A candidate that only the lease has kept from this vote asks again, as it does in a transfer. Standing against it
-            // would split the votes.
+            // If the lease is the only reason for the rejection, as in a leadership transfer, the candidate will ask again. Delay this
+            // node's own candidacy, which would split the vote.
             if own.vote.leader_id.term < vote.leader_id.term && own.last <= last {
                 self.elections.silence.voted();
             }
@@ -86,7 +88,7 @@ impl Inner {
     /// Whether this node would vote for a candidate whose log ends with `last`.
     pub(crate) async fn would_vote(&self, last: Option<LogId>) -> Result<bool, EngineFatal> {
         let own = self.position().await?;
-        // An election that waits for slow disks must not be overtaken by the next.
+        // Do not let a new election interrupt one that is still waiting for slow disks.
         let awaits_election = own.is_younger_than(self.log.writes().last() * WRITES_PER_ELECTION);
         let is_free = !awaits_election && !self.keeps_to_leader(&own);
         Ok(is_free && self.is_open_to_candidates() && last >= own.last)
@@ -112,7 +114,7 @@ impl Inner {
         self.standing().may_vote() && !self.leads_a_majority()
     }
 
-    /// Whether this node leads, wants to go on, and has a majority that answers.
+    /// Whether this node is the leader, is not handing its leadership over, and has recently heard from a majority.
     fn leads_a_majority(&self) -> bool {
         let (me, metrics) = (self.config.node, self.engine.server_metrics());
         let metrics = metrics.borrow_watched();

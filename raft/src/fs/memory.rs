@@ -1,4 +1,4 @@
-//! Files in memory, for unit tests. What crashes leave is simulated elsewhere.
+//! An in-memory file system for unit tests. It does not simulate crashes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,13 +7,12 @@ use std::sync::{Arc, Mutex};
 
 use super::{File, Fs, Mapping};
 
-/// Files in memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memory {
     files: Arc<Mutex<BTreeMap<PathBuf, Content>>>,
-    /// Taken by each sync: who holds it has a slow disk.
+    /// Every sync takes this lock, so a test can hold it to simulate a slow disk.
     pub(crate) syncing: Arc<Mutex<()>>,
-    /// Taken by each create.
+    /// Every file creation takes this lock, so a test can hold it to delay the creation.
     pub(crate) creating: Arc<Mutex<()>>,
 }
 

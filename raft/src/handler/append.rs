@@ -1,12 +1,12 @@
-//! Whether an append is one that a leader can have sent.
+//! Checks that an append request could have come from a correct leader.
 //!
-//! openraft asserts this in debug builds only. In release builds a hole in the indexes would end the
-//! node when the log refuses it, and a term that falls would hide a committed entry in elections.
+//! openraft asserts this only in debug builds. In a release build, a gap in the indexes would stop the node when the log rejects the entry.
+//! A decreasing term would hide a committed entry when logs are compared in an election.
 
 use crate::archive::{EntryRecord, LogIdRecord, VoteRecord};
 
-/// Whether `entries` follow `previous` without a hole, in terms that never fall and never exceed the
-/// leader's own, and whether `committed` can lie in the same log.
+/// Whether `entries` follow `previous` without a gap, their terms neither decrease nor exceed the leader's term, and `committed` can belong
+/// to the same log.
 pub(super) fn is_well_formed(
     vote: &VoteRecord,
     previous: Option<LogIdRecord>,
@@ -29,7 +29,7 @@ pub(super) fn is_well_formed(
         let next = before.map_or(Some(0), |before| before.index.checked_add(1));
         let floor = before.map_or(0, |before| before.term);
         before = Some(id);
-        // No entry can follow the highest index there is, and openraft counts one beyond the last.
+        // Reject the highest possible index, because openraft adds one to the last index.
         let is_next = next == Some(id.index) && id.index < u64::MAX;
         is_next && floor <= id.term && id.term <= vote.term
     })

@@ -1,4 +1,4 @@
-//! Finds, remembers and reports that a leader's history contradicts what is committed on this node.
+//! Detects, remembers and reports a *fork*, in which the leader's history contradicts entries that are committed on this node.
 //!
 //! This happens when a majority of the voters has lost committed entries and has elected a leader. This node refuses that
 //! leader's entries and snapshots and keeps its own, and only an operator can decide which history counts.
@@ -52,7 +52,7 @@ impl Fork {
         *self.is_found.borrow()
     }
 
-    /// A leader has shown that its log holds everything that is committed here.
+    /// Clears the fork, because a leader has shown that its log holds every entry that is committed here.
     pub(super) fn agreed(&self) {
         self.is_found.send_if_modified(std::mem::take);
     }
@@ -75,7 +75,7 @@ impl Fork {
     }
 }
 
-/// The history of a node that leads is the quorum's.
+/// Clears the fork whenever this node becomes the leader, because its history is then the quorum's history.
 async fn end_when_leading(
     is_found: watch::Sender<bool>,
     node: NodeId,
@@ -92,7 +92,7 @@ async fn end_when_leading(
 }
 
 impl Inner {
-    /// Refuses a call that would replace what is committed here by another history.
+    /// Refuses a call that would replace this node's committed entries with a different history.
     pub(super) fn check_history(&self, caller: u64, call: &Call) -> Result<(), Refusal> {
         if self.is_of_another_history(call) {
             self.fork.refuse(caller);

@@ -1,20 +1,20 @@
-//! What has arrived of a snapshot. Pure.
+//! Reassembles a snapshot from the pieces that the leader sends. Pure.
 
-/// Bytes of a state that are taken at most. It is held in memory while it arrives, and no metadata
-/// come near this size: a sender of more is broken.
+/// The maximum size of a received snapshot, which is buffered in memory. Real metadata is far smaller, so only a faulty sender exceeds this
+/// limit.
 const SNAPSHOT_SIZE_MAX: usize = 1 << 30;
 
-/// The snapshot that is arriving.
+/// The part of a snapshot that has been received so far.
 #[derive(Default)]
 pub(crate) struct Pieces {
     snapshot: String,
     state: Vec<u8>,
 }
 
-/// Why a piece has no place.
+/// The reason why a piece was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Misplaced {
-    /// Something before it is missing: this much has arrived.
+    /// An earlier piece is missing. Only `received` bytes have arrived.
     Gap {
         received: u64,
     },
@@ -38,13 +38,13 @@ impl Pieces {
         Ok(())
     }
 
-    /// Returns the state, and forgets the snapshot.
+    /// Returns the received bytes and resets the buffer.
     pub(super) fn take(&mut self) -> Vec<u8> {
         std::mem::take(self).state
     }
 }
 
-/// Where a piece of `size` bytes begins, if it may follow the `received` ones.
+/// Checks that a piece of `size` bytes at `offset` leaves no gap and stays within the size limit. Returns its position in the buffer.
 fn place(received: usize, offset: u64, size: usize) -> Result<usize, Misplaced> {
     let start = usize::try_from(offset).ok();
     let Some(start) = start.filter(|start| *start <= received) else {
@@ -68,7 +68,7 @@ mod tests {
         assert_eq!(pieces.add("a", 1, b"bc"), gap(0));
         assert_eq!(pieces.add("a", 0, b"ab"), Ok(()));
         assert_eq!(pieces.add("a", 2, b"cd"), Ok(()));
-        // A piece whose answer was lost comes again.
+        // The sender repeats a piece whose response was lost.
         assert_eq!(pieces.add("a", 2, b"cd"), Ok(()));
         assert_eq!(pieces.add("a", 5, b"f"), gap(4));
         assert_eq!(pieces.add("b", 4, b"e"), gap(0));

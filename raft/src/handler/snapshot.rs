@@ -1,4 +1,4 @@
-//! Collects the pieces of a snapshot, and hands the whole of it to openraft.
+//! Receives a snapshot in pieces, and passes it to openraft once it is complete.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::node::Inner;
 use crate::rpc::{Answer, Refusal};
 
 impl Inner {
-    /// Takes a piece if it continues what was received, and installs the snapshot after the last one.
+    /// Accepts a piece if it continues the bytes received so far, and installs the snapshot after the last piece.
     pub(super) async fn take_piece(
         &self,
         vote: Vote,
@@ -20,7 +20,7 @@ impl Inner {
         data: &[u8],
         is_last: bool,
     ) -> Result<Answer, Refusal> {
-        // The last piece would have openraft wait for the disk, and the whole node with it.
+        // On a full disk, installing the snapshot would block openraft, and with it the whole node.
         if self.is_disk_full() {
             self.log.nudge();
             return Err(Refusal::DiskFull);
@@ -38,7 +38,7 @@ impl Inner {
             match pieces.add(&meta.id, offset, data) {
                 Ok(()) if is_last => pieces.take(),
                 Ok(()) => return Ok(own_vote),
-                // The sender begins again.
+                // This response makes the sender restart the transfer.
                 Err(Misplaced::Gap { received }) => {
                     return Ok(Answer::SnapshotMismatch {
                         expected: (meta.id.clone(), received),

@@ -1,4 +1,4 @@
-//! What a node answers to calls that no honest peer makes.
+//! Tests how a node answers calls that a correct peer never makes.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -91,7 +91,7 @@ async fn append(raft: &Raft, ids: &[(u64, u64)]) -> Answer {
     call(raft, append).await
 }
 
-/// The log refused the hole, and openraft took that for a failed disk: one call ended the node.
+/// Regression: the log rejected the gap and openraft treated that as a disk failure, so a single call stopped the node.
 #[tokio::test]
 async fn an_append_with_a_hole_or_a_falling_term_is_refused_and_changes_nothing() {
     let raft = start().await;
@@ -132,7 +132,7 @@ fn snapshot(vote: VoteRecord, (term, index): (u64, u64), offset: u64, is_last: b
     }
 }
 
-/// W1: openraft seeks to the offset of a piece in a vector, which grew up to there.
+/// Regression (W1): the receive buffer grew up to the offset of a piece, however large that offset was.
 #[tokio::test]
 async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
     let raft = start().await;
@@ -140,7 +140,7 @@ async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
         expected: ("4-9".to_owned(), received),
         found: ("4-9".to_owned(), offset),
     };
-    // Nothing is taken from a leader of an earlier term, so the node must know this one.
+    // Make the leader's vote known to the node first, so that its responses carry that vote.
     append(&raft, &[]).await;
     let taken = Answer::Snapshot { vote: LEADER };
     assert_eq!(piece(&raft, 0, false).await, taken);
@@ -152,7 +152,7 @@ async fn a_piece_of_a_snapshot_beyond_what_was_received_is_refused() {
     assert_eq!(piece(&raft, 20, false).await, mismatch(0, 20));
 }
 
-/// W1: openraft panicked on each of these calls, or at the next election. A restored disk can cause two leaders in one term.
+/// Regression (W1): openraft panicked on each of these calls, or at the next election. A restored disk can cause two leaders in one term.
 #[tokio::test]
 async fn a_vote_that_cannot_exist_is_refused() {
     for (term, voted_for, refusal) in [
@@ -181,7 +181,7 @@ async fn a_vote_that_cannot_exist_is_refused() {
     }
 }
 
-/// W1: openraft compares terms first, so it tried to apply entries that the log does not have.
+/// Regression (W1): openraft compares terms first, so it tried to apply entries that the log did not have.
 #[tokio::test]
 async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
     let raft = start().await;
@@ -199,7 +199,7 @@ async fn a_commit_of_an_earlier_term_beyond_the_entries_is_refused() {
 const FORKED: Answer = Answer::Refused(Refusal::UnknownSender);
 const TAKEN: Answer = Answer::Append(AppendAnswer::Success);
 
-/// No two terms have the same leader.
+/// Returns the vote of the leader of `term`. Each term has a different leader.
 fn leader_of(term: u64) -> VoteRecord {
     VoteRecord {
         term,
@@ -208,7 +208,7 @@ fn leader_of(term: u64) -> VoteRecord {
     }
 }
 
-/// An append of the leader of `term`, whose log has entries of these terms. It has committed the first `committed` of them.
+/// Builds an append from the leader of `term`, with one entry for each of `terms`. The first `committed` entries are committed.
 fn whole_log(term: u64, terms: &[u64], committed: usize) -> Call {
     let ids = terms.iter().zip(0..);
     let ids = ids.map(|(&term, index)| LogIdRecord { term, index });
@@ -234,7 +234,7 @@ async fn start_with_history() -> Raft {
     raft
 }
 
-/// The node refused the entries of the other history, but took its snapshot as soon as that leader had purged its log.
+/// Regression: the node refused the entries of a forked leader, but accepted its snapshot once that leader had purged its log.
 #[tokio::test]
 async fn a_node_that_has_found_a_fork_takes_no_snapshot_until_a_leader_has_its_history() {
     let raft = start_with_history().await;
@@ -255,7 +255,7 @@ async fn a_node_that_has_found_a_fork_takes_no_snapshot_until_a_leader_has_its_h
     assert_eq!(answer, Answer::Snapshot { vote });
 }
 
-/// After a restart, the node took the snapshot of a leader that had purged the conflicting entries.
+/// Regression: after a restart, the node accepted the snapshot of a leader that had purged the conflicting entries.
 #[tokio::test]
 async fn a_fork_is_remembered_across_restarts_until_a_leader_has_the_history() {
     let fs = Memory::default();
@@ -280,7 +280,7 @@ async fn a_fork_is_remembered_across_restarts_until_a_leader_has_the_history() {
     timeout(patience, until_marked(false)).await.unwrap();
 }
 
-/// Only appends were compared with the log, so a snapshot that itself showed the fork was taken.
+/// Regression: only appends were compared with the log, so the node accepted a snapshot that contradicted its committed entries.
 #[tokio::test]
 async fn a_snapshot_that_contradicts_what_is_committed_is_a_fork() {
     for last in [(6, 1), (4, 9)] {

@@ -17,7 +17,7 @@ pub(super) const FILE: &str = "durable";
 const PREFIX: [u8; 8] = *b"OTRD\x01\0\0\0";
 const SIZE: usize = 28;
 
-/// A point of the log that was durable.
+/// A point up to which the log has been synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Durable {
     /// The sequence number of the next frame.
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
     use crate::fs::memory::Memory;
 
-    /// docs/formats/raft-log.md, byte by byte.
+    /// Checks each byte against docs/formats/raft-log.md.
     #[test]
     fn the_bytes_are_those_of_the_page_and_damaged_ones_are_ignored() {
         let durable = Durable::new(3, Some(LogIdRecord { term: 9, index: 1 }));

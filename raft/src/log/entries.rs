@@ -1,7 +1,7 @@
 //! The entries that the log holds now, in memory or as slices of mapped segments.
 //!
-//! Indexes are dense. `purged` is the last entry that is gone at the front; what follows it is the
-//! first one held. A log that never purged may begin anywhere.
+//! The indexes are consecutive. `purged` is the last entry that was removed from the front, and the first entry held follows it directly. A
+//! log that has never been purged may start at any index.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -10,12 +10,12 @@ use bytes::Bytes;
 
 use crate::archive::LogIdRecord;
 
-/// An entry: its term, and its archive wherever that lies.
+/// An entry's term and its serialized bytes, which are on the heap or in a mapped segment.
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
     pub(super) term: u64,
     pub(super) archive: Bytes,
-    /// Of the archive. A mapped file shows what the disk returns now, which may not be what was written.
+    /// The checksum of `archive`. Each read verifies it, because a mapped file can be damaged after it was written.
     pub(super) checksum: u32,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Entries {
     slots: VecDeque<Slot>,
 }
 
-/// What the log has at an index.
+/// The state of an index in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Purged,
@@ -97,12 +97,12 @@ impl Entries {
             .truncate(usize::try_from(keep).unwrap_or(usize::MAX));
     }
 
-    /// As [`Entries::truncate`], in a replay: `since` may lie in segments that were removed since,
-    /// because a purge that is yet to come covers them.
+    /// Like [`Entries::truncate`], but for recovery. `since` may point into segments that no longer exist, because a purge later in the
+    /// stream covers them.
     pub(super) fn replay_truncate(&mut self, since: u64) {
         self.truncate(since);
         if self.purged.is_some_and(|purged| purged.index >= since) {
-            // Its term went with the segment; the purge will name the one that counts.
+            // The entry's term was removed with its segment. The later purge frame replaces this placeholder.
             self.purged = since
                 .checked_sub(1)
                 .map(|index| LogIdRecord { term: 0, index });
@@ -122,13 +122,13 @@ impl Entries {
         self.first = if self.slots.is_empty() {
             upto.index + 1
         } else {
-            // The log may have begun behind what is purged.
+            // The log may have started at an index beyond the purged range.
             self.first.max(upto.index + 1)
         };
         self.purged = Some(upto);
     }
 
-    /// Whether the log already tells of what was at `index`: by a snapshot, or by an entry.
+    /// Returns whether the entry at `index` has been purged, is held, or has not been appended yet.
     pub(super) fn standing(&self, index: u64) -> Standing {
         if self.purged.is_some_and(|purged| index <= purged.index) {
             Standing::Purged
@@ -139,7 +139,7 @@ impl Entries {
         }
     }
 
-    /// Whether the log holds this very entry, or has purged up to it.
+    /// Whether the log holds an entry with this index and term, or has purged this index.
     pub(super) fn has_passed(&self, id: LogIdRecord) -> bool {
         let mut held = self.range(id.index..id.index + 1);
         self.standing(id.index) == Standing::Purged || held.any(|slot| slot.term == id.term)
@@ -152,8 +152,8 @@ impl Entries {
         is_held.then_some(last)
     }
 
-    /// Whether no log can hold both `id` and these entries up to `committed`. Where the entry at that index is unknown, the terms
-    /// still tell, because they never fall within a log.
+    /// Whether an entry with `id` conflicts with this log's entries up to `committed`. Terms never decrease within a log, so they can
+    /// reveal a conflict even at an index that is purged or uncommitted.
     pub(super) fn contradicts(&self, id: LogIdRecord, committed: LogIdRecord) -> bool {
         if id.index > committed.index {
             return id.term < committed.term;
@@ -180,7 +180,7 @@ impl Entries {
         self.slots.range(start..end.max(start))
     }
 
-    /// Replaces where an entry's archive lies, if the log still holds that entry.
+    /// Points an entry at another copy of its bytes, if the log still holds that entry.
     pub(super) fn relocate(&mut self, id: LogIdRecord, archive: Bytes) {
         let Some(offset) = id.index.checked_sub(self.first) else {
             return;

@@ -1,8 +1,8 @@
-//! One frame of the stream: a fixed header, an archive, zeros up to the next boundary.
+//! Encodes and decodes the frames of the log. A frame has a fixed-size header, an rkyv archive as its body, and zero padding.
 //!
-//! A frame's checksum covers the checksum of the frame before it, and its sequence number rises by
-//! one through all segments. So bytes left from another history never continue this one, and a
-//! missing frame is noticed wherever it was. docs/formats/raft-log.md has the table.
+//! Each frame's checksum covers the previous frame's checksum, and the sequence numbers increase by one across all segments. Leftover bytes
+//! from another history therefore never pass as the next frame, and a gap between frames is always detected. docs/formats/raft-log.md
+//! describes the layout.
 
 use crate::archive::{self, EntryRecord, LogIdRecord, VoteRecord};
 use crate::cursor::Cursor;
@@ -10,26 +10,26 @@ use crate::cursor::Cursor;
 pub(crate) const MAGIC: u32 = u32::from_le_bytes(*b"OTRL");
 pub(crate) const VERSION: u8 = 1;
 pub(crate) const HEADER_SIZE: usize = 32;
-/// Frames begin at multiples of this.
+/// Each frame starts at a multiple of this many bytes.
 pub(crate) const ALIGNMENT: usize = 16;
 
-/// What a frame says. The body of an entry stays an archive: it is read in place.
+/// The decoded content of a frame. An entry's payload is not decoded here, because it is read in place later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// The first frame of a segment: the state that earlier segments, once removed, can't tell.
+    /// The first frame of a segment. It repeats the state that would otherwise be lost when earlier segments are removed.
     Segment(SegmentRecord),
-    /// An entry, as an archive.
+    /// An entry with this id. The frame's body holds the whole entry.
     Entry(LogIdRecord),
     Vote(VoteRecord),
     /// Entries up to this one are committed.
     Committed(LogIdRecord),
-    /// Entries from this index on are gone.
+    /// The entries from this index on were removed.
     Truncate(u64),
-    /// Entries up to this one are gone, and so is what was before them.
+    /// The entries up to and including this one were removed.
     Purge(LogIdRecord),
 }
 
-/// What the log knew when a segment was begun.
+/// The state of the log when a segment was started.
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentRecord {
     pub(crate) number: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Frame {
     pub(crate) durable: u32,
     pub(crate) sequence: u64,
     pub(crate) checksum: u32,
-    /// Where its body is in the segment.
+    /// The byte range of the frame's body in the segment.
     pub(crate) body: std::ops::Range<usize>,
     /// Where the next frame begins.
     pub(crate) end: usize,
@@ -67,22 +67,22 @@ pub(crate) struct Frame {
 pub(crate) enum FrameError {
     /// Nothing was ever written here.
     Empty,
-    /// A frame of a newer version of this program.
+    /// A newer release wrote the frame, with this format version.
     Newer(u8),
-    /// No frame, for this reason.
+    /// The bytes are not a valid frame, for the given reason.
     Invalid(&'static str),
 }
 
-/// Where in the history the next frame stands.
+/// The values that tie the next frame to its predecessor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) sequence: u64,
-    /// The checksum of the frame before.
+    /// The checksum of the previous frame.
     pub(crate) chain: u32,
 }
 
 impl Link {
-    /// Where the very first frame stands.
+    /// The link of the first frame of a new log.
     pub(crate) const FIRST: Self = Self {
         sequence: 1,
         chain: 0,
@@ -93,7 +93,7 @@ pub(crate) fn size_of(body: usize) -> usize {
     (HEADER_SIZE + body).next_multiple_of(ALIGNMENT)
 }
 
-/// Appends a frame to `out` and moves `link` on.
+/// Appends a frame to `out` and advances `link`.
 pub(crate) fn encode(out: &mut Vec<u8>, link: &mut Link, kind: Kind, durable: u32, body: &[u8]) {
     let start = out.len();
     #[expect(
@@ -118,7 +118,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, link: &mut Link, kind: Kind, durable: u3
     link.chain = checksum;
 }
 
-/// The frame at `position` of a segment, whatever its place in the history.
+/// Decodes the frame at `position`, without checking that it follows the previous frame.
 pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameError> {
     use FrameError::{Empty, Invalid, Newer};
 
@@ -160,7 +160,7 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     if hasher.finalize() != checksum {
         return Err(Invalid("the checksum does not match"));
     }
-    // Checked after the checksum: a damaged version byte is damage, not the future.
+    // Check the version after the checksum, so that a damaged version byte is not mistaken for a newer format.
     if version != VERSION {
         return Err(Newer(version));
     }
@@ -176,7 +176,7 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     })
 }
 
-/// The frame at `position`, if it is the one that follows in the history.
+/// Decodes the frame at `position`, checks that it matches `link`, and advances `link`.
 pub(crate) fn decode_next(
     segment: &[u8],
     position: usize,

@@ -1,4 +1,4 @@
-//! The log against a model: a vector of entries, cut and reopened at will.
+//! Compares the log with a simple in-memory model, over random sequences of operations and restarts.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::types::{ClusterId, DirectoryId, NodeId};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Commands of these sizes, in a term this much higher.
+    /// Append commands of these sizes, after raising the term by the given amount.
     Append(Vec<usize>, u64),
     /// Cut this many entries off the end.
     Truncate(usize),
@@ -46,7 +46,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the log must say.
+/// The expected state of the log.
 #[derive(Default)]
 struct Model {
     purged: Option<LogIdRecord>,
@@ -98,7 +98,7 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
             log.blocking_append(entries).await.unwrap();
         }
         Step::Truncate(count) => {
-            // What is committed is never truncated.
+            // Committed entries are never truncated.
             let committed = model.committed.map(|id| id.index);
             let fixed = model
                 .entries
@@ -108,7 +108,7 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
             let keep = model.entries.len().saturating_sub(count).max(fixed);
             if keep < model.entries.len() {
                 model.entries.truncate(keep);
-                // Index and term name an entry: what comes in its place is of a later leader.
+                // An index and a term identify an entry, so the replacements need a later term.
                 model.term += 1;
                 log.truncate_after(model.last().map(Into::into))
                     .await
@@ -152,7 +152,7 @@ async fn step(log: &mut LogStore, fs: &Memory, model: &mut Model, step: Step) {
             log.seal().await.unwrap();
         }
         Step::Reopen => {
-            // A truncation that nothing followed may be forgotten: openraft would repeat it.
+            // A truncation is persisted only with the next write, so force one. In production, openraft would repeat a lost truncation.
             let vote = Vote::new(model.term, NodeId(2));
             model.vote = Some(vote);
             log.save_vote(&vote).await.unwrap();
@@ -188,8 +188,8 @@ async fn check(log: &mut LogStore, model: &Model) {
     assert_eq!(committed.map(LogIdRecord::from), model.committed);
 }
 
-/// Q1: a majority can commit an entry before it is written here. If the committed index came first in the file, a power cut could
-/// leave it with the older entry that this one replaces.
+/// Q1: a majority can commit an entry before this node has written it. If the committed index were written first, a power failure could
+/// leave it pointing at an older entry that was about to be replaced.
 #[tokio::test(start_paused = true)]
 async fn the_committed_index_is_written_after_its_entry() {
     let fs = Memory::default();
@@ -209,7 +209,7 @@ async fn the_committed_index_is_written_after_its_entry() {
     assert!(find(b"the command") < find(&crate::archive::to_bytes(&id)));
 }
 
-/// A leader applied and acknowledged what only its followers had written, so a recovery from its disk lost that.
+/// Regression: a leader applied and acknowledged entries that only its followers had written, so a recovery from its disk lost them.
 #[tokio::test(start_paused = true)]
 async fn an_entry_is_sent_at_once_and_applied_only_when_it_is_durable() {
     let mut log = open(&Memory::default());

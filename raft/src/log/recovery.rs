@@ -1,9 +1,8 @@
-//! Opens the log after whatever happened: replays the segments and finds where to go on.
+//! Opens the log after a shutdown or a crash, by replaying its segments and finding the position for the next write.
 //!
-//! A segment is only begun once the one before it is synced to its end, so damage in any but the
-//! last is damage to something durable. In the last one, a frame that is no frame is a torn tail,
-//! unless a later frame says that its place was durable before that later frame was written,
-//! or the file `durable` says so. Nothing is changed before all segments have been checked.
+//! The writer starts a segment only after the previous one is fully synced, so an invalid frame in any segment but the last is damage. In
+//! the last segment, an invalid frame counts as a torn tail, unless a later frame or the file `durable` shows that its position had been
+//! synced. Recovery changes no segment until it has checked all of them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,7 +19,7 @@ use crate::archive::{LogIdRecord, VoteRecord};
 use crate::error::StartError;
 use crate::fs::{self, File, Fs};
 
-/// What the segments say.
+/// The state of the log after recovery.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub(super) entries: Entries,
@@ -33,7 +32,7 @@ pub(super) struct Recovered {
     pub(super) durable: DurableFile,
 }
 
-/// The first segment is written while the node starts, and a new node should serve at once.
+/// The first segment is small, because it is preallocated during startup and a new node should be ready quickly.
 const FIRST_SEGMENT_SIZE: u32 = 256 << 10;
 
 /// Reads the log in `dir`, which is created if need be, and repairs its tail.
@@ -41,7 +40,7 @@ pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recover
     fs.create_dir(dir)
         .map_err(io_error("create directory", dir))?;
     segment::remove_unfinished(fs, dir).map_err(io_error("clean", dir))?;
-    // A process that was killed may have left names that are not durable yet.
+    // A killed process may have left directory entries that are not durable yet.
     fs.sync_dir(dir).map_err(io_error("sync directory", dir))?;
     let names = fs.list(dir).map_err(io_error("list", dir))?;
     let (leftover, numbers) = split_at_hole(&names);
@@ -70,7 +69,7 @@ pub(crate) fn verify(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, StartError>
     Ok(replay.entries.purged().map(|id| id.index))
 }
 
-/// Leaves `dir` without a log. The file `durable` goes last, so that a crash leaves a log that is still seen as damaged.
+/// Sets all files of the log aside. The file `durable` is renamed last, so that the log still counts as damaged after a crash midway.
 pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     let names = fs::list_if_there(fs, dir)?;
     let segments = segment::numbers(&names)
@@ -81,10 +80,10 @@ pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     fs::set_aside(fs, dir, segments.chain(durable))
 }
 
-/// Replays these segments, and returns the last one too.
+/// Replays these segments. Returns the resulting state and a description of the last segment.
 fn read(fs: &dyn Fs, dir: &Path, numbers: &[u64]) -> Result<(Replay, Option<Tail>), StartError> {
     let (mut replay, mut tail) = (Replay::new(), None);
-    // Read first: if the node runs, the log may grow meanwhile.
+    // Read this file before the segments, because a running node may extend the log in between.
     let durable = Durable::read(fs, dir);
     if let Some((last, sealed)) = numbers.split_last() {
         for number in sealed {
@@ -110,7 +109,7 @@ fn read(fs: &dyn Fs, dir: &Path, numbers: &[u64]) -> Result<(Replay, Option<Tail
     Ok((replay, tail))
 }
 
-/// The numbers of segments that a removal left behind a hole, and of those in use.
+/// Splits the segment numbers at their last gap. Returns the obsolete segments before the gap, and the segments in use after it.
 fn split_at_hole(names: &[String]) -> (Vec<u64>, Vec<u64>) {
     let mut numbers = segment::numbers(names);
     let mut pairs = numbers.iter().zip(numbers.iter().skip(1));
@@ -190,9 +189,9 @@ fn replay_active(
 struct Tail {
     number: u64,
     size: u32,
-    /// Where its frames end.
+    /// The position after the last valid frame.
     end: usize,
-    /// Bytes of a torn write behind them.
+    /// The number of bytes that a torn write has left after `end`.
     torn_size: usize,
     held: Vec<(LogIdRecord, std::ops::Range<usize>)>,
     last_index: Option<u64>,
@@ -213,8 +212,7 @@ impl Tail {
             file.write_at(position64(self.end), &vec![0; self.torn_size])
                 .map_err(io_error("repair segment", &path))?;
         }
-        // What a killed process wrote and never synced was replayed too: make it durable before
-        // anything is built on it.
+        // The replay may include frames that a killed process wrote but never synced. Make them durable before the node relies on them.
         file.sync().map_err(io_error("sync segment", &path))?;
         Ok(Active {
             number: self.number,
@@ -227,7 +225,7 @@ impl Tail {
     }
 }
 
-/// The state as the frames build it up.
+/// The state of the log, accumulated from the frames replayed so far.
 struct Replay {
     entries: Entries,
     vote: Option<VoteRecord>,
@@ -284,7 +282,7 @@ impl Replay {
         Ok(())
     }
 
-    /// What was before the first segment must have been purged, or segments are missing.
+    /// Checks that all entries before the first segment were purged. Otherwise segments are missing.
     fn check_front(&self, path: &Path) -> Result<(), StartError> {
         let front = self.front.map(|id| id.index);
         if front <= self.purged.map(|id| id.index) {
@@ -317,7 +315,7 @@ impl Replay {
     }
 }
 
-/// One segment on its way into a [`Replay`].
+/// Feeds the frames of one segment into a [`Replay`].
 struct SegmentReplay<'a> {
     number: u64,
     path: &'a Path,
@@ -339,7 +337,7 @@ impl<'a> SegmentReplay<'a> {
         }
     }
 
-    /// Applies frames until there is none, and says why the next one is none.
+    /// Applies frames until one cannot be decoded, and returns that decoding error.
     fn run(&mut self, replay: &mut Replay) -> Result<FrameError, StartError> {
         loop {
             let link_before = replay.link;
@@ -375,7 +373,7 @@ impl<'a> SegmentReplay<'a> {
         if replay.has_begun {
             return frame::decode_next(self.content, self.position, &mut replay.link);
         }
-        // Nothing is left of the history before the first segment: it is taken at its word.
+        // The first frame of the oldest segment has no predecessor to be checked against, so its link is trusted.
         let frame = frame::decode(self.content, self.position)?;
         replay.link = Link {
             sequence: frame.sequence + 1,
@@ -384,7 +382,7 @@ impl<'a> SegmentReplay<'a> {
         Ok(frame)
     }
 
-    /// Whether a frame shows that the place where the frames end was durable.
+    /// Whether a later frame proves that the log had been synced beyond the position at which the replay stopped.
     fn was_durable(&self, link: Link) -> bool {
         if self.skips_frames(link) {
             return true;
@@ -402,9 +400,9 @@ impl<'a> SegmentReplay<'a> {
             })
     }
 
-    /// Whether the segment begins with a later frame than the one that must follow. It was begun when
-    /// the one before it was synced to its end, so frames there are missing that were durable. Its own
-    /// frames may all say that nothing of it was durable: they were the first group.
+    /// Whether the segment's first frame has a higher sequence number than expected. The previous segment was fully synced before this one
+    /// was started, so it must have lost durable frames. The frames' `durable` fields may not show this, because they are 0 throughout a
+    /// segment's first write.
     fn skips_frames(&self, link: Link) -> bool {
         let first = frame::decode(self.content, self.position);
         self.position == 0 && first.is_ok_and(|first| first.sequence > link.sequence)

@@ -1,24 +1,24 @@
-//! How much the log takes without asking the disk for space.
+//! Tracks how many bytes the log can accept without allocating disk space.
 //!
-//! Until the next segment is there, only what is left of the active one counts: on a full disk a
-//! write beyond it would fail, and a failed write is final. That nothing has failed yet says nothing.
+//! Until the next segment has been preallocated, only the rest of the active segment counts, because a write beyond it would block the log
+//! on a full disk. That earlier writes have succeeded does not prove that the disk has space.
 
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use tokio::sync::watch;
 
-/// Votes and the entries of elections must find room after what is taken.
+/// The number of bytes that commands must leave free for votes and for the entries of new leaders.
 const RESERVE: usize = 64 << 10;
-/// About what a frame takes beside a command.
+/// The approximate overhead of the frame around a command, in bytes.
 const FRAME_SIZE: usize = 128;
 
-/// Whether the next segment is there.
+/// The state of the next segment's preallocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// It is being made: the disk has not answered yet.
+    /// The preallocation has not finished yet.
     Unknown,
     Ready,
-    /// There is no space for it.
+    /// The preallocation failed because the disk is full.
     Full,
 }
 
@@ -26,10 +26,10 @@ pub(super) enum Next {
 pub(super) struct Room {
     /// Bytes left in the active segment.
     left: AtomicU32,
-    /// Bytes of proposals that may not be in `left` yet.
+    /// The bytes reserved by proposals in progress, which may not have been subtracted from `left` yet.
     claimed: AtomicUsize,
     next: watch::Sender<Next>,
-    /// A write found no space, though its bytes were there.
+    /// Whether a write is waiting for disk space. On a copy-on-write file system, this can happen even in a preallocated segment.
     is_blocked: watch::Sender<bool>,
 }
 
@@ -47,12 +47,12 @@ impl Room {
         self.left.store(left, Ordering::Relaxed);
     }
 
-    /// Says how it is with the next segment, and returns what was said before.
+    /// Sets the state of the next segment, and returns the previous state.
     pub(super) fn set_next(&self, next: Next) -> Next {
         self.next.send_replace(next)
     }
 
-    /// Says whether a write waits for space, and returns what was said before.
+    /// Sets whether a write is waiting for space, and returns the previous value.
     pub(super) fn set_blocked(&self, is_blocked: bool) -> bool {
         let was_blocked = *self.is_blocked.borrow();
         if was_blocked != is_blocked {
@@ -89,10 +89,10 @@ impl Room {
         is_there && !*self.is_blocked.borrow()
     }
 
-    /// Returns once the disk has answered.
+    /// Waits until the preallocation of the next segment has succeeded or failed, or a write is blocked.
     pub(super) async fn known(&self) {
         let (mut next, mut blocked) = (self.next.subscribe(), self.is_blocked.subscribe());
-        // The senders live in `self`.
+        // Neither wait can fail, because `self` owns the senders.
         tokio::select! {
             _ = next.wait_for(|next| *next != Next::Unknown) => {}
             _ = blocked.wait_for(|is_blocked| *is_blocked) => {}
@@ -108,7 +108,7 @@ impl Room {
     }
 }
 
-/// Room for a proposal under way.
+/// A reservation of log space for a proposal in progress. Dropping it releases the space.
 pub(crate) struct Claim {
     shared: std::sync::Arc<super::store::Shared>,
     size: usize,

@@ -1,4 +1,4 @@
-//! What the log takes while it is not known whether the disk has space.
+//! Tests which commands the log accepts while it does not know whether the disk has space.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,8 +24,8 @@ fn open(memory: &Memory) -> LogStore {
     LogStore::open(&fs, PathBuf::from("/log"), &config, None).unwrap()
 }
 
-/// A node that starts on a full disk took the first commands on the word that nothing
-/// had failed yet, and ended when the active segment was full.
+/// Regression: a node that started on a full disk accepted commands because no write had failed yet. It then exited when the active segment
+/// filled up.
 #[tokio::test]
 #[expect(
     clippy::await_holding_lock,
@@ -47,7 +47,7 @@ async fn commands_beyond_the_active_segment_wait_for_the_next() {
     assert_eq!(at_once(1 << 10).await, Ok(true));
     assert!(!log.is_full());
     assert!(at_once(5 << 10).await.is_err());
-    // What is on its way counts.
+    // Space that a pending proposal has claimed counts as used.
     let claim = log.claim(3 << 10).await.unwrap();
     assert!(at_once(1 << 10).await.is_err());
     drop(claim);
@@ -58,7 +58,7 @@ async fn commands_beyond_the_active_segment_wait_for_the_next() {
     assert_eq!(at_once(5 << 10).await, Ok(true));
 }
 
-/// A follower asks for room in this way.
+/// Uses `has_room`, as a follower does before it accepts entries.
 #[tokio::test]
 async fn a_large_entry_is_written_into_a_file_that_was_made_before_it_was_taken() {
     let memory = Memory::default();
@@ -76,7 +76,7 @@ async fn a_large_entry_is_written_into_a_file_that_was_made_before_it_was_taken(
     assert_eq!(byte, [7]);
 }
 
-/// Only writes were timed, so a leader whose disk hung between two of them went on leading, and applied nothing.
+/// Regression: only writes were timed, so a leader whose disk hung between two writes kept its leadership but applied nothing.
 #[tokio::test]
 #[expect(
     clippy::await_holding_lock,

@@ -16,17 +16,17 @@ use crate::archive::{
 use crate::fs::{self, Fs};
 use crate::types::NodeId;
 
-/// Free space behind the frames of the new segment, in bytes.
+/// The free space after the frames of the new segment, in bytes.
 const ROOM: usize = 256 << 10;
 
-/// What the intact frames say.
+/// The state collected from the intact frames of a log that may be damaged.
 #[derive(Debug, Default)]
 pub(crate) struct Intact {
     /// The numbers of the segments.
     numbers: Vec<u64>,
     durable: Option<Durable>,
     entries: BTreeMap<u64, EntryRecord>,
-    /// The entries that preceded each loss of several frames.
+    /// Earlier runs of entries. A run ends wherever two or more consecutive frames are lost.
     earlier: Vec<BTreeMap<u64, EntryRecord>>,
     term: u64,
     /// The sequence numbers of the last intact frame, of the last intact entry and of the last lost frame; 0 if there is none.
@@ -81,7 +81,7 @@ impl Intact {
         base: Option<LogIdRecord>,
         node: NodeId,
     ) -> io::Result<()> {
-        // Behind a gap in the numbers, so that the old segments stop counting at the moment the new one has its name.
+        // Skip a number. Recovery ignores the segments before a gap, so the new segment replaces the old ones atomically.
         let number = self.numbers.last().map_or(1, |last| last + 2);
         let frames = self.encode(number, base, node);
         let size = u32::try_from(frames.len() + ROOM).map_err(|_| io::ErrorKind::FileTooLarge)?;
@@ -89,8 +89,8 @@ impl Intact {
         fs::set_aside(fs, dir, self.numbers.iter().copied().map(segment::name))
     }
 
-    /// Takes all entries out, as runs in the order of their writing. Frames that were lost between two runs may have replaced the
-    /// end of the earlier one.
+    /// Removes all entries and returns them as runs, in the order in which they were written. The frames lost between two runs may have
+    /// replaced the end of the earlier run.
     pub(crate) fn take_runs(&mut self) -> Vec<BTreeMap<u64, EntryRecord>> {
         let mut runs = std::mem::take(&mut self.earlier);
         runs.push(std::mem::take(&mut self.entries));
@@ -187,7 +187,7 @@ impl Intact {
         let mut frames = Vec::new();
         frame::encode(&mut frames, &mut link, Kind::Segment, 0, &header);
         for entry in self.entries.values() {
-            // The segment is synced before it has its name, so no frame in it can be a torn write.
+            // The segment is synced before it gets its final name, so none of its frames can be a torn write.
             let durable = u32::try_from(frames.len()).unwrap_or(u32::MAX);
             let body = archive::to_bytes(entry);
             frame::encode(&mut frames, &mut link, Kind::Entry, durable, &body);

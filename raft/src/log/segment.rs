@@ -1,8 +1,7 @@
-//! The files of the log: how they are named and how one comes to be.
+//! Names and creates the log's segment files.
 //!
-//! A segment is filled with zeros and synced under another name before it gets its own, so a
-//! segment's blocks exist before the first frame is written: a write to it needs no space, and its
-//! sync needs no journal of the file system.
+//! A segment is filled with zeros and synced under a temporary name, and then renamed. Its blocks are therefore allocated before the first
+//! frame is written. Later writes need no new space, and their syncs do not involve the file system's journal.
 
 use std::io;
 use std::path::Path;
@@ -10,7 +9,7 @@ use std::sync::Arc;
 
 use crate::fs::{File, Fs};
 
-/// The segment written in advance, waiting for its number.
+/// The file name of the *spare*, a preallocated segment that becomes the next active segment.
 pub(crate) const SPARE: &str = "spare.log";
 const UNFINISHED: &str = "unfinished.log";
 const CHUNK: usize = 256 << 10;
@@ -32,7 +31,7 @@ pub(super) fn numbers(names: &[String]) -> Vec<u64> {
     numbers
 }
 
-/// Makes a file of `size` zeros under `name`, durably. What exists under `name` is complete.
+/// Durably creates a file of `size` zero bytes. The file appears under `name` only when it is complete.
 pub(super) fn create_blank(
     fs: &dyn Fs,
     dir: &Path,
@@ -42,7 +41,7 @@ pub(super) fn create_blank(
     create(fs, dir, name, size, &[])
 }
 
-/// The same for a file that begins with `frames`.
+/// Like `create_blank`, but the file starts with `frames`.
 pub(super) fn create(
     fs: &dyn Fs,
     dir: &Path,
@@ -54,7 +53,7 @@ pub(super) fn create(
     remove_if_there(fs, &unfinished)?;
     let file = fs.create(&unfinished)?;
     if let Err(error) = fill(&*file, size, frames) {
-        // A full disk gets its space back; whatever else went wrong, the next start cleans up.
+        // Free the space in case the disk is full. If the removal fails too, the next startup removes the file.
         let _ = fs.remove(&unfinished);
         return Err(error);
     }

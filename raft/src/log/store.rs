@@ -1,4 +1,4 @@
-//! The log as openraft sees it: reads from memory and maps, writes through the [`Writer`].
+//! Implements openraft's log storage. Reads are served from memory and from mapped segments, and writes go through the [`Writer`].
 
 use std::fmt::Debug;
 use std::io;
@@ -29,30 +29,31 @@ use crate::error::{Fatal, StartError};
 use crate::fs::{Fs, is_full, list_if_there};
 use crate::snapshot::Coverage;
 
-/// An attempt to make a segment briefly takes the disk's last space, so attempts are rare.
+/// How often the log retries a preallocation on a full disk. Retries are rare, because each one briefly uses up the remaining space.
 const SPACE_CHECK_EVERY: Duration = Duration::from_secs(5);
-/// Bytes of entries that one call to a follower carries at most, but always one entry.
+/// The maximum size of the entries in one call to a follower, in bytes. A single larger entry is still sent.
 const READ_SIZE_MAX: usize = 1 << 20;
-/// How long a committed index may wait for a write that carries it.
+/// How long a new committed index waits to be included in another write before it is written on its own.
 const COMMITTED_DELAY: Duration = Duration::from_millis(50);
-/// Jobs that wait for the writer at most. openraft stands still while the queue is full.
+/// The capacity of the writer's job queue. openraft blocks while the queue is full.
 pub(super) const QUEUE_MAX: usize = 256;
-/// How long a large entry is refused without another attempt. A leader repeats its call at once, and each attempt fills the disk.
+/// After a failure to allocate space for large entries, the log rejects such entries for this long without trying again. A leader retries
+/// at once, and each attempt would fill the disk.
 const REFUSAL_STANDS: Duration = Duration::from_secs(1);
 
-/// Handle to the log. Clones are the same log.
+/// A handle to the log. Clones refer to the same log.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
     queue: mpsc::Sender<Job>,
     is_flush_due: Arc<AtomicBool>,
-    /// Set when entries may only go once a snapshot covers them.
+    /// If this is set, a purge waits until a durable snapshot covers the entries.
     coverage: Option<watch::Receiver<Coverage>>,
-    /// Held by the command that looks for room.
+    /// A proposal holds this lock while it claims space, which keeps proposals in order.
     turn: Arc<tokio::sync::Mutex<()>>,
-    /// Entries of more bytes than this need a larger spare. The rest of a segment is for votes and elections.
+    /// Entries above this size in bytes need an enlarged spare segment. The rest of an ordinary segment is kept for votes and elections.
     ordinary_size_max: usize,
-    /// When the disk last had no space for a larger spare, and for how many bytes of entries.
+    /// The time and the requested size of the last attempt to enlarge the spare segment, if it failed for lack of space.
     refused: Arc<tokio::sync::Mutex<Option<(Instant, usize)>>>,
 }
 
@@ -63,7 +64,7 @@ pub(super) struct Shared {
     failure: watch::Sender<Option<Fatal>>,
     /// The index of the first entry that is not yet durable here. It changes only while the state is locked.
     durable_end: watch::Sender<u64>,
-    /// A full disk is an error from now on.
+    /// Set at shutdown. A write on a full disk then fails instead of waiting.
     is_closing: AtomicBool,
 }
 
@@ -73,7 +74,7 @@ pub(super) struct State {
     vote: Option<VoteRecord>,
     committed: Option<LogIdRecord>,
     is_committed_pending: bool,
-    /// Truncations that wait for what comes after them.
+    /// Truncations that are applied in memory and will be persisted with the next write.
     truncations: Vec<Op>,
 }
 
@@ -98,7 +99,7 @@ impl State {
         known.max_by_key(|id| id.index)
     }
 
-    /// The committed index, if it is yet to be written. The caller writes it.
+    /// Returns the committed index if it has not been written yet. The caller must then write it.
     pub(super) fn take_pending_committed(&mut self) -> Option<LogIdRecord> {
         let is_pending = std::mem::take(&mut self.is_committed_pending);
         self.committed.filter(|_| is_pending)
@@ -121,7 +122,7 @@ impl Shared {
         }
     }
 
-    /// These entries were synced. Those that were truncated meanwhile do not count.
+    /// Records that these entries have been synced, ignoring any that were truncated in the meantime.
     pub(super) fn note_durable(&self, ids: &[LogIdRecord]) {
         self.with_state(|state| {
             if let Some(last) = ids.iter().rfind(|id| state.entries.has_passed(**id)) {
@@ -130,7 +131,7 @@ impl Shared {
         });
     }
 
-    /// Drops the entries from `since` on, and returns what is to be written for that.
+    /// Drops the entries from `since` on in memory, and returns the operation that persists the truncation.
     fn truncate(&self, state: &mut State, since: u64) -> Op {
         self.durable_end.send_modify(|end| *end = since.min(*end));
         state.entries.truncate(since);
@@ -143,9 +144,9 @@ impl Shared {
     fn append(&self, id: LogIdRecord, archive: Bytes, ops: &mut Vec<Op>) -> Result<(), Gap> {
         self.with_state(|state| {
             match state.entries.standing(id.index) {
-                // A snapshot covers it: it is committed, and nobody will read it here.
+                // A snapshot already covers this entry, so it is committed and will never be read from the log.
                 Standing::Purged => return Ok(()),
-                // openraft truncates first; that a new entry replaces the old ones holds regardless.
+                // openraft truncates before it replaces entries, but the log does not rely on that.
                 Standing::Held => ops.push(self.truncate(state, id.index)),
                 Standing::Free => {}
             }
@@ -155,7 +156,7 @@ impl Shared {
         })
     }
 
-    /// Notes whether the next segment could be made.
+    /// Records the result of preallocating the next segment.
     pub(super) fn note_next(&self, made: &io::Result<()>) {
         match made {
             Ok(()) => {
@@ -163,7 +164,7 @@ impl Shared {
                     tracing::info!("the quorum log has space again");
                 }
             }
-            // Not an error yet: the active segment still has room. New commands are refused.
+            // A full disk is not fatal. The log rejects new commands, and the active segment still has room for elections.
             Err(error) if is_full(error) => {
                 if self.room.set_next(Next::Full) != Next::Full {
                     tracing::warn!(
@@ -175,7 +176,7 @@ impl Shared {
         }
     }
 
-    /// Notes that a write found no space, and says whether to try it again.
+    /// Records that a write failed on a full disk, and returns whether the writer should retry it.
     pub(super) fn waits_for_space(&self) -> bool {
         if !self.room.set_blocked(true) {
             tracing::warn!(
@@ -200,7 +201,7 @@ impl Shared {
 }
 
 fn nudge(queue: &mpsc::Sender<Job>) {
-    // A full queue has the writer at work already.
+    // If the queue is full, the writer is already awake.
     let _ = queue.try_send(Job {
         ops: Vec::new(),
         done: Done::Nobody,
@@ -217,7 +218,7 @@ impl LogStore {
         &self.shared.writes
     }
 
-    /// Opens the log in `dir` and starts its writer. Only this call reads the disk inline.
+    /// Opens the log in `dir` and starts its writer. This call reads the segments on the calling thread.
     pub(crate) fn open(
         fs: &Arc<dyn Fs>,
         dir: PathBuf,
@@ -262,23 +263,23 @@ impl LogStore {
         })
     }
 
-    /// No space for more commands.
+    /// Whether the disk has no space for more commands.
     pub(crate) fn is_full(&self) -> bool {
         self.shared.room.is_full()
     }
 
-    /// `true` while a write waits for space.
+    /// Watches whether a write is waiting for disk space.
     pub(crate) fn blocked(&self) -> watch::Receiver<bool> {
         self.shared.room.blocked()
     }
 
-    /// From here on a write that finds no space fails.
+    /// Makes writes on a full disk fail from now on, instead of waiting for space.
     pub(crate) fn stop_waiting(&self) {
         self.shared.is_closing.store(true, Ordering::Relaxed);
     }
 
-    /// Whether entries of `size` bytes can be taken without asking the disk for space. Waits for the
-    /// disk if it is about to say; looks for space again if it has none.
+    /// Whether the log has preallocated space for `size` bytes of entries. If necessary, this waits for a preallocation to finish. If the
+    /// disk is full, it asks the writer to try again.
     pub(crate) async fn has_room(&self, size: usize) -> bool {
         self.has_ordinary_room(size).await
             && (size <= self.ordinary_size_max || self.make_room(size).await)
@@ -290,7 +291,7 @@ impl LogStore {
             let mut failure = self.failure();
             tokio::select! {
                 () = room.known() => {}
-                // What is handed in next will say so.
+                // The log has failed, and the next write will report the error.
                 _ = failure.wait_for(Option::is_some) => return true,
             }
         }
@@ -301,7 +302,7 @@ impl LogStore {
         has_room
     }
 
-    /// Has the writer make a spare that takes `size` bytes beside those that are claimed, and says whether there was space for it.
+    /// Asks the writer for a spare segment that holds `size` bytes in addition to the claimed bytes. Returns whether the disk had space.
     async fn make_room(&self, size: usize) -> bool {
         if self.shared.room.has_in_active(size) {
             return true;
@@ -312,7 +313,7 @@ impl LogStore {
             return false;
         }
         let (reply, answer) = oneshot::channel();
-        // If the writer is gone, what is handed in next will say so.
+        // If the writer has stopped, the next write will report the error.
         drop(self.submit(Vec::new(), Done::Room(size, reply)).await);
         let mut blocked = self.blocked();
         let is_made = tokio::select! {
@@ -328,9 +329,9 @@ impl LogStore {
         is_made
     }
 
-    /// Claims room for a command, for as long as it is under way. `None` if the disk is full.
+    /// Reserves space for a command until the returned claim is dropped. Returns `None` if the disk is full.
     pub(crate) async fn claim(&self, size: usize) -> Option<Claim> {
-        // In order: a small command must not overtake a large one that waits for the disk.
+        // A small command must not overtake a large one that is waiting for the disk.
         let _turn = self.turn.lock().await;
         if self.is_full() {
             self.nudge();
@@ -343,12 +344,13 @@ impl LogStore {
         self.has_ordinary_room(0).await.then_some(claim)
     }
 
-    /// Has the writer look for space again.
+    /// Wakes the writer, which then retries the preallocation of the next segment.
     pub(crate) fn nudge(&self) {
         nudge(&self.queue);
     }
 
-    /// Looks for space whenever the log lacks its next segment, so that an idle quorum heals too. The future ends with the log.
+    /// Periodically retries the preallocation while the disk is full, so that an idle quorum recovers too. The future completes when the
+    /// log is dropped.
     pub(crate) fn look_for_space(&self) -> impl Future<Output = ()> + use<> {
         let (mut next, queue) = (self.shared.room.next(), self.queue.downgrade());
         async move {
@@ -365,7 +367,7 @@ impl LogStore {
         *self.blocked().borrow() || self.shared.writes.is_overdue()
     }
 
-    /// Whether the node has been told to stop.
+    /// Whether the node is shutting down.
     pub(crate) fn is_closing(&self) -> bool {
         self.shared.is_closing()
     }
@@ -381,12 +383,12 @@ impl LogStore {
         self.shared.with_state(|state| state.vote)
     }
 
-    /// Why the log failed, once it has.
+    /// Watches the log's fatal error, which is `None` until the log fails.
     pub(crate) fn failure(&self) -> watch::Receiver<Option<Fatal>> {
         self.shared.failure.subscribe()
     }
 
-    /// Returns once everything handed in before is durable, the committed index too.
+    /// Waits until all earlier writes and the committed index are durable.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         self.submit_and_wait(Vec::new()).await
     }
@@ -404,16 +406,16 @@ impl LogStore {
             .map_err(|_| io::Error::other("the thread that writes the quorum log has stopped"))?
     }
 
-    /// Whether the next segment is there. If it is not, the writer looks for space again.
+    /// Whether the next segment has been preallocated. If not, the writer tries again.
     pub(crate) async fn has_spare(&self) -> bool {
         self.has_ordinary_room(usize::MAX).await
     }
 
-    /// Has a snapshot up to `snapshot` take the place of a log that lacks that entry.
+    /// Discards all entries if the log lacks `snapshot`, the last entry that the current snapshot covers.
     ///
-    /// The power went between a snapshot and the write that brings the log up to it. openraft
-    /// would clean up too, but it has taken the membership from the log by then: from entries behind
-    /// the snapshot's index that conflict with it, and that no majority ever had.
+    /// This happens after a power failure between saving a received snapshot and updating the log. openraft would also discard the entries,
+    /// but only after it has read the membership from them. It could then use a membership beyond the snapshot's index that conflicts with
+    /// the snapshot and was never committed.
     pub(crate) async fn replace_if_older(&self, snapshot: LogId) -> io::Result<()> {
         let truncated = self.shared.with_state(|state| {
             let last = state.entries.last().map(LogId::from);
@@ -429,12 +431,12 @@ impl LogStore {
             return Ok(());
         };
         tracing::info!(?last, %snapshot, "discarding the quorum log's entries, because a newer snapshot replaces them");
-        // One group: a power cut that tears it leaves what the next start replaces again.
+        // If a power failure tears this write, the next startup repeats the replacement.
         let ops = vec![truncated, Op::Purge(snapshot.into())];
         self.submit_and_wait(ops).await
     }
 
-    /// The lowest index among `ids` that cannot lie in one log with what is committed here.
+    /// Returns the lowest index among `ids` that conflicts with this node's committed entries.
     pub(crate) fn first_contradiction(&self, ids: Vec<LogIdRecord>) -> Option<u64> {
         self.shared.with_state(|state| {
             let committed = state.last_committed()?;
@@ -561,8 +563,8 @@ impl LogStore {
 }
 
 impl RaftLogReader<Types> for LogStore {
-    /// openraft reads this way what it applies, as soon as any majority has it. A node applies only what is on its own disk, so
-    /// that a recovery of the quorum from this node alone keeps all that it has shown or acknowledged.
+    /// openraft calls this to read the entries to apply, as soon as any majority has them. The call waits until they are durable on this
+    /// node too. A recovery of the quorum from this node alone then keeps everything that the node has exposed or acknowledged.
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -585,7 +587,7 @@ impl RaftLogReader<Types> for LogStore {
         Ok(self.shared.with_state(|state| state.vote).map(Into::into))
     }
 
-    /// openraft reads this way what it sends to followers, while it is still being written here.
+    /// openraft calls this to read the entries to replicate. They need not be durable on this node yet.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read(start, end, READ_SIZE_MAX)
     }
@@ -648,16 +650,15 @@ impl RaftLogStorage<Types> for LogStore {
         let op = self
             .shared
             .with_state(|state| self.shared.truncate(state, since));
-        // Nobody waits, and nothing is written yet: openraft truncates before it installs a snapshot
-        // that replaces the entries, and a power cut in between must leave them, because this node
-        // has acknowledged them. Whatever is written next takes the truncation along.
+        // Persist the truncation only with the next write. openraft truncates before it installs a snapshot that replaces the entries. If
+        // the power fails in between, the entries must survive, because this node has acknowledged them.
         self.shared.with_state(|state| state.truncations.push(op));
         self.shared.failure()
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let upto = LogIdRecord::from(upto);
-        // openraft purges while a snapshot that it received is still on its way to disk.
+        // openraft may purge before a received snapshot is durable, so wait for the snapshot.
         self.wait_for_coverage(upto.index).await?;
         self.shared.with_state(|state| state.entries.purge(upto));
         self.submit(vec![Op::Purge(upto)], Done::Nobody).await

@@ -1,4 +1,4 @@
-//! openraft's own storage suite on the log and the state machine, over files in memory.
+//! Runs openraft's storage test suite against the log and the state machine, on an in-memory file system.
 
 use std::error::Error;
 use std::path::PathBuf;

@@ -1,8 +1,8 @@
-//! The one writer of the log: groups of jobs, one write and one sync each.
+//! The log's only writer. It combines the queued jobs into a *group*, which it persists with one write and one sync.
 //!
-//! It runs on a thread of its own, or on the runtime in simulations. A failed write or sync is
-//! final: every waiting and every later job fails with it, and the node ends. Only a write that finds no space is tried
-//! again: where the file system copies on write, that can happen to bytes that were there before.
+//! The writer runs on its own thread, or on the async runtime in simulations. A failed write or sync is fatal, so all pending and later
+//! jobs fail and the node stops. The exception is a full disk, on which the writer retries. On a copy-on-write file system, even a write to
+//! preallocated bytes can run out of space.
 
 use std::collections::VecDeque;
 use std::io;
@@ -27,7 +27,7 @@ use crate::engine::Flushed;
 use crate::fs::{File, Fs, is_full};
 use crate::jitter;
 
-/// What is written together and completed together.
+/// Operations that are written together and reported as complete together.
 pub(super) struct Job {
     pub(super) ops: Vec<Op>,
     pub(super) done: Done,
@@ -50,14 +50,14 @@ pub(super) enum Op {
     Seal,
 }
 
-/// Who waits for the sync.
+/// How the writer reports that a job is complete.
 pub(super) enum Done {
     Nobody,
     Append(Flushed),
     Reply(oneshot::Sender<io::Result<()>>),
-    /// Asks for a spare that takes so many bytes of entries, and is told whether the disk had space for it.
+    /// Requests a spare segment for this many bytes of entries. The reply says whether the disk had space.
     Room(usize, oneshot::Sender<bool>),
-    /// Is told the highest index of an entry in the sealed segments.
+    /// Replies with the highest entry index in the sealed segments.
     Sealed(oneshot::Sender<io::Result<Option<u64>>>),
 }
 
@@ -65,17 +65,17 @@ pub(super) enum Done {
 #[derive(Debug)]
 pub(super) struct Sealed {
     pub(super) number: u64,
-    /// The highest index of an entry in it, truncated or not.
+    /// The highest index of any entry in the segment, including truncated entries.
     pub(super) last_index: Option<u64>,
 }
 
-/// Jobs under way: what is still to be written, and who waits for all of it.
+/// Jobs that are written and synced together.
 #[derive(Default)]
 struct Group {
     ops: VecDeque<Op>,
-    /// The ids of all its entries, in the order of writing.
+    /// The ids of all entries in the group, in write order.
     entries: Vec<LogIdRecord>,
-    /// Bytes of those entries.
+    /// The total size of the entries, in bytes.
     size: usize,
     waiting: Vec<Done>,
 }
@@ -97,27 +97,27 @@ impl Group {
     }
 }
 
-/// The segment that is written. Everything before `position` is durable between two groups.
+/// The segment that receives new frames. Between two groups, everything before `position` is durable.
 #[derive(Debug)]
 pub(super) struct Active {
     pub(super) number: u64,
     pub(super) file: Arc<dyn File>,
     pub(super) size: u32,
     pub(super) position: u32,
-    /// Where the archives of its entries are.
+    /// The byte range of each entry's archive in the segment.
     pub(super) held: Vec<(LogIdRecord, Range<usize>)>,
     pub(super) last_index: Option<u64>,
 }
 
-/// The segment written in advance.
+/// The state of the preallocated next segment.
 enum Spare {
     Missing,
-    /// On its way, beside the groups: filling it would hold them up for milliseconds.
+    /// A separate thread is creating the segment, because filling it with zeros would delay writes by milliseconds.
     Pending(JoinHandle<io::Result<()>>),
     Ready,
 }
 
-/// Between two tries to write on a full disk.
+/// The delay before a write is retried on a full disk.
 const SPACE_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct Writer {
@@ -128,7 +128,7 @@ pub(super) struct Writer {
     active: Active,
     sealed: VecDeque<Sealed>,
     link: Link,
-    /// What the header of the next segment will say; its number is set then.
+    /// The log's current state, for the header of the next segment. `number` is filled in when the header is written.
     state: SegmentRecord,
     spare: Spare,
     durable: DurableFile,
@@ -188,7 +188,7 @@ impl Writer {
         }
     }
 
-    /// Starts working off the queue, until its last sender is gone.
+    /// Starts the writer, which processes jobs until the queue's last sender is dropped.
     pub(super) fn start(mut self, queue: mpsc::Receiver<Job>, mode: IoMode) -> io::Result<()> {
         self.mode = mode;
 
@@ -233,7 +233,8 @@ impl Writer {
         }
     }
 
-    /// Takes all jobs that wait. The committed index rides along: losing it costs a slower start, never an entry.
+    /// Collects all queued jobs into a group, and adds the pending committed index. That index is written lazily, because losing it only
+    /// slows the next startup and loses no entry.
     ///
     /// A majority can commit an entry that is not yet written here. So the index is read before the queue is emptied, and is
     /// written last. Otherwise a start after a power cut could apply the older entry that the committed one replaces (Q1).
@@ -248,7 +249,7 @@ impl Writer {
         group
     }
 
-    /// Writes the group and tells who waits; `false` if it has to be run again because the disk is full.
+    /// Writes the group and notifies its waiters. Returns `false` if the disk is full and the group must be retried.
     fn run_group(&mut self, group: &mut Group) -> bool {
         let result = self.write(&mut group.ops);
         self.shared.writes.end();
@@ -286,7 +287,7 @@ impl Writer {
         true
     }
 
-    /// Each step is done or not, so that the rest can be tried again.
+    /// Writes and syncs `ops`. An operation leaves the queue only once it is buffered, so the call can be repeated after a full disk.
     fn write(&mut self, ops: &mut VecDeque<Op>) -> io::Result<()> {
         self.shared.failure()?;
         while let Some(op) = ops.front() {
@@ -295,7 +296,7 @@ impl Writer {
         }
         self.flush()?;
         self.check_files()?;
-        // A shutdown waits for this group, and the directory may be opened again right after it.
+        // Finish all work on the files now. A shutdown waits only for this group, and the directory may be reopened right afterwards.
         if self.shared.is_closing() {
             self.durable.sync();
             self.keep_house();
@@ -304,7 +305,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Q4: a write to a file that was removed succeeds, but the next start would not find it.
+    /// Fails if the log's files have been deleted. Writes to an unlinked file succeed, but would be lost at the next startup (Q4).
     fn check_files(&self) -> io::Result<()> {
         if matches!(super::LogStore::is_begun(&*self.fs, &self.dir), Ok(false)) {
             return Err(io::Error::other(format!(
@@ -407,7 +408,7 @@ impl Writer {
     fn roll(&mut self, needed: usize) -> io::Result<()> {
         let number = self.active.number + 1;
         let name = segment::name(number);
-        // Beside the frame there is the header's; 4 KiB hold it many times over.
+        // Add ample room for the segment's header frame.
         let needed = u32::try_from(needed.saturating_add(4096)).map_err(|_| too_large())?;
         let file = if self.has_spare_of(needed)? {
             let path = self.dir.join(&name);
@@ -425,7 +426,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Whether there is a spare of at least `size` bytes. Waits for one that is on its way.
+    /// Whether there is a spare segment of at least `size` bytes. Waits for a preallocation that is in progress.
     fn has_spare_of(&mut self, size: u32) -> io::Result<bool> {
         self.settle_spare()?;
         let path = self.dir.join(segment::SPARE);
@@ -444,7 +445,7 @@ impl Writer {
         Ok(())
     }
 
-    /// From here on the entries of the active segment are read in place.
+    /// Maps the active segment into memory and points its entries at the mapping, which frees their copies on the heap.
     fn seal(&mut self) -> io::Result<()> {
         let content = Bytes::from_owner(self.active.file.map()?);
         let held = std::mem::take(&mut self.active.held);
@@ -458,13 +459,13 @@ impl Writer {
         Ok(())
     }
 
-    /// What can wait until the group's waiters know: removals and the next spare.
+    /// Removes purged segments and prepares the next spare. This normally runs after a group is complete, so that it delays no waiter.
     fn keep_house(&mut self) {
         if self.shared.failure().is_err() {
             return;
         }
         let result = self.remove_purged().and_then(|()| self.prepare_spare());
-        // Where the file system copies on write, even a removal needs space: it is done when there is some.
+        // On a copy-on-write file system, even a removal needs space. A later call retries it.
         if let Err(error) = result
             && !is_full(&error)
         {
@@ -476,7 +477,7 @@ impl Writer {
         let Some(purged) = self.state.purged else {
             return Ok(());
         };
-        // A segment may go when a durable header after it repeats what it said of votes.
+        // Remove segments only once the active segment has a durable header, because that header preserves the latest vote.
         while self.active.position > 0
             && let Some(front) = self.sealed.front()
             && front.last_index <= Some(purged.index)
@@ -484,7 +485,7 @@ impl Writer {
             let path = self.dir.join(segment::name(front.number));
             self.shared.writes.beside(0, || {
                 segment::remove_if_there(&*self.fs, &path)?;
-                // One by one: a hole in the numbers says that what is before it is left over.
+                // Sync each removal, so that they become durable in order. Recovery discards all segments before a gap in the numbers.
                 self.fs.sync_dir(&self.dir)
             })?;
             self.sealed.pop_front();
@@ -505,7 +506,7 @@ impl Writer {
         let shared = Arc::clone(&self.shared);
         let create = move || {
             let made = segment::create_blank(&*fs, &dir, segment::SPARE, size).map(|_file| ());
-            // Here and now: the writer looks at it with its next group only, which may wait for it.
+            // Publish the result at once. The writer sees it only after its next group, and that group's commands may be waiting for it.
             shared.note_next(&made);
             made
         };
@@ -517,7 +518,7 @@ impl Writer {
         self.note_spare(create())
     }
 
-    /// Waits for the spare if one is on its way.
+    /// Waits for the preallocation of the spare segment, if one is in progress.
     fn settle_spare(&mut self) -> io::Result<()> {
         match std::mem::replace(&mut self.spare, Spare::Missing) {
             Spare::Pending(thread) => {
@@ -536,7 +537,7 @@ impl Writer {
     fn note_spare(&mut self, created: io::Result<()>) -> io::Result<()> {
         match created {
             Ok(()) => self.spare = Spare::Ready,
-            // It stays missing, and is tried for again.
+            // The spare stays missing, and the writer retries later.
             Err(error) if is_full(&error) => {}
             Err(error) => return Err(error),
         }

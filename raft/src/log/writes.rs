@@ -6,11 +6,11 @@ use std::time::Duration;
 use ottla_platform::sync::Mutex;
 use tokio::time::Instant;
 
-/// An idle log makes no new measurement, so an older one says too little about the disk.
+/// How long the measurements stay valid after the last write. An idle log makes no new ones, and old ones say little about the disk.
 const COUNTS_FOR: Duration = Duration::from_secs(30);
-/// How long a write may take before a leader falls silent: a slow sync should not cost an election, a disk that hangs should.
+/// How long a write may take before a leader stops sending heartbeats. A hung disk should cause an election, but a slow sync should not.
 pub(crate) const SYNC_MAX: Duration = Duration::from_secs(1);
-/// How much longer it may take for each KiB: the disk may be as slow as 4 MiB a second.
+/// The additional time allowed for each KiB of a write. It tolerates a disk as slow as 4 MiB per second.
 const KIB_SYNC_MAX: Duration = Duration::from_micros(250);
 
 #[derive(Debug, Default)]
@@ -19,10 +19,10 @@ pub(crate) struct Writes(Mutex<Times>);
 #[derive(Debug, Default)]
 struct Times {
     begun: Option<Instant>,
-    /// Bytes of entries in the write that has begun.
+    /// The size of the entries in the current write, in bytes.
     size: usize,
     ended: Option<Instant>,
-    /// The newest comes first.
+    /// The durations of the most recent writes, newest first.
     durations: [Duration; 3],
 }
 
@@ -33,7 +33,7 @@ impl Writes {
         times.size = size;
     }
 
-    /// The write has succeeded or failed. The time that it then waits for space does not count.
+    /// Records the end of a write, whether it succeeded or failed. A subsequent wait for disk space is not measured.
     pub(super) fn end(&self) {
         let mut times = self.times();
         if let Some(begun) = times.begun.take() {
@@ -42,7 +42,7 @@ impl Writes {
         }
     }
 
-    /// Runs other work of the writer, behind which the next write waits. It counts for the age, but is no measurement of a write.
+    /// Runs other disk work that blocks the writer. It counts as a write in progress, but its duration is not recorded.
     pub(super) fn beside<T>(&self, size: usize, work: impl FnOnce() -> T) -> T {
         self.begin(size);
         let result = work();
@@ -55,7 +55,7 @@ impl Writes {
         self.times().begun.map_or(Duration::ZERO, |at| at.elapsed())
     }
 
-    /// Whether the write that is under way takes longer than its size explains.
+    /// Whether the current write has exceeded the time allowed for its size.
     pub(super) fn is_overdue(&self) -> bool {
         let kib = u32::try_from(self.times().size >> 10).unwrap_or(u32::MAX);
         self.age() > SYNC_MAX + KIB_SYNC_MAX * kib
@@ -66,7 +66,7 @@ impl Writes {
         self.recent()[0].max(self.age())
     }
 
-    /// The shortest of the last writes, which one slow sync does not change.
+    /// The shortest duration among the recent writes, so that a single slow sync does not affect the result.
     pub(crate) fn usual(&self) -> Duration {
         self.recent().into_iter().min().unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! What an operator can ask of the quorum, and when it is refused. Pure.
+//! Validates *orders*, which are an operator's requests to add a voter, remove a voter or transfer the leadership. Pure.
 
 use super::seats::voters;
 use super::{Seating, is_healthy, is_near, is_possible};
@@ -12,19 +12,19 @@ pub enum Order {
     Add {
         /// The observer.
         node: NodeId,
-        /// The directory that it must have, if the operator named one.
+        /// The directory id that the node must have, if the operator specified one.
         directory: Option<DirectoryId>,
     },
     /// Makes a voter an observer.
     Remove {
         /// The voter.
         node: NodeId,
-        /// The directory that it must have, if the operator named one.
+        /// The directory id that the node must have, if the operator specified one.
         directory: Option<DirectoryId>,
     },
     /// Lets another voter lead.
     Transfer {
-        /// The next leader. `None` leaves the choice to the present one.
+        /// The next leader. With `None`, the current leader chooses.
         to: Option<NodeId>,
     },
 }
@@ -32,20 +32,20 @@ pub enum Order {
 /// Why an order was not carried out. Nothing has changed, except after [`OrderError::OutcomeUnknown`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OrderError {
-    /// Another node leads, or none.
+    /// This node is not the leader, or has lost its majority.
     #[error(
         "the quorum's leader has changed or has no majority: check `ottla quorum status` and try again"
     )]
     NotLeader,
-    /// A node may run a release that does not know the order.
+    /// The feature level is too low, so some nodes may run a release that does not support the order.
     #[error("the cluster's feature level is too low for this order")]
     Unsupported,
-    /// The voters are changing.
+    /// Another change of the voters is in progress.
     #[error(
         "another change of the voters is in progress: try again when `ottla quorum status` shows its result"
     )]
     InProgress,
-    /// The order was begun, and may still take effect.
+    /// The order was started but not confirmed. It may still take effect.
     #[error(
         "the change has started but is not confirmed: `ottla quorum status` shows whether it has taken effect"
     )]
@@ -56,13 +56,13 @@ pub enum OrderError {
     /// The membership names the node with another directory.
     #[error("node {0} has another directory id: `ottla quorum status` shows it")]
     OtherDirectory(NodeId),
-    /// The node votes.
+    /// The node is already a voter.
     #[error("node {0} is already a voter")]
     AlreadyVoter(NodeId),
-    /// The node does not vote.
+    /// The node is not a voter.
     #[error("node {0} is not a voter")]
     NotAVoter(NodeId),
-    /// The node may not vote.
+    /// The node is not allowed to be a voter.
     #[error(
         "node {0} cannot be a controller: start it with `controller` in --roles, or recommission it if it is being decommissioned"
     )]
@@ -84,10 +84,10 @@ pub enum OrderError {
 }
 
 impl Order {
-    /// Checks the order against the leader's `metrics`, and returns the node that it is about.
+    /// Checks the order against the leader's `metrics`, and returns the node that the order applies to.
     ///
     /// # Errors
-    /// The reason for refusing it.
+    /// The reason why the order is rejected.
     pub fn check(self, metrics: &Metrics, seating: &Seating) -> Result<NodeId, OrderError> {
         let refuse_if = |is_wrong, error| if is_wrong { Err(error) } else { Ok(()) };
         let (node, directory) = match self {
@@ -111,7 +111,7 @@ impl Order {
         let mut after = voters(metrics);
         match self {
             Self::Add { .. } => {
-                // The opposite order cancels one that is stored and not carried out.
+                // Adding a current voter is valid if it cancels a pending removal.
                 let is_change = after.insert(node) || seating.withdrawn.contains(&node);
                 refuse_if(!is_change, OrderError::AlreadyVoter(node))?;
                 refuse_if(

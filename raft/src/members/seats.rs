@@ -1,9 +1,12 @@
 //! Decides which members vote, given their roles, their racks and the operator's orders. Pure.
 //!
-//! - The number of voters never falls by itself. A voter that is dead, or may no longer be a controller, keeps its vote until
-//!   another node can take it in the same change.
-//! - A node that has joined gets a vote only from an operator, as a replacement, or while there are fewer than three voters.
-//! - An order is stored before it is carried out, so the next leader finishes what this one began.
+//! Before the leader promotes a particular node, it can store a *promise* in the metadata. The promise reserves a vote for that node until
+//! it has caught up. A node has *joined* if it is not listed in its own `--peers`.
+//!
+//! - The number of voters never decreases on its own. A voter that is dead, or may no longer be a controller, keeps its vote until another
+//!   node can replace it in the same change.
+//! - A joined node becomes a voter only by an operator's order, as a replacement, or while there are fewer than three voters.
+//! - An order is stored before it is carried out, so the next leader can finish it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +17,7 @@ use crate::types::NodeId;
 /// Below this number of voters, every node that may be a controller gets a vote.
 const VOTERS_MIN: usize = 3;
 
-/// What the leader knows about the nodes besides the membership.
+/// The facts about the nodes, beyond the Raft membership, from which the leader chooses the voters.
 #[derive(Clone, Debug, Default)]
 pub struct Seating {
     /// The nodes that are being decommissioned.
@@ -25,29 +28,29 @@ pub struct Seating {
     pub joined: BTreeSet<NodeId>,
     /// The nodes that get a vote as soon as they have caught up.
     pub promised: BTreeSet<NodeId>,
-    /// Whether promises can be stored.
+    /// Whether the cluster's feature level allows storing promises.
     pub can_promise: bool,
     /// The nodes that an operator has removed from the voters.
     pub withdrawn: BTreeSet<NodeId>,
-    /// The nodes that have been silent for so long that they are to be replaced. A node that has come back with a new disk is not among them.
+    /// The nodes that have been silent long enough to be replaced. This excludes a node that has come back with a new disk.
     pub dead: BTreeSet<NodeId>,
     /// The rack of each node that has one.
     pub racks: BTreeMap<NodeId, String>,
 }
 
-/// What the leader does next.
+/// The leader's next action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It changes the membership.
+    /// Change the membership.
     Change(Change),
-    /// It changes [`Seating::promised`], in one entry.
+    /// Update [`Seating::promised`] in a single log entry.
     Promise {
         /// The node whose promise ends.
         from: Option<NodeId>,
         /// The node that gets a promise.
         to: Option<NodeId>,
     },
-    /// It lets this voter lead, because it is to lose its own vote.
+    /// Transfer the leadership to this voter, because the leader is about to lose its own vote.
     Transfer(NodeId),
 }
 
@@ -77,7 +80,7 @@ impl Seating {
         })
     }
 
-    /// The voter that should lead instead of the leader whose `metrics` these are.
+    /// Chooses the next leader, which is the eligible voter with the longest log. `metrics` are the current leader's.
     pub fn successor(&self, metrics: &Metrics) -> Option<NodeId> {
         let others = metrics.voters.keys().copied();
         let fit = others.filter(|node| *node != metrics.node && self.is_fit(metrics, *node));
@@ -96,7 +99,7 @@ impl Seating {
         self.may_vote(node) && is_healthy(metrics, node) && is_near(metrics, node)
     }
 
-    /// The observer that would best complement `voters`: one from the rack that has the fewest of them.
+    /// Chooses an observer to add to `voters`, preferring the rack that has the fewest voters.
     fn candidate(&self, metrics: &Metrics, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
         let observers = metrics.observers.keys().copied();
         let fit =
@@ -108,7 +111,7 @@ impl Seating {
         })
     }
 
-    /// Reserves the vote of a node whose disk was replaced, and ends promises that are kept or cannot be kept.
+    /// Promises a vote to a voter whose disk was replaced, and clears the promises that are fulfilled or can no longer be fulfilled.
     fn promise(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let has_new_disk = |node: NodeId| {
             let voter = metrics.voters.get(&node);
@@ -126,7 +129,7 @@ impl Seating {
                 return Some(Step::Promise { from, to });
             }
         }
-        // Among an odd number of voters from --peers, the node gets its vote back anyway.
+        // If the number of voters is odd and all nodes come from --peers, the node regains its vote without a promise.
         if !self.can_promise || (self.joined.is_empty() && metrics.voters.len() % 2 == 1) {
             return None;
         }
@@ -170,7 +173,7 @@ impl Seating {
                 || (is_odd && !self.leaving.may_vote(**node))
         };
         metrics.voters.keys().filter(is_unfit).find_map(|node| {
-            // A promise would otherwise be passed on as well, and add a voter.
+            // Clear the voter's promise first. Otherwise it would pass to another node after the replacement, and add an extra voter.
             if self.promised.contains(node) {
                 let from = Some(*node);
                 return self
@@ -196,8 +199,8 @@ impl Seating {
     }
 }
 
-/// Whether the nodes of `--peers` stay observers, because a node that has joined is among the voters. Filling up to an odd number
-/// would get between an operator's addition and removal.
+/// Whether the automatic promotion of nodes from `--peers` is off, which is the case once a joined node is among three or more voters.
+/// Restoring an odd number would interfere with an operator who adds one voter and then removes another.
 pub fn are_voters_chosen(metrics: &Metrics, has_joined: impl Fn(NodeId) -> bool) -> bool {
     metrics.voters.len() >= VOTERS_MIN && metrics.voters.keys().copied().any(has_joined)
 }

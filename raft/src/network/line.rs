@@ -1,4 +1,4 @@
-//! Calls one peer over the user's transport, and checks what it answers.
+//! Calls one peer over the user's transport, and validates its responses.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,18 +16,18 @@ use crate::ports::{CallClass, TransportError};
 use crate::rpc::{self, Address, Answer, AppendAnswer, Call, Identity, Refusal, Request};
 use crate::types::Peer;
 
-/// For an answer to a vote or a pre-vote. It may wait for a slow disk, and unlike an append it is not repeated.
+/// The timeout for a vote or pre-vote. It is long, because the voter may have a slow disk, and the request is not retried.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// For an answer to an empty append. A connection that is lost is noticed by the transport.
+/// The timeout for an empty append. It need not be short, because the transport detects lost connections.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// For an answer to a piece of a snapshot: the last one's installs the whole of it.
+/// The timeout for a piece of a snapshot. It is long, because the peer installs the whole snapshot before it answers the last piece.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a KiB may take on top: the way may be as slow as 1 MiB a second.
+/// The additional timeout for each KiB of a request. It tolerates a network as slow as 1 MiB per second.
 const KIB_TIMEOUT: Duration = Duration::from_millis(1);
-/// Heartbeats to one peer that wait for their answers at most: fewer than a connection of the transport carries at once.
+/// The maximum number of additional heartbeats in flight to one peer. It is below the transport's limit of calls per connection.
 const HEARTBEATS_MAX: usize = 12;
 
-/// Why a call has no answer that counts.
+/// The reason why a call returned no valid response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
     #[error(transparent)]
@@ -46,7 +46,7 @@ pub(super) enum CallError {
     ImpossibleVote,
 }
 
-/// openraft calls again at once after a broken connection, and pauses after anything else, which is likely to last.
+/// Makes openraft retry at once after a broken connection, and back off after other errors, which are likely to persist.
 impl From<CallError> for RPCError<Types> {
     fn from(error: CallError) -> Self {
         match error {
@@ -64,7 +64,7 @@ pub(super) struct Line {
 impl Line {
     pub(super) async fn call(&self, class: CallClass, call: Call) -> Result<Answer, CallError> {
         let sent = call.vote();
-        // openraft would go on leading with a disk that hangs. Its silence lets the others elect a successor.
+        // openraft would keep leading with a hung disk. Send nothing, so that the other voters elect a new leader.
         if sent.is_committed && self.network.log.is_stalled() {
             return Err(CallError::Stalled);
         }
@@ -90,7 +90,7 @@ impl Line {
         answer
     }
 
-    /// Sends a heartbeat in each interval until it is dropped. None waits for the answers to the others in `heartbeats`.
+    /// Sends a heartbeat at every interval until the future is dropped, without waiting for responses.
     pub(super) async fn repeat_heartbeats(
         self: &Arc<Self>,
         vote: &Vote,
@@ -112,7 +112,7 @@ impl Line {
                 };
                 let line = Arc::clone(self);
                 heartbeats.spawn(async move {
-                    // What the peer says to it, it says to the next call as well.
+                    // The response can be ignored, because openraft's next call gets the same information.
                     drop(line.call(CallClass::Consensus, heartbeat).await);
                 });
             }

@@ -1,4 +1,4 @@
-//! How long a leader calls while it waits for its disk, and which answers it refuses.
+//! Tests how long a leader keeps calling while its disk is slow, and which responses it rejects.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::fs::memory::Memory;
 use crate::ports::CallFuture;
 use crate::types::DirectoryId;
 
-/// Connects node 1 to node 2, which `transport` plays. A write to the log of node 1 takes up to a day.
+/// Connects node 1 to node 2, which `transport` simulates. A write to the log of node 1 takes up to a day.
 async fn connect(transport: Arc<dyn Transport>) -> (Connection, LogStore) {
     let mut config = RaftConfig::new(ClusterId::default(), NodeId(1), DirectoryId::default());
     config.io = IoMode::Task {
@@ -87,7 +87,7 @@ impl Transport for Always {
     }
 }
 
-/// W1: openraft takes answers on trust, and panics on those that are refused here.
+/// W1: openraft does not validate responses, and would panic on the ones that are rejected here.
 #[tokio::test(start_paused = true)]
 async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
     let leader = |term, voted_for| {
@@ -116,7 +116,7 @@ async fn an_answer_that_cannot_be_true_does_not_reach_the_engine() {
     }
 }
 
-/// A voter that could not write counted as healthy, so a quorum that committed nothing was said to have its majority.
+/// Regression: a voter that could not write counted as healthy, so a quorum that committed nothing still reported a majority.
 #[tokio::test(start_paused = true)]
 async fn heartbeats_count_as_contact_only_while_the_peer_takes_entries() {
     let (contacts, peer) = (Contacts::default(), NodeId(2));

@@ -1,4 +1,4 @@
-//! What a node makes of a directory that a power cut left half way.
+//! Tests how a node handles a snapshot installation that a power failure interrupted, and a failure of its state machine.
 
 use std::error::Error;
 
@@ -45,7 +45,7 @@ fn id(term: u64, index: u64) -> LogId {
     LogIdRecord { term, index }.into()
 }
 
-/// The voters, of whom none answers.
+/// Returns a membership with these voters, none of which can be reached.
 fn membership<const N: usize>(voters: [u64; N]) -> Membership {
     let voters: BTreeSet<NodeId> = voters.into_iter().map(NodeId).collect();
     let member = Member {
@@ -61,14 +61,14 @@ fn open_log(fs: &Arc<dyn Fs>) -> LogStore {
     LogStore::open(fs, PathBuf::from("/q/log"), &config(), None).unwrap()
 }
 
-/// A received snapshot was durable, the removal of the log that it replaces was not yet. The node
-/// began with the voters that a conflicting entry behind the snapshot's index named.
+/// Regression: a received snapshot was durable, but the removal of the log that it replaced was not. The node then started with the voters
+/// from a conflicting entry beyond the snapshot's index.
 #[tokio::test]
 async fn a_log_older_than_the_snapshot_is_dropped_before_it_is_believed() {
     start_with_a_replaced_log(1).await;
 }
 
-/// A later leader can commit entries of an earlier term over those of a leader in between.
+/// A new leader can commit entries of an old term, and thereby replace uncommitted entries that have a higher term.
 #[tokio::test]
 async fn a_log_that_conflicts_with_the_snapshot_is_dropped_even_if_its_term_is_later() {
     start_with_a_replaced_log(4).await;
@@ -128,7 +128,7 @@ impl StateMachine for Failing {
     }
 }
 
-/// The engine called that a stop, so the node neither served nor exited.
+/// Regression: openraft reported the failure as a normal stop, so the node neither served nor exited.
 #[tokio::test]
 async fn the_end_of_the_state_machine_is_fatal() {
     let (fs, dir) = (Arc::new(Memory::default()), PathBuf::from("/q"));

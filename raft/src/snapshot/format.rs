@@ -1,14 +1,14 @@
-//! The bytes of a snapshot file. docs/formats/raft-snapshot.md has the table.
+//! Encodes and decodes snapshot files. docs/formats/raft-snapshot.md describes the layout.
 
 use crate::archive::{self, SnapshotRecord};
 use crate::cursor::Cursor;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"OTRS");
 pub(super) const VERSION: u8 = 1;
-/// Magic, version and three zeros, size of the meta data, size of the state, checksum.
+/// The header holds the magic number, the version, three zero bytes, the sizes of the metadata and of the state, and the checksum.
 const HEADER_SIZE: usize = 24;
 
-/// A snapshot's bytes, viewed.
+/// A decoded snapshot that borrows its state from the file's bytes.
 #[derive(Debug)]
 pub(crate) struct View<'a> {
     pub(crate) meta: SnapshotRecord,
@@ -39,7 +39,7 @@ pub(crate) fn encode(meta: &SnapshotRecord, state: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Views what [`encode`] made. Any other bytes are an error.
+/// Validates and decodes the output of [`encode`], without copying the state.
 pub(crate) fn decode(bytes: &[u8]) -> Result<View<'_>, DecodeError> {
     use DecodeError::Invalid;
 

@@ -14,8 +14,8 @@ fn meta(index: u64) -> SnapshotMeta {
     }
 }
 
-/// The quorum's runtime asks for the newest snapshot, and a sync may take seconds: it waited for it,
-/// and no heartbeat went out.
+/// Regression: reading the current snapshot blocked the quorum's runtime while the next snapshot was synced. That can take seconds, during
+/// which no heartbeats were sent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_newest_snapshot_is_there_while_the_next_is_synced() {
     let memory = Memory::default();

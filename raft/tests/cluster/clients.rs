@@ -1,4 +1,4 @@
-//! Who uses the quorum: clients that propose and read, and the leader's care for the membership.
+//! The simulated users of the quorum: clients that propose and read, and the task with which the leader maintains the membership.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::world::{NODES, World};
 
 impl World {
-    /// Proposes until told to stop, at whoever should lead, sometimes at who should not.
+    /// Proposes commands until the run ends, usually to the presumed leader and sometimes to another node.
     pub(crate) async fn propose_forever(self: Rc<Self>, client: usize) {
         let mut count = 0_u64;
         let mut target = NODES[client % NODES.len()];
@@ -46,7 +46,7 @@ impl World {
         }
     }
 
-    /// Q3: after a barrier a node has applied whatever was acknowledged before it.
+    /// Checks Q3: after a barrier, a node has applied every command that was acknowledged before the barrier.
     pub(crate) async fn read_forever(self: Rc<Self>) {
         while !self.is_over.get() {
             sleep(Duration::from_micros(self.rng(|rng| rng.below(40_000)))).await;
@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// While this process of `node` leads, it keeps the membership in step with the disks that answer.
+    /// While this process is the leader, updates the membership to match the reachable nodes and their current disks.
     pub(crate) async fn keep_members(self: Rc<Self>, node: NodeId, own: Member, raft: Raft) {
         loop {
             sleep(Duration::from_millis(500)).await;

@@ -1,4 +1,4 @@
-//! Histories with one node that stays alive and is wrong. Commits must go on while its fault lasts.
+//! Simulations in which one node keeps running but is faulty. The quorum must continue to commit during the fault.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,10 +19,10 @@ pub(crate) const FAULTS: [&str; 9] = [
     "slow disks",
     "elections with only slow disks",
 ];
-/// The longest write to a slow disk. The mean is half of it.
+/// The maximum duration of a write to a slow disk. The mean is half as long.
 const SLOW_WRITE: Duration = Duration::from_millis(1400);
 
-/// Plays the fault with this index.
+/// Simulates the fault at this index of `FAULTS`.
 pub(crate) async fn live(world: Rc<World>, fault: usize) {
     world.begin_as(false).await;
     world.network.set_distance(Duration::from_millis(
@@ -83,7 +83,7 @@ pub(crate) async fn live(world: Rc<World>, fault: usize) {
     world.check().await;
 }
 
-/// Returns the leader that has committed a command, and its term.
+/// Retries until a command is committed, and returns the leader that committed it and its term.
 pub(crate) async fn commit(world: &World, name: &str, within: Duration) -> (NodeId, Term) {
     let (began, mut attempt) = (Instant::now(), 0);
     loop {

@@ -1,7 +1,7 @@
-//! What happened, and what must hold of it.
+//! Records the events of a simulation and checks the invariants.
 //!
-//! One [`History`] sees every command that any node applies, every leader that any node believes
-//! itself to be, and every answer that a client got. It panics as soon as two of them disagree.
+//! One [`History`] sees every command that any node applies, every claim of a node to be the leader, and every response to a client. It
+//! panics as soon as two of these contradict each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -27,7 +27,7 @@ struct Facts {
     open_after: Option<u64>,
 }
 
-/// How often things happened. A zero in the sum over all seeds says that a test tests nothing.
+/// Counts each kind of event. A total of zero over all seeds means that the simulation does not cover that event.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) elections: u64,
@@ -172,14 +172,14 @@ impl History {
         })))
     }
 
-    /// The recovery has read its disk, which ended with the command at `last`.
+    /// Records that the recovery has read its disk, on which the last command has the index `last`.
     pub(crate) fn begin_after(&self, last: u64) {
         let mut facts = self.lock();
         facts.applied.split_off(&(last + 1));
         (facts.inherited, facts.open_after) = (last, None);
     }
 
-    /// The commands up to `last` that were not inherited.
+    /// Returns the commands up to `last`, except those inherited from the history before a recovery.
     pub(crate) fn own_commands(&self, last: u64) -> Vec<String> {
         let facts = self.lock();
         let own = facts
@@ -221,12 +221,12 @@ impl History {
         facts.refused.insert(command);
     }
 
-    /// The last index that a client was told of.
+    /// The highest index that was acknowledged to a client.
     pub(crate) fn last_acknowledged(&self) -> Option<u64> {
         self.lock().acknowledged.keys().next_back().copied()
     }
 
-    /// Q4: what was acknowledged is what every node ended up with.
+    /// Checks Q4: every acknowledged command is part of the final history.
     pub(crate) fn check_acknowledged(&self, last: u64) {
         let facts = self.lock();
         for (index, command) in &facts.acknowledged {
@@ -263,7 +263,7 @@ pub(crate) struct State {
     pub(crate) digest: u64,
 }
 
-/// The reader's side of a [`Digest`].
+/// A handle through which the test reads the state of a [`Digest`].
 #[derive(Clone)]
 pub(crate) struct DigestView {
     state: Arc<Mutex<State>>,
@@ -275,7 +275,7 @@ impl DigestView {
         *self.state.lock().unwrap()
     }
 
-    /// From here on a restore is one of a snapshot that came from a peer.
+    /// Marks the end of startup. Any snapshot that is restored later has come from a peer.
     pub(crate) fn mark_started(&self) {
         *self.is_started.lock().unwrap() = true;
     }

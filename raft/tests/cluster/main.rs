@@ -1,9 +1,11 @@
-//! Three nodes in one process, on disks that forget and a network that loses: Q1 to Q4 and M1.
+//! Simulates three nodes in one process, with disks that lose unsynced data and a network that drops messages. Checks Q1 to Q4 and M1.
 //!
-//! A seed is one history on a virtual clock: a cluster of three, or of one that grows, up to 200 ms apart; about twelve
-//! seconds of elections, power cuts, kills, partitions, snapshots, full and replaced disks under load; then peace, then
-//! the checks. A failure prints its seed; `OTTLA_SEED=n` runs that one, `OTTLA_SEEDS=n` the first n. A seed does
-//! not fix the order in which tokio wakes the tasks that wait for one `watch` channel, so a failure may need several runs to recur.
+//! Each seed produces one history on a virtual clock. The cluster starts with three nodes or grows from one, and the nodes are up to 200 ms
+//! apart. For about twelve seconds it runs under load, with elections, power failures, kills, partitions, snapshots, and full or replaced
+//! disks. Then the faults stop and the final checks run.
+//!
+//! A failure prints its seed. `OTTLA_SEED=n` runs that seed, and `OTTLA_SEEDS=n` runs the first n seeds. A seed does not fix the order in
+//! which tokio wakes the tasks that wait on one `watch` channel, so a failure may need several runs to recur.
 //!
 //! Without these variables the tests run few seeds. The proof `cluster/simulated-quorum` runs many.
 //!
@@ -33,8 +35,8 @@ use crate::history::Counts;
 use crate::operated::{EVENTS, Operated};
 use crate::world::World;
 
-/// The seeds below 100 whose cluster grows from one node with a log that no early snapshot shortens and no single append carries.
-/// There an empty node 1 could take itself for the only voter, which is the planted bug `a-voter-is-a-node-with-its-directory`.
+/// The seeds below 100 in which the cluster grows from one node, whose log is unpurged and too long for a single append. In these runs, a
+/// wiped node 1 could mistake itself for the only voter. That is the planted bug `a-voter-is-a-node-with-its-directory`.
 const GROWN_WITH_A_LONG_LOG: [u64; 23] = [
     10, 18, 22, 23, 27, 30, 42, 44, 47, 48, 52, 56, 60, 72, 75, 77, 79, 80, 83, 86, 88, 95, 99,
 ];
@@ -55,7 +57,7 @@ fn on_virtual_clock<T>(story: impl Future<Output = T>) -> T {
     tasks.block_on(&runtime, story)
 }
 
-/// Lives one history.
+/// Runs one simulation and returns its event counts.
 fn play<S: Future<Output = ()>>(seed: u64, story: impl FnOnce(Rc<World>) -> S) -> Counts {
     let world = World::new(seed);
     on_virtual_clock(async {
@@ -135,7 +137,7 @@ fn in_parallel<T: Send + 'static>(seeds: impl Iterator<Item = u64>, run: fn(u64)
         .collect()
 }
 
-/// Prints how often each event happened. A zero says that many seeds tested nothing.
+/// Prints how often each event happened. Fails if an event never happened, unless only one seed was run.
 fn report(seeds: usize, counts: &[(&str, u64)]) {
     println!("{seeds} seeds: {counts:?}");
     for (name, count) in counts {
@@ -143,7 +145,7 @@ fn report(seeds: usize, counts: &[(&str, u64)]) {
     }
 }
 
-/// Runs `seeds` and as many spare ones as it takes for each event of `sum` to happen, unless the environment asks for others.
+/// Runs `seeds`, and then spare seeds until every event that `sum` counts has happened. The environment can override the seeds.
 fn cover_all_events<T: Send + 'static>(
     seeds: impl Iterator<Item = u64>,
     run: fn(u64) -> T,
@@ -185,7 +187,7 @@ fn an_operated_quorum_has_one_history_in_each_incarnation() {
     });
 }
 
-/// A follower whose port was closed used to win the election, and two voters with slow disks elected nobody.
+/// Regression: a follower whose port was closed won the election, and two voters with slow disks never elected a leader.
 #[test]
 fn one_faulty_node_neither_stops_nor_disturbs_the_quorum() {
     let all = each_seed(36, |seed| {

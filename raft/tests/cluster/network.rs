@@ -1,4 +1,4 @@
-//! A network of one process: it delays, breaks and cuts connections, as its seed says.
+//! A simulated network that delays and drops messages and cuts links, as determined by its seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,23 +17,24 @@ pub(crate) struct Network(Arc<Mutex<Wires>>);
 struct Wires {
     rng: Rng,
     history: History,
-    /// Who answers now; the number is its incarnation.
+    /// The current process of each node, with its incarnation number.
     nodes: BTreeMap<NodeId, (u64, Raft)>,
-    /// Processes whose node has another one by now, and that still reach the others.
+    /// The incarnations of old processes that have been replaced, but can still call the other nodes.
     namesakes: BTreeSet<u64>,
     /// Pairs (from, to) through which nothing passes.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Whether a firewall refuses or drops the calls, by the node and by whether they are incoming. Answers pass.
+    /// Firewall rules, keyed by the node and by whether the call is incoming. `true` refuses calls and `false` drops them. Responses always
+    /// pass.
     closed: BTreeMap<(NodeId, bool), bool>,
-    /// The node that sends and receives only in the first tenth of each half second since then.
+    /// A node that sends and receives only during the first tenth of each half second, counted from the given instant.
     limping: Option<(NodeId, Instant)>,
     drop_percent: u64,
     delay_us_max: u64,
-    /// What a message takes at least: how far the nodes are apart.
+    /// The minimum one-way latency between nodes.
     distance: Duration,
 }
 
-/// How long a connection waits for a peer from which nothing comes any more.
+/// How long a connection waits for a silent peer before it fails.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 impl Network {
@@ -108,7 +109,7 @@ impl Network {
         self.lock().limping = Some((node, Instant::now()));
     }
 
-    /// Whether a firewall refuses the call, if one stops it.
+    /// Returns `Some(true)` if a firewall refuses the call, `Some(false)` if one drops it, and `None` if the call passes.
     fn firewall(&self, from: NodeId, to: NodeId) -> Option<bool> {
         let wires = self.lock();
         wires
@@ -143,7 +144,7 @@ impl Network {
     }
 }
 
-/// One node's end. It falls silent when its incarnation ends.
+/// The transport of one process. It stops delivering messages when that process is replaced.
 pub(crate) struct Endpoint {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
@@ -158,7 +159,7 @@ impl Endpoint {
         tokio::time::sleep(self.network.pass(self.node, to)?).await;
         let (incarnation, raft) = self.network.reach(to)?;
         let answer = raft.handle(&request).await;
-        // What a dead process would have said is not heard, nor is a dead caller there to hear.
+        // Drop the response if either process has died during the call.
         let still = self.network.reach(to).map(|(incarnation, _)| incarnation);
         if still != Some(incarnation) || !self.is_alive() {
             return None;
@@ -175,7 +176,7 @@ impl Endpoint {
             .network
             .reach(self.node)
             .map(|(incarnation, _)| incarnation);
-        // Before it is attached it is starting.
+        // A process that is not attached yet is still starting, and counts as alive.
         own.is_none_or(|own| own == self.incarnation)
     }
 }

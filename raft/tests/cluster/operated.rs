@@ -1,5 +1,5 @@
-//! Six nodes whose operator joins them, adds and removes voters, transfers the leadership and recovers the quorum, while nodes
-//! crash and links are cut.
+//! Simulates six nodes and an operator who joins nodes, adds and removes voters, transfers the leadership and recovers the quorum.
+//! Meanwhile, nodes crash and links are cut.
 //!
 //! Each incarnation has a [`History`] of its own, which panics if two nodes apply different commands at one index. The operator
 //! is careless: after a recovery the old voters often go on running, and the survivor keeps its directory id.
@@ -34,7 +34,7 @@ const NODES: [NodeId; 6] = [
 const FOUNDER_COUNT: usize = 3;
 const DIR: &str = "/q";
 
-/// What must have happened in a run of many seeds.
+/// The events that must each happen at least once in a run of many seeds.
 pub(crate) const EVENTS: [&str; 14] = [
     "acknowledged commands",
     "joins",
@@ -82,7 +82,7 @@ pub(crate) struct Operated {
 }
 
 impl Operated {
-    /// Lives one history, and returns how often each of [`EVENTS`] happened.
+    /// Runs one simulation, and returns how often each of [`EVENTS`] happened.
     pub(crate) async fn live(seed: u64) -> [u64; EVENTS.len()] {
         let mut rng = Rng::new(seed);
         let world = Rc::new(Self {
@@ -183,7 +183,7 @@ impl Operated {
         }
     }
 
-    /// Starts a node unless it runs. One that has no disk gets an empty one in the present incarnation.
+    /// Starts a node unless it is running. A node without a disk gets an empty disk in the current incarnation.
     async fn start(self: &Rc<Self>, node: NodeId) {
         let mut host = self.host(node).unwrap_or_else(|| self.empty_host());
         if host.process.is_some() {
@@ -245,7 +245,7 @@ impl Operated {
             .is_some_and(|now| now.number == process.number)
     }
 
-    /// Q2, and that no process fails.
+    /// Checks that each term has only one leader (Q2), and that the process has no fatal error.
     async fn watch(self: Rc<Self>, process: Process) {
         let (node, mut leadership) = (process.raft.node(), process.raft.leadership());
         while self.is_running(&process) {

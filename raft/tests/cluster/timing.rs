@@ -1,4 +1,4 @@
-//! The times that decision 0019 promises, on the virtual clock.
+//! Checks the timing guarantees of decision 0019 on the virtual clock.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::{each_seed, on_virtual_clock, play};
 
 const WITHIN: Duration = Duration::from_secs(15);
 
-/// openraft takes commands only while a majority has answered a call that was sent within its lease. With a lease of 240 ms,
-/// these nodes would never take one.
+/// openraft accepts commands only if a majority has answered a call that was sent within its lease. If that lease were 240 ms, these nodes
+/// would never accept a command.
 #[test]
 fn nodes_300_ms_apart_keep_their_leader_and_commit() {
     for seed in 0..3 {

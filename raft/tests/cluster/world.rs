@@ -1,4 +1,4 @@
-//! Three nodes, their disks, and what befalls them.
+//! The simulated cluster of three nodes, with their disks and the faults that are injected into them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,10 +18,10 @@ use crate::network::{Endpoint, Network};
 
 pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// How far apart the nodes are, one way: mostly in one room.
+/// The one-way latencies from which each run picks one.
 const DISTANCES_MS: [u64; 8] = [0, 0, 0, 0, 5, 27, 100, 200];
 
-/// A disk and the directory on it that makes its node the voter that it is.
+/// A simulated disk, and the directory id that identifies its node as a voter.
 #[derive(Clone)]
 pub(crate) struct Disk {
     pub(crate) disk: SimDisk,
@@ -39,18 +39,18 @@ impl Disk {
     }
 }
 
-/// Everything of one seed. It lives on one thread, as the nodes do.
+/// The whole state of one simulation. It runs on one thread, together with the nodes.
 pub(crate) struct World {
     pub(crate) history: History,
     pub(crate) network: Network,
     disks: RefCell<BTreeMap<NodeId, Disk>>,
     running: RefCell<BTreeMap<NodeId, Running>>,
     tasks: RefCell<Vec<JoinHandle<()>>>,
-    /// Processes that nobody stopped when their node came back with another disk.
+    /// Old processes that were left running when their node restarted with a new disk.
     namesakes: RefCell<Vec<Running>>,
     incarnations: Cell<u64>,
     rng: RefCell<Rng>,
-    /// Entries between two snapshots: few, or so many that a new node reads the log from its first entry.
+    /// The number of entries between snapshots. It is either small, or so large that a new node receives the log from its first entry.
     snapshot_every: u64,
     /// Nodes that are being stopped and brought back.
     bouncing: RefCell<BTreeSet<NodeId>>,
@@ -62,7 +62,7 @@ pub(crate) struct Running {
     incarnation: u64,
     pub(crate) raft: Raft,
     pub(crate) state: DigestView,
-    /// Power cuts that the disk had seen when this process began.
+    /// The number of power failures that the disk had seen when this process started.
     crashes: u64,
 }
 
@@ -93,7 +93,7 @@ impl World {
         self.disks.borrow()[&node].clone()
     }
 
-    /// A node as the quorum should know it.
+    /// Returns the membership record that matches the node's current disk.
     pub(crate) fn member(&self, node: NodeId) -> Member {
         Member {
             directory: self.disk(node).directory,
@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// Begins a cluster of all nodes, or of one that grows, at some distance from each other.
+    /// Creates a cluster with a random latency. It either starts with all nodes or grows from one.
     pub(crate) async fn begin(self: &Rc<Self>) {
         self.begin_as(true).await;
     }
@@ -128,7 +128,7 @@ impl World {
             let mut leadership = begun.leadership();
             let leads = leadership.wait_for(|now| now.leader.is_some());
             leads.await.expect("it runs");
-            // The log of a node that has its history of changes, which a new one reads from its beginning.
+            // Fill the first node's log, which the new nodes then have to read from the start.
             for number in 0..self.rng(|rng| rng.below(2000)) {
                 let command = format!("alone:{number}").into_bytes();
                 let applied = begun.propose(command.clone()).await.expect("it is alone");
@@ -205,7 +205,7 @@ impl World {
         };
         config.seed = Some(self.rng(Rng::next_u64));
         if self.rng(|rng| rng.chance(20)) {
-            // The power goes again while the node repairs what the last time left.
+            // Cut the power again during the recovery from the previous crash.
             self.rng(|rng| disk.crash_in(rng.below(40), rng.next_u64()));
         }
         disk.limit_space(None);
@@ -243,13 +243,13 @@ impl World {
         self.spawn(Rc::clone(self).keep_members(node, member, raft));
     }
 
-    /// Runs beside the history. If it panics, so does [`World::check_tasks`].
+    /// Spawns a background task. If it panics, so does [`World::check_tasks`].
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         let task = tokio::task::spawn_local(task);
         self.tasks.borrow_mut().push(task);
     }
 
-    /// What ran beside the history found nothing wrong.
+    /// Panics if a background task has panicked.
     pub(crate) async fn check_tasks(&self) {
         for task in self.tasks.take() {
             if task.is_finished() {
@@ -258,7 +258,7 @@ impl World {
         }
     }
 
-    /// Notes every leadership of a node, and that it never fails while its disk is well.
+    /// Records each term in which the node leads, and checks that the node never fails while its disk is healthy.
     async fn watch(self: Rc<Self>, node: NodeId, incarnation: u64, raft: Raft) {
         let mut leadership = raft.leadership();
         loop {
@@ -277,7 +277,7 @@ impl World {
         }
     }
 
-    /// Whether the node's process is dead though nobody has noticed: its disk lost power under it.
+    /// Whether the node's disk has lost power since its process started, so that the process should count as dead.
     fn has_lost_power(&self, node: NodeId) -> bool {
         let running = self.running.borrow();
         running
@@ -285,7 +285,7 @@ impl World {
             .is_some_and(|now| now.crashes != self.disk(node).disk.counts().crashes)
     }
 
-    /// A process that a client may take for the node of that number.
+    /// Returns the node's current process, or occasionally an old process that has the same node id.
     pub(crate) fn node_or_namesake(&self, node: NodeId) -> Option<Running> {
         let namesakes = self.namesakes.borrow();
         let mut namesakes = namesakes.iter();
@@ -306,7 +306,7 @@ impl World {
         self.running.borrow().contains_key(&node)
     }
 
-    /// The process ends; with it goes what its disk had not synced, if the power is cut.
+    /// Kills the node's process. With `is_power_cut`, the disk also loses unsynced data.
     pub(crate) fn stop(&self, node: NodeId, is_power_cut: bool) {
         let Some(running) = self.running.borrow_mut().remove(&node) else {
             return;
@@ -322,7 +322,7 @@ impl World {
             disk.kill();
             self.history.count(|counts| counts.kills += 1);
         }
-        // The memory of the process is freed in the background; it can't touch anything any more.
+        // This shutdown only frees memory. The process can no longer change its disk.
         tokio::task::spawn_local(async move { running.raft.shutdown().await });
     }
 
@@ -335,7 +335,7 @@ impl World {
         self.node(NODES[index])
     }
 
-    /// One thing that goes wrong, or right again.
+    /// Injects or heals one random fault.
     pub(crate) async fn disturb(self: &Rc<Self>) {
         match self.rng(|rng| rng.below(18)) {
             0..=2 => {
@@ -365,7 +365,7 @@ impl World {
             }
             9 => {
                 if let Some(running) = self.random_node() {
-                    // It may be stopping.
+                    // Ignore errors, because the node may be stopping.
                     let _ = running.raft.trigger_snapshot().await;
                 }
             }
@@ -378,7 +378,7 @@ impl World {
         }
     }
 
-    /// A disk is full for a while: for files that grow, or for every write.
+    /// Makes a random disk full for a while. Either all writes fail, or only those that grow a file.
     fn fill_a_disk(self: &Rc<Self>) {
         let disk = self
             .disk(NODES[self.rng(|rng| rng.index(NODES.len()))])
@@ -398,8 +398,8 @@ impl World {
         });
     }
 
-    /// The leader is dead, the node with the longest log has no space, and the third can't win: somebody has to lead. False
-    /// if it did not come to that.
+    /// Checks that a leader is elected when the old leader is dead, the node with the longest log has a full disk, and the third node lags.
+    /// Returns `false` if this situation could not be set up.
     pub(crate) async fn leave_the_full_and_the_late(self: &Rc<Self>) -> bool {
         self.read_from_a_leader().await.expect("all is well");
         while !self.is_whole() {
@@ -439,7 +439,7 @@ impl World {
             .await
             .is_err()
         {
-            // It has no room left even for this one.
+            // The full node has no room even for this one entry.
             return false;
         }
         self.stop(leader, false);
@@ -451,7 +451,7 @@ impl World {
         true
     }
 
-    /// A node comes back with an empty disk, as an operator may do it: only while the quorum is whole.
+    /// Restarts a random node with an empty disk. Like a careful operator, this acts only while all nodes are voters.
     fn replace_a_disk(self: &Rc<Self>) {
         let node = NODES[self.rng(|rng| rng.index(NODES.len()))];
         if !self.is_whole() || !self.bouncing.borrow_mut().insert(node) {
@@ -471,7 +471,7 @@ impl World {
             sleep(pause).await;
             world.start(node).await;
             if world.rng(|rng| rng.chance(50)) {
-                // It is started again when it has read a part of the log.
+                // Restart the node once more, when it may have received only part of the log.
                 sleep(Duration::from_millis(world.rng(|rng| rng.below(2000)))).await;
                 world.stop(node, false);
                 world.start(node).await;
@@ -480,7 +480,7 @@ impl World {
         });
     }
 
-    /// The old process of a node is cut off, not stopped, and reaches the others again after a while.
+    /// Disconnects a node's old process without stopping it. After a while, that process can call the other nodes again.
     fn leave_running(&self, node: NodeId) {
         let Some(running) = self.running.borrow_mut().remove(&node) else {
             return;
@@ -496,7 +496,7 @@ impl World {
         self.namesakes.borrow_mut().push(running);
     }
 
-    /// Whether every node votes with the disk that it has, by a committed membership.
+    /// Whether a committed membership lists every node as a voter with its current disk.
     pub(crate) fn is_whole(&self) -> bool {
         let metrics = NODES
             .into_iter()
@@ -548,7 +548,7 @@ impl World {
         }
     }
 
-    /// At most 200 ms: an idle node changes little.
+    /// Waits for a scheduled power failure, but at most 200 ms, because an idle node may not write enough to trigger it.
     async fn wait_for_power_cut(&self, node: NodeId) {
         for _ in 0..200 {
             if self.has_lost_power(node) || !self.is_running(node) {
@@ -558,7 +558,7 @@ impl World {
         }
     }
 
-    /// Ends the disturbances, and waits until the quorum is whole.
+    /// Heals all faults, and waits until every node is a voter again.
     pub(crate) async fn settle(self: &Rc<Self>) {
         self.is_over.set(true);
         self.network.heal();
@@ -570,7 +570,7 @@ impl World {
         while !self.bouncing.borrow().is_empty() {
             sleep(Duration::from_millis(10)).await;
         }
-        // A voter's old process may well lead for as long as nobody stops it.
+        // Stop the old processes, because one of them could otherwise remain the leader indefinitely.
         for namesake in self.namesakes.take() {
             namesake.raft.shutdown().await;
         }
@@ -596,11 +596,11 @@ impl World {
         }
     }
 
-    /// Checks what is left when nobody proposes any more.
+    /// Checks the final state after all clients have stopped.
     pub(crate) async fn check(&self) {
         let mut states = self.states().await;
         for _ in 0..10 {
-            // What a client has given up may still have been on its way.
+            // A command that a client has abandoned may still have been in flight.
             if states.iter().any(|state| state.last != states[0].last) {
                 states = self.states().await;
             }
@@ -619,7 +619,7 @@ impl World {
         }
     }
 
-    /// The state of every node, once it has all that a majority vouches for now.
+    /// Returns the state of every node, once it has applied all entries that are committed now.
     async fn states(&self) -> Vec<State> {
         let read = self.read_from_a_leader().await;
         let mut states = Vec::new();
@@ -634,7 +634,7 @@ impl World {
         states
     }
 
-    /// What a majority vouches for, once there is a leader; `None` after twenty seconds without one.
+    /// Returns the index of a successful barrier on any node, or `None` after twenty seconds without a leader.
     async fn read_from_a_leader(&self) -> Option<LogIndex> {
         let begin = Instant::now();
         while begin.elapsed() < Duration::from_secs(20) {

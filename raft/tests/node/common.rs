@@ -1,4 +1,4 @@
-//! A quorum of one on a disk in memory, whose state is the list of its commands.
+//! Helpers for a single-node quorum on a simulated disk. Its state machine keeps a list of the applied commands.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -18,7 +18,7 @@ pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
 pub(crate) const DIRECTORY: DirectoryId = DirectoryId([1; 16]);
 pub(crate) const FIRST_SEGMENT: &str = "/q/log/00000000000000000001.log";
 
-/// Index and bytes.
+/// A command's log index and bytes.
 pub(crate) type Command = (u64, Vec<u8>);
 
 /// Commands in the order they were applied.
@@ -78,7 +78,7 @@ impl Transport for Nobody {
     }
 }
 
-/// Small files, and I/O on the runtime.
+/// Returns settings with small segments and with I/O on the async runtime.
 pub(crate) fn config() -> RaftConfig {
     let mut config = RaftConfig::new(CLUSTER, NODE, DIRECTORY);
     config.command_size_max = 1 << 10;
@@ -108,7 +108,7 @@ pub(crate) async fn try_start(
     Ok((raft, journal))
 }
 
-/// Opens what is on the disk under `/q`.
+/// Starts a node from the directory `/q` of the disk.
 pub(crate) async fn open(disk: &SimDisk) -> Result<(Raft, Journal), StartError> {
     try_start(Arc::new(disk.mount()), PathBuf::from("/q"), config()).await
 }
@@ -122,7 +122,7 @@ pub(crate) async fn lead(raft: &Raft) {
     raft.barrier().await.unwrap();
 }
 
-/// Has a snapshot replace all entries that are applied.
+/// Takes a snapshot and purges all applied entries.
 pub(crate) async fn purge(raft: &Raft) {
     let applied = raft.metrics().applied;
     raft.trigger_snapshot().await.unwrap();
@@ -145,7 +145,7 @@ pub(crate) async fn begin(disk: &SimDisk, config: RaftConfig) -> (Raft, Journal)
     (raft, journal)
 }
 
-/// Removes what says how far the log was synced, as if a power cut had come before that was written.
+/// Empties the file `durable`, as if the power had failed before it was written.
 pub(crate) fn forget_durable(disk: &SimDisk) {
     disk.plant(Path::new("/q/log/durable"), Vec::new());
 }
@@ -162,7 +162,7 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
         .unwrap()
 }
 
-/// A state machine that restores nothing.
+/// A state machine that rejects every snapshot.
 pub(crate) struct Picky;
 
 impl StateMachine for Picky {

@@ -86,7 +86,7 @@ fn a_damaged_frame_is_salvaged_unless_it_is_an_entry_after_the_snapshot() {
     });
 }
 
-/// Such a log looked like one that was never longer, and the node started with older metadata.
+/// Regression: such a log looked like an intact shorter log, so the node started with outdated metadata.
 #[test]
 fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
     runtime().block_on(async {
@@ -110,7 +110,7 @@ fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
     });
 }
 
-/// Without its snapshot, a node whose log was purged started with an empty state.
+/// Regression: a node with a purged log and a missing snapshot started with an empty state.
 #[test]
 fn a_lost_snapshot_is_rebuilt_while_the_segments_hold_its_entries() {
     runtime().block_on(async {
@@ -144,7 +144,7 @@ fn a_node_whose_files_are_set_aside_starts_empty() {
     });
 }
 
-/// Begins a new quorum with the state that remains, and returns what was found.
+/// Creates a new quorum from the readable state on the disk, and returns the remains of the old quorum.
 fn begin_anew(disk: &SimDisk) -> std::io::Result<Remains> {
     let (fs, dir, mut journal) = (disk.mount(), Path::new(DIR), Journal::default());
     let remains = Remains::read(&fs, dir, &mut journal).unwrap();

@@ -1,4 +1,4 @@
-//! Who belongs to a quorum, and who may speak: learners, voters, and disks that were swapped.
+//! Tests membership changes and identity checks, with learners, voters and replaced disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use ottla_raft::{
 use ottla_sim_disk::SimDisk;
 use tokio::time::{sleep, timeout};
 
-/// Connects nodes by id, whatever directory they have: the calls must tell.
+/// Routes calls by node id alone, so the nodes themselves must detect a wrong directory id.
 #[derive(Clone, Default)]
 struct Wire(Arc<Mutex<BTreeMap<NodeId, Raft>>>);
 
@@ -192,8 +192,8 @@ fn a_learner_catches_up_becomes_a_voter_and_leaves() {
     });
 }
 
-/// A wiped disk has another directory id. It can't vote, acknowledge or be counted, and
-/// takes its old place only by changes of the membership.
+/// A node with a wiped disk has a new directory id. Its votes and acknowledgements do not count until membership changes have added it
+/// again.
 #[test]
 fn a_wiped_disk_is_nobody_until_the_membership_names_it() {
     runtime().block_on(async {
@@ -211,7 +211,7 @@ fn a_wiped_disk_is_nobody_until_the_membership_names_it() {
         nodes[wiped].raft.shutdown().await;
         nodes[wiped] = start(&wire, id.0, 99).await;
 
-        // With the third node gone, the wiped one would have to be counted.
+        // With the third node gone, a commit could succeed only if the wiped node were counted.
         let away = nodes[other].raft.metrics().node;
         let gone = wire.0.lock().unwrap().remove(&away).unwrap();
         let raft = nodes[leading].raft.clone();
@@ -276,15 +276,15 @@ fn bytes_that_are_no_call_are_answered_and_change_nothing() {
         for call in calls {
             let answer = nodes[0].raft.handle(call).await;
             assert!(answer.starts_with(b"OTRP"));
-            // An answer is no call either.
+            // A response is not a valid request either.
             assert!(nodes[0].raft.handle(&answer).await.starts_with(b"OTRP"));
         }
         assert_eq!(nodes[0].raft.metrics().log_end, before);
     });
 }
 
-/// The leader sent the same append for ever to a follower that had lost entries, or stopped on one of openraft's assertions. With
-/// the third voter down, nothing was committed again.
+/// Regression: when a follower had lost entries, the leader repeated the same append forever, or stopped on an assertion in openraft. With
+/// the third voter down, nothing was ever committed again.
 #[test]
 fn a_voter_that_went_back_in_time_gets_its_entries_again() {
     for is_purged in [false, true] {
@@ -314,7 +314,7 @@ fn a_voter_that_went_back_in_time_gets_its_entries_again() {
     }
 }
 
-/// The leader sent an empty state in place of a snapshot whose checksum no longer matched.
+/// Regression: the leader sent an empty state in place of a snapshot whose checksum no longer matched.
 #[test]
 fn a_snapshot_that_is_damaged_under_a_running_leader_is_not_sent() {
     runtime().block_on(async {

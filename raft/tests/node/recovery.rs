@@ -1,5 +1,5 @@
-//! What a node finds after its disk was cut, torn or damaged: a prefix with all that was synced, or
-//! a refusal to start. Never a panic, never another history.
+//! Tests startup with a truncated, torn or damaged log. The node must either recover a prefix that contains everything synced, or refuse to
+//! start. It must never panic or start with a different history.
 
 use std::path::Path;
 
@@ -43,7 +43,7 @@ async fn write(count: usize) -> Written {
             ..
         } = frame.item
         {
-            // Without the bytes that pad it.
+            // Exclude the frame's padding.
             let position = usize::try_from(frame.position).unwrap();
             let size = segment[position + 8..position + 12].try_into().unwrap();
             ends.push(position + 32 + usize::try_from(u32::from_le_bytes(size)).unwrap());
@@ -60,7 +60,7 @@ async fn write(count: usize) -> Written {
 }
 
 impl Written {
-    /// The same disk, with another content of the segment.
+    /// Starts a node on a copy of the disk whose segment has been replaced with `content`.
     async fn open_with(&self, content: Vec<u8>) -> Result<(SimDisk, Raft, Journal), StartError> {
         let disk = self.disk.fork();
         disk.plant(Path::new(FIRST_SEGMENT), content);
@@ -79,8 +79,8 @@ impl Written {
     }
 }
 
-/// S6 for the quorum's log: whatever the last bytes that arrived, the log opens as the whole frames
-/// before them, takes new commands, and keeps those over another restart.
+/// S6 for the quorum's log: wherever a write is torn, the log opens with all complete frames before that point. It then accepts new
+/// commands, and keeps them across another restart.
 #[test]
 fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     runtime().block_on(async {
@@ -119,13 +119,12 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     });
 }
 
-/// What was durable and is damaged is never cut away. Only the last group of frames
-/// can't be told from one that was torn.
+/// Recovery never truncates damage in synced data. The exception is the last group of frames, where damage looks like a torn write.
 #[test]
 fn damage_before_the_last_frames_is_refused_at_every_byte() {
     runtime().block_on(async {
         let written = write(12).await;
-        // The last frames were written by the last group: the committed index, alone.
+        // The last group of frames holds only the committed index.
         let frames: Vec<_> = inspect::segment(&written.segment)
             .map(Result::unwrap)
             .collect();
@@ -143,7 +142,7 @@ fn damage_before_the_last_frames_is_refused_at_every_byte() {
                         written.commands.starts_with(&commands),
                         "damage at {position}"
                     );
-                    // Bytes that pad a frame say nothing.
+                    // Damage to a frame's padding is harmless.
                     let is_padding = written.segment[position] == 0;
                     assert!(is_padding || position >= last_group, "damage at {position}");
                     raft.shutdown().await;
@@ -173,8 +172,8 @@ fn a_missing_segment_in_the_middle_is_refused() {
     });
 }
 
-/// Where the last segment holds one group only, none of its frames says that anything was durable. It
-/// passed for the torn tail of the segment before, and was zeroed.
+/// Regression: if the last segment holds only one group, none of its frames records a durable position. Recovery mistook that segment for a
+/// torn tail of the previous one, and zeroed it.
 #[test]
 fn frames_missing_from_the_end_of_a_full_segment_are_damage() {
     runtime().block_on(async {

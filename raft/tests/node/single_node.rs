@@ -1,4 +1,4 @@
-//! A quorum of one: it elects itself at once, keeps what it acknowledged, and says what went wrong.
+//! Tests that a single-node quorum elects itself at once, keeps acknowledged commands, and reports failures.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use ottla_raft::{
 use ottla_sim_disk::SimDisk;
 use tokio::time::Instant;
 
-/// On real files with the log's own thread, as in production.
+/// Uses real files and the log's own thread, as in production.
 #[tokio::test]
 async fn it_elects_itself_applies_and_reads_its_own_writes() {
     let dir = tempfile::tempdir().unwrap();
@@ -112,7 +112,7 @@ fn members_that_leave_this_directory_out_are_refused() {
     });
 }
 
-/// Decision 0022: the log lives on what it has written in advance, and heals without a restart.
+/// Decision 0022: on a full disk the log uses its preallocated space, and it recovers without a restart.
 #[test]
 fn a_full_disk_refuses_commands_and_heals() {
     runtime().block_on(async {
@@ -129,7 +129,7 @@ fn a_full_disk_refuses_commands_and_heals() {
         };
         assert!(matches!(refused, ProposeError::DiskFull), "{refused}");
         assert!(raft.metrics().is_disk_full);
-        // The node is well: it still reads, and the spare gives it room for elections.
+        // The node is still healthy. It serves reads, and its preallocated space leaves room for elections.
         raft.barrier().await.unwrap();
         disk.limit_space(None);
         assert!(matches!(
@@ -158,7 +158,7 @@ fn an_idle_quorum_notices_that_its_disk_has_space_again() {
     });
 }
 
-/// openraft ends the node for a snapshot that could not be written, so one that finds no space is not reported as failed.
+/// openraft stops the node if a snapshot fails, so a full disk must not be reported as a failure.
 #[test]
 fn a_snapshot_waits_for_space_and_the_node_lives_on() {
     runtime().block_on(async {
@@ -172,7 +172,7 @@ fn a_snapshot_waits_for_space_and_the_node_lives_on() {
         assert_eq!(raft.metrics().snapshot, None);
         let unfinished = PathBuf::from("/q/snapshots/snapshot.unfinished");
         assert_eq!(disk.read(&unfinished), None);
-        // The log has space that it wrote in advance.
+        // The log still has preallocated space.
         raft.propose(b"meanwhile".to_vec()).await.unwrap();
         raft.barrier().await.unwrap();
         disk.limit_space(None);
@@ -189,7 +189,7 @@ fn a_snapshot_waits_for_space_and_the_node_lives_on() {
     });
 }
 
-/// From the first moment on: there is no segment in reserve and no space for one.
+/// The node starts without a spare segment, and without the space to create one.
 #[tokio::test]
 async fn a_start_on_a_full_disk_refuses_commands_and_heals() {
     let disk = SimDisk::new();
@@ -223,7 +223,7 @@ async fn a_start_on_a_full_disk_refuses_commands_and_heals() {
     raft.shutdown().await;
 }
 
-/// A failed sync is final: nothing is acknowledged after it, and the process is told to end.
+/// After a failed sync, the node acknowledges nothing more and reports a fatal error.
 #[test]
 fn a_failed_sync_ends_the_node() {
     runtime().block_on(async {
@@ -321,7 +321,7 @@ fn a_large_command_without_space_is_refused_and_small_ones_go_on() {
             answer.expect("the log is blocked")
         };
         disk.limit_space(Some(0));
-        // The second would fit into the spare, but leave no room for an election.
+        // The second command would fit into the spare segment, but would leave no room for an election.
         for size in [400 << 10, 61 << 10] {
             assert!(matches!(propose(size).await, Err(ProposeError::DiskFull)));
             assert!(!raft.metrics().is_disk_full);
@@ -334,7 +334,7 @@ fn a_large_command_without_space_is_refused_and_small_ones_go_on() {
     });
 }
 
-/// A state machine that says on which thread it applies.
+/// A state machine that responds with the thread on which it applied the command.
 struct Threads;
 
 impl StateMachine for Threads {

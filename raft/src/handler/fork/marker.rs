@@ -1,6 +1,8 @@
-//! The empty file by which a node remembers a fork across restarts. The leader may have purged the entries that show it.
+//! An empty file that records a fork across restarts. The node might not detect the fork again, because the leader may have purged the
+//! conflicting entries.
 //!
-//! Its name has the node's id, because an operator who chooses this node's history copies the directory to the other nodes.
+//! The file name contains the node's id, because an operator who chooses this node's history copies the directory to the other nodes, where
+//! the marker must not apply.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The leader's care for the membership, with the node's own rules. The seats are stored as commands in the log.
+//! Maintains the membership on the simulated leader, using the production rules. Promised and withdrawn votes are stored as commands.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::{FOUNDER_COUNT, NODES, Operated, Process};
 const DEAD_AFTER: Duration = Duration::from_secs(2);
 
 impl Process {
-    /// The seats as of the commands that this process has applied. A recovery resets them.
+    /// Builds the seating from the commands that this process has applied since the last recovery.
     pub(super) fn seating(&self) -> Seating {
         let mut seating = Seating {
             joined: NODES[FOUNDER_COUNT..].iter().copied().collect(),
@@ -104,7 +104,7 @@ impl Operated {
         }
     }
 
-    /// Checks that the number of voters does not fall by itself and that no mere broker gets a vote. Returns what kind of change it is.
+    /// Checks that the number of voters does not decrease on its own, and that no broker-only node gets a vote. Returns the event's name.
     fn check(&self, change: &Change, metrics: &Metrics, seating: &Seating) -> Option<&'static str> {
         let after = match change {
             Change::AddLearner(seen) => {

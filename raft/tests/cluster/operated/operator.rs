@@ -1,4 +1,4 @@
-//! What the operator does, and what goes wrong meanwhile.
+//! The simulated operator's actions, and the faults that are injected between them.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use super::{DIR, NODES, Operated, Process};
 use crate::history::Digest;
 
 impl Operated {
-    /// One action or one fault.
+    /// Performs one random action or injects one random fault.
     pub(super) async fn act(self: &Rc<Self>) {
         let (node, directory) = (self.pick(&NODES), None);
         match self.below(40) {
@@ -35,7 +35,7 @@ impl Operated {
     }
 
     async fn order(self: &Rc<Self>, order: Order) {
-        // The leader takes a wiped voter for healthy during its first second. No operator is that quick.
+        // For one second after a voter is wiped, the leader still considers it healthy. A real operator would not act that quickly.
         let Some(leader) = self
             .confirmed_leader()
             .await
@@ -56,7 +56,7 @@ impl Operated {
             Order::Add { .. } => "promised",
             Order::Remove { .. } => "withdrawn",
             Order::Transfer { .. } => {
-                // It runs beside the next faults.
+                // Run the transfer concurrently with the next faults.
                 let world = self.clone();
                 self.tasks.borrow_mut().spawn_local(async move {
                     let is_done = leader.raft.transfer(node).await.is_ok();
