@@ -1,12 +1,14 @@
-//! The composition root: the only place that knows every component, and the order in which they start and stop.
+//! Assembles a node from its components. Only this module knows all of them, and the order in which they start and stop.
 //!
-//! Start: read certificates and secrets, bind the listeners (a port in use must cost nothing else), serve HTTP, lock and read the data directories, start the
-//! quorum and the controller on their thread, register this broker, start the data plane, let the broker in.
-//! Stop: the same backwards; logs are flushed and closed before the marker of a clean stop is written.
+//! At startup, the node reads its certificates and secrets and binds its listeners, so that a port conflict fails before anything is
+//! changed. It then serves HTTP, locks and reads the data directories, and starts the quorum and the controller on their thread. Finally it
+//! registers the broker, starts the data plane, and waits to be unfenced.
 //!
-//! - Nothing is served before the metadata is what the quorum last committed.
-//! - A node waits for the others of its quorum for as long as it takes, says so, and can be told to end meanwhile.
-//! - A broken invariant of one log stops that replica. Any other one ends the whole node (decision 0021), with the reason in the log.
+//! Shutdown reverses this order. The logs are flushed and closed before the clean-shutdown marker is written.
+//!
+//! - The node serves no clients until its metadata has caught up with the quorum.
+//! - The node waits indefinitely for the other members of its quorum, and logs why it waits. It can be stopped during the wait.
+//! - A broken invariant of one log stops only that replica. Any other broken invariant is logged and stops the node (decision 0021).
 
 use std::io;
 use std::net::SocketAddr;
@@ -63,15 +65,15 @@ use directories::Directories;
 use quorum::{QuorumThread, registration};
 use systemd::Systemd;
 
-/// How long a node that stops tries to hand its leaderships over.
+/// How long a stopping node tries to transfer its leaderships.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The disks that a node works on: the real ones, or those of a test.
+/// The file systems that a node uses. Tests can replace the real ones.
 #[derive(Clone, Debug)]
 pub struct Disks {
-    /// For the partitions' logs.
+    /// The file system for the partitions' logs.
     pub storage: Arc<dyn ottla_storage::fs::Fs>,
-    /// For the quorum's log.
+    /// The file system for the quorum's log.
     pub raft: Arc<dyn ottla_raft::fs::Fs>,
 }
 
@@ -84,15 +86,15 @@ impl Default for Disks {
     }
 }
 
-/// Why a node did not start: one line that names the thing and the way out.
+/// The reason why a node failed to start. Each message is one line that states the problem and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The quorum's log would lie where no data directory vouches for the disk.
+    /// `metadata.log.dir` is not a data directory, so the quorum's log would have no directory id to identify its disk.
     #[error(
         "metadata.log.dir={dir} is not one of the data directories: remove the setting, or set it to one of the --data directories"
     )]
     MetadataDir {
-        /// The directory.
+        /// The value of `metadata.log.dir`.
         dir: PathBuf,
     },
     /// Another process has the port, or the address is not this machine's.
@@ -106,13 +108,13 @@ pub enum StartError {
     /// The settings contradict what the data directory or the cluster says about this node.
     #[error(transparent)]
     Config(#[from] Box<crate::config::ConfigError>),
-    /// A listener's threads.
+    /// A listener's threads could not be started.
     #[error(transparent)]
     Listen(#[from] crate::net::StartError),
-    /// A certificate, a key or a secret.
+    /// A certificate, key or secret could not be loaded.
     #[error(transparent)]
     Security(#[from] SetupError),
-    /// A data directory.
+    /// A data directory could not be opened.
     #[error(transparent)]
     Directory(#[from] ottla_storage::log_dir::StartError),
     /// One directory was given under two names.
@@ -121,37 +123,37 @@ pub enum StartError {
         dirs[0].display(), dirs[1].display()
     )]
     SameDirectory {
-        /// Both names.
+        /// The two paths that lead to the same directory.
         dirs: [PathBuf; 2],
     },
-    /// The data directories do not belong together.
+    /// The data directories belong to different clusters.
     #[error(
         "{} belongs to cluster {} and {} to {}: all --data directories must belong to one cluster",
         dirs[0].display(), clusters[0], dirs[1].display(), clusters[1]
     )]
     TwoClusters {
-        /// One directory of each.
+        /// One directory from each cluster.
         dirs: [PathBuf; 2],
-        /// Their clusters.
+        /// The cluster ids of the two directories.
         clusters: [String; 2],
     },
-    /// Cluster ids that can't be.
+    /// A data directory holds a malformed cluster id.
     #[error(
         "the cluster id {id:?} of {dir} is not 22 characters of base64: restore meta.properties"
     )]
     ClusterId {
         /// The directory.
         dir: PathBuf,
-        /// What it says.
+        /// The malformed id.
         id: String,
     },
-    /// The node's files may be partly of one incarnation and partly of another.
+    /// A recovery of the quorum was interrupted, so the node may have a mix of old and recovered files.
     #[error("`ottla quorum recover` did not finish in {dir}: run the same command again")]
     RecoveryUnfinished {
         /// The directory of the quorum's log.
         dir: PathBuf,
     },
-    /// The directory may lack some of its logs.
+    /// An import or restore has not finished, so the directory may lack some of its logs.
     #[error(
         "`ottla cluster restore` or `ottla import kafka` has not finished in {dir}: wait for it, or run the same command again"
     )]
@@ -159,16 +161,16 @@ pub enum StartError {
         /// The directory.
         dir: PathBuf,
     },
-    /// The node has never used this object store, and it does not work.
+    /// A newly configured object store failed its check.
     #[error("{0}")]
     RemoteStore(String),
-    /// The metadata quorum.
+    /// The metadata quorum failed to start.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
-    /// The node was told to end, or had to, before it had started.
+    /// The node was stopped, or had a fatal error, before startup was complete.
     #[error("{}", .0.reason())]
     Ended(Ending),
-    /// The system refuses a thread or a timer.
+    /// The operating system could not create a thread or a timer.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
     /// A thread panicked; the reason is in the log.
@@ -177,21 +179,21 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Whether the node can't trust itself (decision 0021). Then nothing is flushed, marked clean or waited for; the command
-    /// line does the same with a node that has started.
+    /// Whether the node's state can no longer be trusted (decision 0021). The node then exits without flushing, marking the shutdown as
+    /// clean, or waiting for threads. The command line treats a fatal error of a running node in the same way.
     fn is_fatal(&self) -> bool {
         matches!(self, Self::Ended(Ending::Fatal(_)))
     }
 }
 
-/// Why a node ends.
+/// The reason why a node stops.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// By SIGTERM or Ctrl-C.
+    /// A stop was requested, for example by SIGTERM or Ctrl-C.
     Asked,
-    /// Somebody has taken it out of the cluster.
+    /// An operator has removed the node from the cluster.
     Decommissioned,
-    /// It can't go on; the reason is in the log.
+    /// The node cannot continue, for the given reason.
     Fatal(String),
 }
 
@@ -207,7 +209,7 @@ impl Ending {
     }
 }
 
-/// Where the threads of a node report that it must end. The first report counts.
+/// The channel through which any thread can ask the node to stop. The first reason reported takes effect.
 #[derive(Clone, Debug)]
 struct Endings {
     waiting: SyncSender<Ending>,
@@ -239,11 +241,11 @@ impl Endings {
         });
     }
 
-    /// Returns once the node must end.
+    /// Waits until the node must stop, and returns the reason.
     async fn ended(&self) -> Ending {
         let mut first = self.first.subscribe();
         let ended = first.wait_for(Option::is_some).await;
-        // The sender is here, so the wait ends well.
+        // The wait cannot fail, because `self` owns the sender.
         ended
             .ok()
             .and_then(|ended| ended.clone())
@@ -259,7 +261,7 @@ pub struct Node {
     endings: Receiver<Ending>,
     counters: Arc<Counters>,
     broker: Arc<Broker>,
-    /// A node that is only a controller has none.
+    /// `None` on a controller-only node.
     lifecycle: Option<Lifecycle>,
     fetchers: Fetchers,
     data_plane: DataPlane,
@@ -286,10 +288,10 @@ fn store_refusal(config: &NodeConfig, error: &dyn std::fmt::Display) -> StartErr
 }
 
 impl Node {
-    /// Starts a node; it serves when this returns.
+    /// Starts a node, and returns once it is serving.
     ///
     /// # Errors
-    /// [`StartError`]; nothing is left running, and what was made on disk is what a retry uses.
+    /// See [`StartError`]. Unless the error is fatal, nothing is left running. A retry reuses the files that were already created.
     pub fn start(config: NodeConfig, disks: &Disks) -> Result<Self, StartError> {
         Self::start_with(config, disks, Endings::new())
     }
@@ -490,7 +492,7 @@ impl Node {
         }
     }
 
-    /// Where clients connect: the first listener, with the port that it got. For a node that is only a controller, its quorum listener.
+    /// The bound address of the first client listener. On a controller-only node, this is the address of the quorum listener.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -500,20 +502,20 @@ impl Node {
         self.console.open(runner);
     }
 
-    /// What it was told at start.
+    /// The configuration with which the node started.
     pub fn config(&self) -> &NodeConfig {
         &self.config
     }
 
-    /// Waits until the node is asked to end, or must.
+    /// Blocks until the node is asked to stop or cannot continue.
     pub fn wait(&self) -> Ending {
-        // The quorum's thread holds the other end for as long as it runs.
+        // The quorum's thread holds a sender for as long as it runs.
         let gone = || Ending::Fatal("the metadata thread exited unexpectedly".to_owned());
         self.endings.recv().unwrap_or_else(|_| gone())
     }
 
-    /// Stops: hands leaderships over, finishes the requests in flight, flushes and closes every log, marks the stop as
-    /// clean.
+    /// Shuts the node down. It transfers its leaderships, finishes the requests in flight, flushes and closes every log, and marks the
+    /// shutdown as clean.
     pub fn stop(self) {
         self.monitor.stopping();
         self.systemd.notify(systemd::STOPPING);
@@ -522,13 +524,13 @@ impl Node {
         self.close();
     }
 
-    /// The part of a stop that needs no other node.
+    /// Performs the local part of a shutdown, which needs no other node.
     fn close(self) {
         self.broker.admin.stop();
         tracing::info!("stopping: finishing requests in flight");
         self.fetchers.stop();
         self.data_plane.stop();
-        // The quorum's log lies in a directory, whose lock must hold for as long as anything is written there.
+        // Stop the quorum first, because it writes to a data directory, which must stay locked until all writes have ended.
         self.quorum.stop();
         self.directories
             .stop(BrokerEpoch::to_wire(self.broker.epoch()));
@@ -536,7 +538,7 @@ impl Node {
         tracing::info!("stopped");
     }
 
-    /// Asks the controller to let this broker go, if others can take over.
+    /// Asks the controller for a controlled shutdown. Waits for the leaderships to move only if another broker is active.
     fn leave(&self) {
         let Some(lifecycle) = &self.lifecycle else {
             return;
@@ -558,7 +560,7 @@ impl Node {
     }
 }
 
-/// Starts the node's calls to the controller. Returns the broker's lifecycle, if the node is one.
+/// Starts the tasks that call the controller. Returns the broker's lifecycle, or `None` on a controller-only node.
 fn take_role(
     broker: &Arc<Broker>,
     quorum: &QuorumThread,
@@ -602,7 +604,8 @@ fn take_role(
     ))
 }
 
-/// Warns of settings that have no effect in this cluster: an authorizer below its level, a cluster id or `min.insync.replicas` where it has its own.
+/// Warns about settings that have no effect. An authorizer needs a high enough feature level, and an existing cluster keeps its own cluster
+/// id and `min.insync.replicas`.
 fn warn_of_overruled(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
     if config.security.authorizer.is_some() && !is_enforced(image) {
         tracing::error!(
@@ -634,7 +637,7 @@ fn warn_of_overruled(config: &NodeConfig, image: &MetadataImage, cluster_id: &st
     }
 }
 
-/// Returns once this node's image shows its own registration, and with it everything that came before.
+/// Waits until this node's image contains its own registration, and therefore all earlier metadata too.
 async fn registered(broker: Arc<Broker>) {
     let mut versions = broker.metadata.versions();
     let mut registration = broker.registration.subscribe();
@@ -653,7 +656,7 @@ async fn registered(broker: Arc<Broker>) {
     }
 }
 
-/// Returns once the broker is unfenced and its own metadata show that, or it has stopped.
+/// Waits until the broker's own image shows it as unfenced, or until the broker is stopping.
 async fn live(broker: Arc<Broker>, mut state: watch::Receiver<State>) {
     let mut versions = broker.metadata.versions();
     loop {
@@ -678,7 +681,7 @@ async fn live(broker: Arc<Broker>, mut state: watch::Receiver<State>) {
 
 /// Returns once the broker is in `wanted` or a later state.
 async fn reached(mut state: watch::Receiver<State>, wanted: State) {
-    // An error means that the broker has stopped: no more states come.
+    // An error means that the broker has stopped, so its state will not change again.
     let _ = state.wait_for(|state| *state >= wanted).await;
 }
 
@@ -722,7 +725,7 @@ fn bind_one(
         .map_err(|source| StartError::Bind { setting, source })
 }
 
-/// What clients are told, now that every listener has its port.
+/// Returns the advertised endpoints, using the ports to which the listeners were actually bound.
 fn advertised(config: &NodeConfig, listeners: &[Listener]) -> Vec<Endpoint> {
     config.advertised_endpoints(&hostname(), |wanted| {
         let position = config

@@ -1,9 +1,11 @@
-//! The metadata quorum over the network: how a node finds or begins one, and how its members speak.
+//! Connects a node to the metadata quorum. The crate in `raft/` provides consensus and its guarantees (Q1 to Q4). This module finds or
+//! creates the quorum at startup, and provides its listener and connections.
 //!
-//! - Q: what the quorum promises is `raft/`'s business; here are its start, its listener and its connections.
-//! - The listener is there before the quorum is: nodes that begin together find each other through it.
-//! - The leader keeps the membership in step with the disks that answer, the nodes that apply and the operator's orders.
-//! - The disk knows its cluster before the quorum's log holds a word of it, so no log is ever read for another cluster.
+//! A recovery, restore or import starts a new *incarnation* of the cluster. Nodes of different incarnations refuse each other's Raft calls.
+//!
+//! - The listener starts before the quorum does, because the nodes of a new cluster find each other through it.
+//! - The leader updates the membership when disks are replaced, nodes apply to join, or an operator changes the voters.
+//! - The cluster id is stored on disk before the quorum's log is written, so a log is never opened for the wrong cluster.
 
 mod application;
 mod bootstrap;
@@ -60,143 +62,144 @@ pub(crate) use roster::Roster;
 pub use transport::Carriers;
 pub(crate) use transport::host_port;
 
-/// Between two rounds of questions.
+/// The interval at which a starting node polls its peers.
 const ASK_EVERY: Duration = Duration::from_millis(50);
-/// The members of an existing cluster call at least twice in this time, so empty nodes wait that long before they create another.
+/// How long an empty node waits before it creates a cluster. The members of an existing cluster call it at least twice in this time.
 const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(600);
-/// How often a node that waits says again what for.
+/// How often a waiting node repeats its warning.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 /// How long calls may take to finish once the node stops.
 const GRACE: Duration = Duration::from_secs(1);
-/// The largest call: a client's request, of as many bytes as brokers accept unless told otherwise, in its envelope.
-/// Appends and pieces of snapshots are smaller.
+/// The maximum size of a call. It fits a forwarded client request of the default maximum size, plus its envelope. Appends and pieces of
+/// snapshots are smaller.
 const FRAME_BYTES: u32 = (100 << 20) + (1 << 20);
-/// What a TLS client says first, taken for the size of a frame: it must be refused, not waited for.
+/// The first bytes of a TLS handshake, read as a frame size. The listener must reject this size instead of waiting for that many bytes.
 const TLS_HELLO: u32 = 0x1603_0000;
 const _: () = assert!(FRAME_BYTES < TLS_HELLO);
 const IN_FLIGHT_BYTES: usize = 64 << 20;
-/// An election must not wait for room that a snapshot or a client's request takes: votes, heartbeats and appends of
-/// small entries have some of their own.
+/// Small calls, such as votes and heartbeats, have their own memory budget, so that snapshots and forwarded requests cannot delay an
+/// election.
 const GUARD: Guard = Guard {
     frame_within: Duration::from_secs(10),
     small_in_flight_bytes: Some(IN_FLIGHT_BYTES),
     silence_max: Some(Duration::from_secs(10)),
 };
 
-/// Where the cluster that a disk belongs to is kept.
+/// Durable storage for a node's cluster id and its identity in the quorum.
 pub trait ClusterIdentity: Send + Sync {
     /// The cluster, if the disk belongs to one.
     fn cluster(&self) -> Option<Uuid>;
 
-    /// The id of a new cluster.
+    /// Chooses the id for a new cluster.
     fn new_cluster(&self) -> Uuid;
 
-    /// Binds the disk to a cluster, durably. The same one again is fine.
+    /// Durably binds the disk to a cluster. Binding it to the same cluster again is allowed.
     ///
     /// # Errors
-    /// It belongs to another, or can't be written.
+    /// The disk belongs to another cluster, or the write failed.
     fn bind(&self, cluster: Uuid) -> Result<(), Box<dyn Error + Send + Sync>>;
 
-    /// What the disks know of this node's part of the quorum's log.
+    /// Returns where this node's copy of the quorum's log should be, according to the data directories.
     fn quorum_log(&self) -> QuorumLog;
 
-    /// Notes, durably, that the disk holds it from now on.
+    /// Durably records that this disk holds the quorum's log.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The write failed.
     fn note_quorum_log(&self) -> Result<(), Box<dyn Error + Send + Sync>>;
 
-    /// The id that stands for this node's directory in the quorum, if [`ClusterIdentity::replace_voter`] has made one.
+    /// The id that replaces the directory id in the quorum, if [`ClusterIdentity::replace_voter`] has created one.
     fn voter(&self) -> Option<Uuid> {
         None
     }
 
-    /// Makes a new such id, durably, because the node has lost the log that it kept under the old one.
+    /// Creates and durably stores a new voter id, for a node that has lost the log that belonged to its old id.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The write failed.
     fn replace_voter(&self) -> Result<Uuid, Box<dyn Error + Send + Sync>> {
         Err("the quorum's log is damaged, and this disk cannot store a new voter id".into())
     }
 
-    /// The incarnation that a recovery of the quorum began, if the disk belongs to one.
+    /// The cluster's incarnation, or `None` if the cluster was never recovered, restored or imported.
     fn incarnation(&self) -> Option<Uuid> {
         None
     }
 
-    /// Stores that incarnation, durably. The same one again is fine.
+    /// Durably stores the cluster's incarnation. Storing the same value again is allowed.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The write failed.
     fn set_incarnation(&self, _: Option<Uuid>) -> Result<(), Box<dyn Error + Send + Sync>> {
         Err("the cluster was recovered, and this disk cannot store its incarnation".into())
     }
 
-    /// Remembers this node's address for a start without `--peers`. `None` means that the node has no other members.
+    /// Stores this node's address for a later start without `--peers`. Pass `None` if the node is the only member.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The write failed.
     fn note_address(&self, _: Option<&str>) -> Result<(), Box<dyn Error + Send + Sync>> {
         Ok(())
     }
 }
 
-/// Where a node's part of the quorum's log is, as its disks know it.
+/// The location of a node's copy of the quorum's log, according to its data directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuorumLog {
-    /// Nowhere: there was none yet.
+    /// The node has never had a log.
     None,
-    /// Where it should be. If it is not there, votes and commits are forgotten.
+    /// The metadata directory should hold the log. If the log is missing, the node has lost votes and commits.
     Here,
-    /// It was on another disk, which is gone or is not the first one any more.
+    /// The log was in another directory, which is gone or is no longer the metadata directory.
     Elsewhere,
 }
 
-/// What a node needs to belong to a quorum.
+/// The settings and resources with which a node takes part in a quorum.
 pub struct QuorumConfig {
-    /// This node.
+    /// This node's id.
     pub node: BrokerId,
-    /// The directory that holds its quorum log.
+    /// The id of the data directory that holds the quorum's log.
     pub directory: Uuid,
-    /// All nodes that were named at the start, this one among them; empty for a node alone.
+    /// The nodes of `--peers`, which usually include this node. Empty for a standalone node.
     pub peers: Vec<Peer>,
-    /// Where the quorum log lies.
+    /// The path of the quorum's directory.
     pub log_dir: PathBuf,
-    /// The disk of the quorum log.
+    /// The file system that holds the quorum's log.
     pub disk: Arc<dyn ottla_raft::fs::Fs>,
-    /// What the disk knows of its cluster.
+    /// The storage for the cluster id and the node's identity.
     pub identity: Arc<dyn ClusterIdentity>,
-    /// Who is to leave the quorum, as this node's metadata say now.
+    /// Returns the nodes that must leave the quorum, according to this node's current metadata.
     pub leaving: WhoLeaves,
-    /// What this node's listener asks of the others.
+    /// The security policy for incoming connections on the quorum listener.
     pub policy: Arc<Policy>,
-    /// How it connects to theirs.
+    /// The security settings for outgoing connections to other quorum listeners.
     pub dialling: ClientSecurity,
 }
 
 /// Names the nodes that are to leave the quorum.
 pub type WhoLeaves = Box<dyn Fn() -> Leaving + Send + Sync>;
 
-/// Why a node does not belong to a quorum.
+/// The reason why a node could not join or create a quorum.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
-    /// The quorum listener.
+    /// The quorum listener failed to start.
     #[error("cannot start the quorum listener: {0}")]
     Listen(#[from] crate::net::StartError),
     /// The disk belongs to another cluster, or can't be written.
     #[error("{0}")]
     Bind(#[source] Box<dyn Error + Send + Sync>),
-    /// The quorum's log.
+    /// The Raft node failed to start.
     #[error("cannot start the metadata quorum: {0}")]
     Start(#[from] ottla_raft::StartError),
-    /// The log is gone, and the disk still has its identity: with an empty log it would vote against what it has promised.
+    /// The log is missing, but the disk still has its identity as a voter. With an empty log, the node could contradict its earlier votes
+    /// and acknowledgements.
     #[error(
         "{dir} held this node's part of the quorum's log, which is gone, and with it the topics' names and settings: run \
          `ottla quorum recover` with this node's flags, after restoring a backup of it if you have one. A node copies it from \
          other nodes only if it has --join, or if --peers names at least three"
     )]
     LogLost {
-        /// Where it was.
+        /// The directory that held the log.
         dir: PathBuf,
     },
     /// The log or the snapshot is damaged, and there are too few other nodes to copy the metadata from.
@@ -216,7 +219,7 @@ pub enum QuorumError {
     Repair {
         /// The quorum's directory.
         dir: PathBuf,
-        /// Why not.
+        /// The file system's error.
         source: std::io::Error,
     },
     /// A node without peers has a quorum log, but does not know its cluster.
@@ -228,21 +231,21 @@ pub enum QuorumError {
         /// The quorum's directory.
         dir: PathBuf,
     },
-    /// A node without peers has its data, but not the quorum's log, which says which topics they belong to.
+    /// A node without peers has partition data, but lacks the quorum's log, which maps that data to topics.
     #[error(
         "{dir} is new, and the other data directories belong to a cluster whose quorum's log is not there: list the \
          --data directories in their original order, or set metadata.log.dir to the directory that holds the log"
     )]
     LogElsewhere {
-        /// Where it should be.
+        /// The directory in which the log was expected.
         dir: PathBuf,
     },
-    /// The quorum's log can't be looked for.
+    /// The quorum's directory could not be read.
     #[error("cannot look for the quorum's log in {dir}: {source}")]
     Look {
-        /// Where.
+        /// The quorum's directory.
         dir: PathBuf,
-        /// Why not.
+        /// The file system's error.
         source: std::io::Error,
     },
     /// The first start after `ottla import kafka` or `ottla cluster restore` failed.
@@ -250,10 +253,10 @@ pub enum QuorumError {
     Imported {
         /// The file with the imported metadata.
         path: PathBuf,
-        /// Why not.
+        /// The cause of the failure.
         source: std::io::Error,
     },
-    /// The quorum was begun by others.
+    /// The quorum could not be initialized, for example because another node had already done so.
     #[error("cannot initialize the metadata quorum: {0}")]
     Initialize(#[from] InitializeError),
     /// The quorum stopped while the node started.
@@ -261,14 +264,14 @@ pub enum QuorumError {
     Fatal(#[from] ottla_raft::Fatal),
 }
 
-/// This node's place in the quorum.
+/// This node's running member of the quorum, with its listener and background tasks.
 #[derive(Debug)]
 pub struct QuorumMember {
     /// The replicated log.
     pub raft: Raft,
-    /// The cluster.
+    /// The cluster's id.
     pub cluster: Uuid,
-    /// Where brokers ask this node.
+    /// The handle through which the node installs its service for calls from brokers.
     pub door: BrokerDoor,
     /// The members whose stored addresses are no longer in `--peers`.
     pub(crate) left_behind: LeftBehind,
@@ -281,11 +284,11 @@ pub struct QuorumMember {
 }
 
 impl QuorumMember {
-    /// Finds the quorum that this node belongs to, or begins one. Returns as soon as there is a cluster: that a leader
-    /// is known may take longer. Must be called within a runtime that lives as long as the node.
+    /// Finds the quorum that this node belongs to, or creates one. Returns as soon as the cluster is known, which may be before it has a
+    /// leader. Must be called within a runtime that lives as long as the node.
     ///
     /// # Errors
-    /// [`QuorumError`]. What an operator can mend while the node runs is waited for instead, and said in the log.
+    /// See [`QuorumError`]. If an operator can fix a problem while the node runs, the node logs it and waits instead of failing.
     pub async fn start(
         config: QuorumConfig,
         listener: Option<Listener>,
@@ -301,7 +304,7 @@ impl QuorumMember {
         .await
     }
 
-    /// The same in a whole node, which can join a cluster and admit other nodes.
+    /// Like `start`, but for a complete node, which can also join a cluster and admit other nodes.
     pub(crate) async fn start_in_node(
         config: QuorumConfig,
         listener: Option<Listener>,
@@ -316,7 +319,7 @@ impl QuorumMember {
             node: config.node,
             directory: config.identity.voter().unwrap_or(config.directory),
             cluster: config.identity.cluster(),
-            // This cluster has a quorum, whose log was on another disk: it must not be begun a second time.
+            // If the log was on another disk, the cluster already has a quorum, which must not be initialized again.
             is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
             peers: PeersDigest::of(&config.peers),
         };
@@ -377,12 +380,12 @@ impl QuorumMember {
         })
     }
 
-    /// Ends the quorum's work on this node; what it knows is durable afterwards.
+    /// Stops this member and its listener. Its log is durable when this returns.
     pub async fn stop(self) {
         self.tasks.iter().for_each(JoinHandle::abort);
         self.raft.shutdown().await;
         if let Some(server) = self.server {
-            // The server's threads end on their own; waiting for them must not hold up the runtime.
+            // Waiting for the server's threads blocks, so do it outside the runtime.
             let ended = tokio::task::spawn_blocking(move || server.stop()).await;
             if ended.is_err() {
                 tracing::error!("the quorum listener panicked");
@@ -392,7 +395,7 @@ impl QuorumMember {
     }
 }
 
-/// The peers that were named at the start, and the way to ask them who they are.
+/// The nodes of `--peers`, and the connections for exchanging `Hello` with them.
 struct Asking {
     peers: Vec<Peer>,
     connections: Peers,
@@ -400,7 +403,7 @@ struct Asking {
 }
 
 impl Asking {
-    /// Asks all peers at once who they are. The peer that has this node's id is this node, and is not asked.
+    /// Requests a `Hello` from all peers concurrently. For the peer with this node's id, the local `Hello` is used without a call.
     async fn ask_all(&self) -> Vec<Asked> {
         let me = self.doors.hello();
         let mut asking = tokio::task::JoinSet::new();
@@ -431,7 +434,7 @@ impl Asking {
     }
 }
 
-/// The way from a disk to a quorum.
+/// The state of a starting node while it finds or creates its quorum.
 struct Search {
     config: QuorumConfig,
     doors: Doors,
@@ -527,7 +530,7 @@ impl Search {
         (asked, self.unless_ambiguous(step).await)
     }
 
-    /// Whether the settings name no node from which this one could copy a lost log.
+    /// Whether the settings name no other node.
     fn is_alone(&self) -> bool {
         self.seeds.is_empty() && self.asking.peers.len() < 2
     }
@@ -539,7 +542,7 @@ impl Search {
         joining::insist(connections, &self.seeds, Some(&me), &Application::Cluster).await;
     }
 
-    /// Waits until a leader is found through `seeds`, and belongs to its cluster from then on.
+    /// Waits until a leader is found through `seeds`, then binds the disk to that leader's cluster and opens the log.
     async fn join(
         &mut self,
         seeds: &[Peer],
@@ -554,7 +557,7 @@ impl Search {
         self.open((found.cluster, found.incarnation), machine).await
     }
 
-    /// Waits instead of beginning a cluster while a peer's name stands for several machines: who is meant would be chance.
+    /// Postpones the creation of a cluster while a peer's name resolves to several machines, because any of them might answer.
     async fn unless_ambiguous(&self, step: Step) -> Step {
         if matches!(step, Step::Initialize { .. }) {
             for peer in self.asking.peers.iter().filter(|peer| peer.id.is_none()) {
@@ -566,7 +569,7 @@ impl Search {
         step
     }
 
-    /// Binds the disk to the cluster and opens the quorum's log, unless that is done.
+    /// Binds the disk to the cluster and starts the Raft node, unless it is already running.
     async fn open(
         &mut self,
         (cluster, incarnation): (Uuid, Option<Uuid>),
@@ -598,14 +601,14 @@ impl Search {
             machine,
         )
         .await?;
-        // Before anybody is answered: what is promised from here on must not be forgotten.
+        // Record that the log exists before answering any Raft call, so that a later loss of votes or entries is detected.
         self.config
             .identity
             .note_quorum_log()
             .map_err(QuorumError::Bind)?;
         self.doors.set_cluster(cluster, incarnation);
         if self.config.identity.voter().is_some() {
-            // Nodes that have all set their logs aside must not begin the cluster a second time.
+            // This node has set an earlier log aside. Even if all nodes have done so, they must not create the cluster again.
             self.doors.set_initialized();
         }
         self.asking.connections.roster().follow(&raft.metrics());
@@ -615,7 +618,7 @@ impl Search {
     }
 }
 
-/// Whether a name has more than one address of a kind, as that of a service with several machines has.
+/// Whether the peer's name resolves to several IPv4 or several IPv6 addresses, as the name of a load-balanced service does.
 async fn is_of_many(peer: &Peer) -> bool {
     let Ok(found) = tokio::net::lookup_host((peer.host.as_str(), peer.port)).await else {
         return false;
@@ -625,7 +628,7 @@ async fn is_of_many(peer: &Peer) -> bool {
     four.len().max(six.len()) > 1
 }
 
-/// Says what a node waits for: once, when it changes, and from time to time.
+/// Logs why a node is waiting. An unchanged message is repeated only after `SAY_EVERY`.
 #[derive(Default)]
 struct Said {
     last: Option<(String, tokio::time::Instant)>,
@@ -644,7 +647,6 @@ impl Said {
     }
 }
 
-/// A member as the quorum keeps it.
 pub(crate) fn member(directory: Uuid, address: String) -> Member {
     Member {
         directory: DirectoryId(*directory.as_bytes()),
@@ -656,7 +658,7 @@ pub(crate) fn broker_id(node: NodeId) -> Option<BrokerId> {
     BrokerId::from_wire(node.0.try_into().ok()?)
 }
 
-/// Where another broker's node is called.
+/// Looks up another broker's quorum address and directory id in the membership.
 pub fn peer_of(broker: &crate::broker::Broker, other: BrokerId) -> Option<ottla_raft::Peer> {
     member_of(broker.admin.quorum.metrics(), other)
 }
@@ -677,7 +679,7 @@ fn listener_config(policy: Arc<Policy>) -> ListenerConfig {
     ListenerConfig {
         policy,
         core_count: 1,
-        // The node's descriptors bound the connections. A fixed number would let leaked ones keep the other nodes out.
+        // Only the budget of file descriptors limits the connections. With a fixed limit, leaked connections could lock other nodes out.
         quota: Arc::new(ConnectionQuota::new(usize::MAX, usize::MAX)),
         in_flight_bytes: IN_FLIGHT_BYTES,
         connection: ConnectionLimits {

@@ -1,4 +1,4 @@
-//! Lists the background jobs that use a node's replicas. They stop before the node finishes its requests and closes its logs.
+//! Starts the background jobs that use a node's replicas. They stop before the node finishes its requests and closes its logs.
 
 use std::io;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl Background {
         Ok(Self { awaited, unawaited })
     }
 
-    /// Markers that are not written yet are left to the next coordinator.
+    /// Stops the jobs. Transaction markers that have not been written yet are left to the next coordinator.
     pub(super) fn stop(self) {
         drop(self.unawaited);
         self.awaited.stop();

@@ -1,4 +1,4 @@
-//! The log cleaner of a node, which begins anew when its settings change.
+//! Runs a node's log cleaner, and restarts it when its settings change.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::broker::Broker;
 use crate::clock;
 use crate::config::LiveConfig;
 
-/// The part of the usable memory that the keys of a round may take, unless somebody chose their room.
+/// The cleaner's key map may use at most the usable memory divided by this number, unless the operator has set its size.
 const MEMORY_PART: u64 = 8;
 
 #[derive(Debug)]
@@ -24,12 +24,12 @@ pub(super) struct Cleaner {
 #[derive(Debug, Default)]
 struct State {
     running: Option<LogCleaner>,
-    /// The node stops: nothing begins any more.
+    /// Set at shutdown, so that the cleaner is not restarted.
     is_over: bool,
 }
 
 impl Cleaner {
-    /// Begins with the settings of the start.
+    /// Starts the cleaner with the initial settings.
     pub(super) fn start(
         broker: &Arc<Broker>,
         live: &LiveConfig,
@@ -44,7 +44,8 @@ impl Cleaner {
         Ok(Arc::new(cleaner))
     }
 
-    /// Gives up the rounds under way and begins with other settings. Takes as long as a step of a round: not for a core.
+    /// Aborts the rounds in progress and restarts the cleaner with new settings. This blocks until each round has finished its current
+    /// step, so do not call it on a data core.
     pub(super) fn restart(&self, live: &LiveConfig) -> io::Result<()> {
         let mut state = self.state.lock();
         if let Some(running) = state.running.take() {

@@ -1,4 +1,4 @@
-//! Keeps the limits on connections in step with the node's settings and the quotas of addresses.
+//! Updates the connection limits when the node's settings or the IP quotas change.
 
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::metadata::image::QuotasImage;
 use crate::metadata::quota::EntityName;
 use crate::net::{ConnectionQuota, ConnectionRules};
 
-/// May wait for a name server.
+/// Builds the connection rules from the settings and quotas. This may block on DNS lookups.
 pub(super) fn resolve(live: &LiveConfig, quotas: &QuotasImage) -> ConnectionRules {
     let mut rules = ConnectionRules {
         count_max: live.connections_max as usize,
@@ -22,7 +22,7 @@ pub(super) fn resolve(live: &LiveConfig, quotas: &QuotasImage) -> ConnectionRule
             .count_by_ip
             .extend(addresses(host).map(|ip| (ip, *count as usize)));
     }
-    // An address has no other quota than its rate of connections.
+    // The connection rate is the only kind of quota that an IP address can have.
     for (entity, _, rate) in quotas.iter() {
         match &entity.ip {
             Some(EntityName::Default) => rules.per_ip_rate = Some(rate.get()),

@@ -1,4 +1,4 @@
-//! What a node that is only a controller does in place of a broker's registration, heartbeats and connections.
+//! Gives a controller-only node its substitutes for a broker's registration, heartbeats and inter-broker connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::wire::relay::RelayCall;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Returns once the leader has admitted this node, and its metadata are as new as the leader's were then.
+/// Waits until the leader has admitted this node, and the local metadata has reached the version that the leader had at that time.
 pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver<Admission>) {
     let mut versions = metadata.versions();
     let granted = admission
@@ -32,7 +32,8 @@ pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver
     }
 }
 
-/// Ends a node that the leader calls decommissioned or a duplicate. Without a broker's heartbeats, each answer also counts as contact with the controller.
+/// Stops the node if the leader reports it as decommissioned or as a duplicate. A controller-only node sends no broker heartbeats, so each
+/// granted application also counts as its contact with the controller.
 pub(super) async fn keep_contact(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<Admission>,
@@ -63,7 +64,7 @@ pub(super) struct RelayedPeers {
 
 impl Peers for RelayedPeers {
     fn call(&self, address: (String, u16), _: ApiKey, encode: Encode) -> Called {
-        // A task of its own, so that a caller that gives up leaves no half frame on the connection.
+        // Use a separate task, so that a cancelled caller cannot leave a partial frame on the connection.
         let task = self.runtime.spawn(self.clone().relay(address, encode));
         Box::pin(async {
             Ok(task

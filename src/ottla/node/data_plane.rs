@@ -1,10 +1,11 @@
 //! The data plane of a node: replicas that follow the metadata, and the cores that serve clients.
 //!
-//! - Changes of the metadata reach the replicas on a thread of their own, in order: neither a core nor the quorum
-//!   waits for them. Settings that change while the node runs take effect from there, too.
-//! - Clients are served once this node's own metadata show it live: one that asked before would hear of a cluster without
-//!   brokers, and librdkafka then forgets those that it knew. Until then their connections wait in the listeners' queues.
-//! - Stop: whoever waits is woken, requests in flight finish, the replicas close their logs. Nothing is answered after.
+//! - A dedicated thread applies metadata changes to the replicas in order, so they block neither a data core nor the quorum. The same
+//!   thread applies dynamic settings.
+//! - Clients are served only once this node's own metadata shows it as live. Before that, a client could receive an empty broker list,
+//!   which makes librdkafka forget the brokers it knew. Early connections wait in the listen backlog.
+//! - At shutdown, waiting requests are woken, requests in flight finish, and the replicas close their logs. No request is answered after
+//!   that.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -37,9 +38,9 @@ use crate::telemetry::problems::Problems;
 
 /// How long requests in flight may take once the node stops.
 const GRACE: Duration = Duration::from_secs(10);
-/// Requests of one connection that are started and not yet answered.
+/// The maximum number of requests in flight on one connection.
 const IN_FLIGHT_COUNT_MAX: usize = 100;
-/// The part of the usable memory that requests in flight may take.
+/// By default, requests in flight may use the usable memory divided by this number.
 const MEMORY_PART: u64 = 8;
 
 /// The running data plane.
@@ -55,7 +56,7 @@ pub(super) struct DataPlane {
 }
 
 impl DataPlane {
-    /// Makes the replicas follow the metadata. Nobody is served yet.
+    /// Starts the replicas, the coordinators and the background jobs. Clients are not served yet.
     pub(super) fn start(
         broker: &Arc<Broker>,
         cleaned: &Arc<CleanerCounters>,
@@ -103,7 +104,7 @@ impl DataPlane {
         })
     }
 
-    /// Serves clients from now on; returns the counts of each listener.
+    /// Starts serving clients, and returns each listener's connection counters.
     pub(super) fn serve(
         &mut self,
         config: &NodeConfig,
@@ -131,16 +132,16 @@ impl DataPlane {
 
     pub(super) fn stop(self) {
         self.broker.purgatory.close();
-        // Members may wait for minutes; they find the next coordinator.
+        // Stop the coordinators first, because requests of group members can wait for minutes. The members then find the next coordinator.
         self.broker.coordinators.stop();
         self.broker.transactions.stop();
         self.broker.stop_registry();
         self.background.stop();
         Server::stop_all(self.servers);
-        // Logs are closed next: a round under way would only be in the way.
+        // Stop the cleaner, because a round in progress would interfere with closing the logs.
         self.cleaner.stop();
         self.applying.stop();
-        // It gives back the log that it may have.
+        // The thread that moves replicas may hold a log, and must release it before the logs are closed.
         self.broker.replicas.directory_moves().stop();
         if self.moving.join().is_err() {
             tracing::error!("the thread that moves replicas to other directories panicked");
@@ -218,14 +219,14 @@ fn listener_config(
     }
 }
 
-/// The data cores of each listener.
+/// The number of data cores for each listener.
 pub(super) fn core_count(network: &NetworkConfig) -> usize {
     let cpu_count = || std::thread::available_parallelism().map_or(1, usize::from);
     network.cores.map_or_else(cpu_count, |count| count as usize)
 }
 
-/// What requests in flight may take of the memory that there is: a part of it, and not so little that large requests
-/// wait for each other, unless that were too much of a small container.
+/// Returns the memory budget for requests in flight, as a fraction of the usable memory. A minimum keeps large requests from waiting for
+/// each other, but that minimum is lower in a small container.
 fn in_flight_bytes(usable: u64) -> u64 {
     let least = (usable / 4).min(64 << 20);
     (usable / MEMORY_PART).clamp(least, 1 << 30)

@@ -1,4 +1,4 @@
-//! Gathers the facts from which the node's file descriptors are divided.
+//! Sets up the node's budget of file descriptors from the process's limits and its listeners.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::config::NodeConfig;
 use crate::net::{Descriptors, Listener, Process};
 use crate::telemetry::holdings::Holdings;
 
-/// Makes these listeners keep within the limit that the process has now.
+/// Creates the budget from the current limit on open files, and applies it to these listeners.
 pub(super) fn share(
     config: &NodeConfig,
     for_clients: &mut [Listener],

@@ -1,9 +1,7 @@
-//! Where other nodes ask this one, mostly as their controller: the quorum listener's calls meet the broker's handlers.
+//! Connects the quorum listener to the broker's handlers. Most of these calls come from brokers that use this node as their controller.
 //!
-//! - A connection that carried a registered broker's own calls and ends makes the controller look whether the process
-//!   is still there.
-//! - A request that another broker passes on is answered by the very handler that answers this node's clients, and goes
-//!   no further.
+//! - When a connection that carried a registered broker's own calls closes, the controller probes whether that broker is still running.
+//! - A forwarded request goes to the same handler as a request from this node's own clients, and is never forwarded again.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -36,7 +34,7 @@ struct Caller {
     service: ControllerService,
     broker: Arc<Broker>,
     core: Rc<Core>,
-    /// Whose own calls came over it.
+    /// The registered broker that last made a call of its own on this connection. The controller probes it when the connection closes.
     registered: Rc<Cell<Option<(BrokerId, BrokerEpoch)>>>,
 }
 
@@ -139,7 +137,8 @@ impl Drop for Caller {
     }
 }
 
-/// The response without its size; `None` if there is none: the client's connection would be closed here.
+/// Handles a forwarded request, and returns the response without its size prefix. Returns `None` if the request must not be forwarded, or
+/// if it would have closed a direct client's connection.
 async fn respond(broker: Arc<Broker>, core: Rc<Core>, call: &ForwardCall<'_>) -> Option<Bytes> {
     let header = RequestHeader::decode(&mut Reader::new(call.frame)).ok()?;
     if !is_for_controller(header.api) || !header.is_served() {
@@ -180,7 +179,7 @@ mod tests {
     const CLUSTER: Uuid = Uuid::from_u128(7);
     const ME: BrokerId = BrokerId::from_wire(1).unwrap();
 
-    /// Node 1 leads itself.
+    /// A quorum view in which node 1 is the leader and there are no other nodes.
     #[derive(Debug)]
     struct Alone;
 
@@ -240,7 +239,7 @@ mod tests {
         Desk::new(service, broker).connected(&Core::start())
     }
 
-    /// A request of a client, passed on by broker 2.
+    /// Builds a client's request as broker 2 would forward it.
     fn passed_on(api: ApiKey, body: &[u8]) -> BytesMut {
         let header = RequestHeader {
             api,
@@ -262,14 +261,14 @@ mod tests {
             listener: "PLAINTEXT".into(),
             principal: "User:ANONYMOUS".into(),
             client: "[::1]:5".into(),
-            // Without its size.
+            // Strip the size prefix.
             frame: &frame[4..],
         };
         BytesMut::from(&call.encode().unwrap()[..])
     }
 
-    /// It was answered with nothing, which is what a node says that does not serve yet: the sender asked again, 300 times
-    /// in half a minute, before its client heard of it.
+    /// Regression: such a request got an empty response, which means that the node is not ready yet. The forwarding broker retried 300
+    /// times in half a minute before its client saw the failure.
     #[test]
     fn a_request_that_can_not_be_answered_is_told_so() {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -279,9 +278,9 @@ mod tests {
         LocalSet::new().block_on(&runtime, async {
             let caller = caller();
             for unanswerable in [
-                // One topic is announced, and the frame ends.
+                // The request announces one topic, but ends before that topic.
                 passed_on(ApiKey::CreateTopics, &[2]),
-                // No broker passes this on.
+                // Brokers never forward this API.
                 passed_on(ApiKey::Metadata, &[0, 0, 0, 0]),
                 BytesMut::from(&b"\x01"[..]),
             ] {

@@ -1,7 +1,8 @@
-//! The data directories of this node, and the cluster that they belong to.
+//! Opens and closes this node's data directories, and stores the cluster's identity in them.
 //!
-//! - All directories are of one cluster, and its id is on disk before anything is served.
-//! - The first directory also holds the quorum's log: its identity vouches for the vote, and it knows that it has the log.
+//! - All directories belong to one cluster, whose id is on disk before the node serves anything.
+//! - The metadata directory, by default the first one, also holds the quorum's log. Its id identifies the node as a voter, and its
+//!   `meta.properties` records that the log exists.
 
 use std::error::Error;
 use std::hash::Hasher as _;
@@ -23,11 +24,11 @@ use crate::metadata::BrokerEpoch;
 use crate::quorum::{ClusterIdentity, QuorumLog};
 use crate::replica::replicas::ReplicaMap;
 
-/// The key in `meta.properties` of the directory that holds the quorum's log.
+/// The `meta.properties` key that marks the directory holding the quorum's log.
 pub(crate) const QUORUM_LOG: &str = "ottla.quorum.log";
-/// The key in the same file of the id under which this node votes, once that is no longer the directory's id.
+/// The `meta.properties` key for the id under which this node votes, if that differs from the directory's id.
 pub(crate) const QUORUM_VOTER: &str = "ottla.quorum.voter";
-/// The key in the same file of the incarnation that a recovery of the quorum began.
+/// The `meta.properties` key for the cluster's incarnation, which a recovery of the quorum sets.
 pub(crate) const QUORUM_INCARNATION: &str = "ottla.quorum.incarnation";
 
 /// A mark in `meta.properties` that an offline operation sets with its first write and clears with its last. No node starts on a
@@ -66,9 +67,9 @@ impl Unfinished {
 #[derive(Debug)]
 pub(super) struct Directories {
     dirs: Vec<Arc<LogDir>>,
-    /// The one that holds the quorum's log.
+    /// The directory that holds the quorum's log.
     metadata: Arc<LogDir>,
-    /// What a new cluster is to be called.
+    /// The configured cluster id, which is used if this node creates a new cluster.
     wanted: Option<Uuid>,
 }
 
@@ -136,7 +137,7 @@ impl Directories {
         &self.metadata
     }
 
-    /// What the disks know of their cluster.
+    /// Returns the cluster identity that is stored in the directories.
     pub(super) fn identity(&self) -> Result<DiskIdentity, StartError> {
         let known = self
             .dirs
@@ -153,14 +154,14 @@ impl Directories {
         })
     }
 
-    /// Where the quorum's log is: asked before any directory is bound anew.
+    /// Determines where the quorum's log is. This must be called before a new directory is bound to the cluster.
     fn quorum_log(&self) -> QuorumLog {
         let holds = |dir: &LogDir| dir.note(QUORUM_LOG).is_some();
         let is_bound = |dir: &LogDir| dir.cluster_id().is_some();
         if holds(&self.metadata) {
             QuorumLog::Here
         } else if self.dirs.iter().any(|dir| holds(dir))
-            // The directory of the quorum's log is bound first.
+            // The metadata directory is always bound first. If only other directories are bound, it must have been replaced.
             || (!is_bound(&self.metadata) && self.dirs.iter().any(|dir| is_bound(dir)))
         {
             QuorumLog::Elsewhere
@@ -169,7 +170,8 @@ impl Directories {
         }
     }
 
-    /// The broker epoch that a clean stop of every directory left behind: the proof that nothing was lost since.
+    /// Returns the broker epoch of the last shutdown, if all directories have a clean-shutdown marker with that epoch. This proves that no
+    /// records were lost.
     pub(super) fn clean_broker_epoch(&self) -> Option<BrokerEpoch> {
         let epochs: Option<Vec<i64>> = self
             .dirs
@@ -185,13 +187,13 @@ impl Directories {
             .flatten()
     }
 
-    /// Ends directories that were not used: a start that came to nothing does not cost the proof of a clean stop.
+    /// Closes the directories after a failed startup, preserving their clean-shutdown markers, and returns `error`.
     pub(super) fn unused(self, error: StartError) -> StartError {
         self.dirs.iter().for_each(|dir| end_unused(dir));
         error
     }
 
-    /// Ends every directory in order; all logs must have been closed.
+    /// Shuts every directory down cleanly. All logs must already be closed.
     pub(super) fn stop(self, broker_epoch: i64) {
         self.dirs.iter().for_each(|dir| stop(dir, broker_epoch));
     }
@@ -209,7 +211,7 @@ pub(crate) fn metadata_position(config: &NodeConfig) -> Result<usize, StartError
     })
 }
 
-/// Refuses what a node may not have before anything is changed in any of its directories. Returns their cluster, if they have one.
+/// Checks that this node may use all its directories, without changing any of them. Returns their cluster id, if they have one.
 pub(crate) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>, StartError> {
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;
@@ -234,7 +236,7 @@ pub(crate) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>,
     Ok(first.map(|(_, cluster)| cluster))
 }
 
-/// A directory that is locked because this very node has it under another name is not another process's.
+/// Turns a lock error into `SameDirectory` if this node itself holds the lock, under another path.
 fn name_a_twin(error: log_dir::StartError, started: &[Arc<LogDir>]) -> StartError {
     let log_dir::StartError::Locked { path } = &error else {
         return error.into();
@@ -251,7 +253,7 @@ fn name_a_twin(error: log_dir::StartError, started: &[Arc<LogDir>]) -> StartErro
     }
 }
 
-/// Ends a directory that was not used, with the marker of a clean stop if it had one.
+/// Restores the clean-shutdown marker of a directory that was opened but not used, if it had one.
 fn end_unused(dir: &LogDir) {
     if let Some(epoch) = dir.clean_broker_epoch() {
         stop(dir, epoch);
@@ -265,7 +267,7 @@ fn stop(dir: &LogDir, broker_epoch: i64) {
     }
 }
 
-/// The cluster of the directories: of all of them, once it is bound.
+/// The cluster identity that is stored in the data directories. After `bind`, all of them have the same cluster id.
 #[derive(Debug)]
 pub(super) struct DiskIdentity {
     quorum_log: QuorumLog,
@@ -273,7 +275,7 @@ pub(super) struct DiskIdentity {
     dirs: Vec<Arc<LogDir>>,
     cluster: Option<Uuid>,
     wanted: Option<Uuid>,
-    /// What is stored together with the address of the quorum listener.
+    /// The listen address and the inter-broker address, which are stored after the advertised quorum address.
     pub(super) other_addresses: String,
 }
 
@@ -325,7 +327,7 @@ impl ClusterIdentity for DiskIdentity {
     }
 
     fn incarnation(&self) -> Option<Uuid> {
-        // Every directory has it, because the one with the quorum's log may be replaced.
+        // Every directory stores the incarnation, because the metadata directory may be replaced.
         let mut dirs = std::iter::once(&self.metadata).chain(&self.dirs);
         let id: LogId = dirs
             .find_map(|dir| dir.note(QUORUM_INCARNATION))?
@@ -355,7 +357,7 @@ impl ClusterIdentity for DiskIdentity {
     }
 }
 
-/// A cluster's id as clients see it.
+/// Formats a cluster id in Kafka's base64 notation.
 pub(crate) fn cluster_id(cluster: Uuid) -> String {
     LogId::new(cluster).to_string()
 }
@@ -368,8 +370,8 @@ pub(crate) fn parse(dir: &str, id: &str) -> Result<Uuid, StartError> {
     Ok(parsed.uuid())
 }
 
-/// The cluster of an id that somebody chose: any text, as with Kafka. One that is no id of ours stands for the same cluster
-/// on every node, and clients are told the text.
+/// Converts a configured cluster id, which can be any text as in Kafka, to a UUID. Text that is not a valid id is hashed, so that all nodes
+/// derive the same UUID. Clients still see the original text.
 pub(crate) fn cluster_of(id: &str) -> Uuid {
     if let Ok(id) = id.parse::<LogId>() {
         return id.uuid();
@@ -377,13 +379,13 @@ pub(crate) fn cluster_of(id: &str) -> Uuid {
     let mut hasher = SipHasher13::new();
     hasher.write(id.as_bytes());
     let mut bytes = hasher.finish128().as_bytes();
-    // So that its text never begins with a dash.
+    // Clear the top bit, so that the id's base64 form never starts with a dash.
     bytes[0] &= 0x7f;
     Uuid::from_bytes(bytes)
 }
 
 fn new_cluster() -> Uuid {
-    // Kafka's ids never begin with a dash, so that they can stand on a command line.
+    // As in Kafka, an id never starts with a dash, which would look like an option on a command line.
     loop {
         let cluster = Uuid::new_v4();
         if !cluster_id(cluster).starts_with('-') {
@@ -396,7 +398,8 @@ fn new_cluster() -> Uuid {
 mod tests {
     use super::*;
 
-    /// The first one stands in most compose files for Confluent's image; its last character has bits that no id has.
+    /// Most Compose files for Confluent's image use the id that ends in `Qk`. It is invalid, because its last character has surplus bits
+    /// set.
     #[test]
     fn any_text_names_a_cluster() {
         let given = "vPeOCWypqUOSepEvx0cbog";

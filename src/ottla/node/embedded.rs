@@ -45,7 +45,7 @@ impl Embedded {
         })
     }
 
-    /// Whether both nodes serve clients, and this one tells them about the other.
+    /// Whether both nodes are serving, and this node's metadata lists `other` as an active broker.
     pub(crate) fn knows(&self, other: &Self) -> bool {
         let broker = |node: &Self| node.shared.broker.get()?.upgrade();
         broker(self).zip(broker(other)).is_some_and(|(own, other)| {
@@ -59,13 +59,13 @@ impl Embedded {
         self.thread.is_finished()
     }
 
-    /// Begins a stop that hands nothing over, for when the whole cluster stops.
+    /// Starts a shutdown that transfers no leaderships. Use it when the whole cluster stops.
     pub(crate) fn dismiss(&self) {
         self.shared.is_dismissed.store(true, Ordering::Release);
         self.endings.end(Ending::Asked);
     }
 
-    /// Stops the node and waits for that. If it had already failed, this returns the reason.
+    /// Stops the node and waits for its thread. If the node had already failed, this returns the reason.
     pub(crate) fn stop(self) -> Result<(), StartError> {
         self.endings.end(Ending::Asked);
         self.thread.join().map_err(|_| StartError::ThreadEnded)?

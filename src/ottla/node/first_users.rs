@@ -1,7 +1,7 @@
-//! Gives a cluster its first users: the administrator, who can log in and create the others, and those of Bitnami's variables.
+//! Creates a cluster's first users: the administrator, and any users that Bitnami's environment variables define.
 //!
-//! Every node that has the passwords asks for them. The controller creates them once, so a user that was deleted does not come back.
-//! The administrator's password is read only until then, so its file can be removed after the first start.
+//! Every node that has the passwords asks the controller to create the users. The controller does so only once, so a deleted user does not
+//! come back. The administrator's password is not read after that, so its file can be removed after the first start.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,10 +27,10 @@ use crate::wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
 
-/// Between two looks at the metadata.
+/// The interval at which the metadata is polled.
 const PAUSE: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// How long the start waits for the user.
+/// How long startup waits for the users to be created.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Users that the cluster is to create.
@@ -41,7 +41,8 @@ struct Wanted {
     is_settled: fn(&MetadataImage) -> bool,
 }
 
-/// Returns once the users exist, or at once if the cluster's level has no users yet: they are then created when the level comes.
+/// Creates the first users, and waits a limited time for that. If the feature level does not support users yet, this returns at once, and a
+/// background thread creates them after the upgrade.
 pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), StartError> {
     let image = broker.metadata.image();
     let wanted = wanted(&broker.config.security, &image)?;
@@ -92,7 +93,7 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
     Ok(())
 }
 
-/// The administrator comes first, because only a cluster without users gets one.
+/// Lists the users that still have to be created. The administrator comes first, because only a cluster without users gets one.
 fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>, StartError> {
     let mut wanted = Vec::new();
     let is_settled = |image: &MetadataImage| {

@@ -1,4 +1,5 @@
-//! Binds the node's HTTP listener. The default port may be taken: several nodes share a machine without configuration.
+//! Starts the node's HTTP listeners. A conflict on the default port is not an error, so that several nodes can share a machine without
+//! configuration.
 
 use std::sync::Arc;
 
@@ -10,21 +11,23 @@ use crate::monitor::Monitor;
 use crate::net::{Descriptors, Listener, SocketOptions};
 use crate::security::Security;
 
-/// A crowd waits here while the listener is full. The system may have a lower limit, and then further clients repeat their SYN.
+/// The listen backlog, in which clients wait while the listener is at its connection limit. If the system caps the backlog at a lower
+/// value, further clients retransmit their SYN.
 const BACKLOG: i32 = 4096;
 
 #[derive(Debug)]
 pub(super) enum Http {
     Off,
     Serving(HttpServer),
-    /// `schema.registry.listener`.
+    /// The server for `schema.registry.listener`.
     Registry(HttpServer),
     /// The default address could not be bound.
     Unbound(crate::net::StartError),
 }
 
 impl Http {
-    /// Called once the data directories are accepted, so that a refused start has one line.
+    /// Logs the listener's status. This is called only after the data directories are accepted, so that a rejected start prints only its
+    /// error.
     pub(super) fn announce(&self) {
         match self {
             Self::Off => {}

@@ -1,4 +1,4 @@
-//! Completes the settings of a node that was not told its id or the address of its quorum listener.
+//! Determines a node's id and the address of its quorum listener when the configuration does not specify them.
 //!
 //! A former member that has neither `--peers` nor `--join` listens at its old address only if that address is on this machine and
 //! its client address is unchanged. Otherwise it could be a restored copy, which must not reach the original.
@@ -16,22 +16,22 @@ use crate::net::{Listener, SocketOptions};
 use crate::quorum::{Joining, host_port};
 use crate::security::Security;
 
-/// The key in `meta.properties` of the node's addresses, separated by commas: where other nodes reach its quorum listener, where
-/// that listens, and where brokers reach it.
+/// The `meta.properties` key for three comma-separated addresses of this node: the advertised quorum address, the quorum's listen address,
+/// and the inter-broker address.
 pub(super) const ADDRESSES: &str = "ottla.quorum.addresses";
-/// Connections of other nodes that wait to be accepted. All brokers connect to a new leader at once.
+/// The listen backlog of the quorum listener. It is large, because all brokers connect to a new leader at once.
 const BACKLOG: i32 = 1024;
 
 /// The quorum's listener.
 pub(super) struct QuorumListener {
     pub(super) listener: Listener,
-    /// Where other nodes reach it, unless `--peers` says otherwise.
+    /// The address that is advertised to other nodes, unless `--peers` gives a different one.
     pub(super) address: String,
-    /// The rest of the value of [`ADDRESSES`].
+    /// The second and third address to store under [`ADDRESSES`].
     pub(super) other_addresses: String,
 }
 
-/// Adds what the data directory or the cluster knows to the settings.
+/// Fills in a missing node id from the data directories or the cluster, or a missing quorum address from the data directories.
 pub(super) fn complete(
     config: NodeConfig,
     fs: &dyn Fs,
@@ -142,7 +142,7 @@ pub(super) fn bind_quorum(
     let bind = |port| Listener::bind(name.to_owned(), (local.ip(), port).into(), options);
     let stored = stored_addresses(config, fs).map(|[_, listen, _]| host_port(&listen).1);
     let listener = match (port, stored) {
-        // A voter at a new address could not help to elect the leader that has to store that address.
+        // A controller must keep its port. Only a leader can store a new address, and electing that leader may need this node's vote.
         (0, Some(stored)) if config.roles.is_controller => bind(stored),
         (0, _) => bind(stored.or_else(|| usual_port(config)).unwrap_or(0)).or_else(|_| bind(0)),
         _ => bind(port),
@@ -167,7 +167,7 @@ pub(super) fn bind_quorum(
     }))
 }
 
-/// The machine's name, or its loopback address if the cluster is reached there.
+/// Returns this machine's host name, or a loopback address if the first node of `--join` or `--peers` resolves to one.
 fn own_name(config: &NodeConfig) -> String {
     let seeds = config.membership.join.iter().chain(&config.peers);
     let mut found = seeds
@@ -178,7 +178,8 @@ fn own_name(config: &NodeConfig) -> String {
         .map_or_else(hostname, |it| it.ip().to_string())
 }
 
-/// The port that the cluster uses. A node on the same machine as one of `--join` must not take that node's port while it is down.
+/// Returns the port of the first `--join` address, as the default for this node. Returns `None` if a `--join` node is on this machine,
+/// because this node could otherwise take its port while it is down.
 fn usual_port(config: &NodeConfig) -> Option<u16> {
     let seeds = &config.membership.join;
     let is_shared = seeds.iter().any(|seed| is_local(&seed.host));

@@ -23,9 +23,8 @@ use crate::wire::messages::describe_log_dirs::{DescribeLogDirsRequest, DescribeL
 use crate::wire::reader::{DecodeError, Reader};
 
 const API: ApiKey = ApiKey::DescribeLogDirs;
-/// Between two measurements.
 const MEASURE_EVERY: Duration = Duration::from_secs(30);
-/// Between two looks at whether sizes are needed.
+/// How often the node checks whether it needs to measure the sizes.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +64,7 @@ pub(super) async fn run(
     }
 }
 
-/// The largest replica of each partition.
+/// Returns the size of each partition's largest replica.
 async fn measure(
     image: &Arc<MetadataImage>,
     listener: &str,
@@ -76,7 +75,7 @@ async fn measure(
     for endpoint in active.filter_map(|broker| broker.endpoint(listener)) {
         let frame = ask(endpoint, peers).await.map_err(MeasureError::Peer)?;
         let image = image.clone();
-        // An answer lists every log of a broker, and this thread has to send the quorum's heartbeats.
+        // Decode on another thread, because the response lists every log of a broker, and this thread sends the quorum's heartbeats.
         sizes = spawn_blocking(move || with_answer(sizes, &image, &frame)).await??;
     }
     Ok(sizes)

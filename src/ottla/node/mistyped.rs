@@ -10,7 +10,7 @@ use ottla_storage::log_dir::LogDir;
 
 use crate::config::{ConfigError, NodeConfig};
 
-/// Shorter words, as in `site-a` and `site-b`, differ by one letter on purpose.
+/// The minimum length of a word that can count as misspelt. Shorter words, as in `site-a` and `site-b`, differ by one letter on purpose.
 const WORD_LETTERS_MIN: usize = 4;
 
 pub(super) fn check(config: &NodeConfig, fs: &dyn Fs) -> Result<(), Box<ConfigError>> {
@@ -49,7 +49,7 @@ pub(super) fn check(config: &NodeConfig, fs: &dyn Fs) -> Result<(), Box<ConfigEr
     Ok(())
 }
 
-/// Describes what does not belong into the name of a directory.
+/// Describes the suspicious characters in a directory name, if there are any.
 fn oddity(name: &str) -> Option<&'static str> {
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     if has(&["#", " ;", "; ", " !", " -- "]) {
@@ -70,7 +70,7 @@ fn oddity(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Finds a directory of this node whose path differs from `dir` by a slip in `first_missing`.
+/// Finds a data directory of this node whose path differs from `dir` only by a typo in the last component of `first_missing`.
 fn similar(config: &NodeConfig, fs: &dyn Fs, dir: &Path, first_missing: &Path) -> Option<PathBuf> {
     let (name, rest) = (
         first_missing.file_name()?.to_str()?,

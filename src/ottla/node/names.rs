@@ -1,8 +1,8 @@
-//! Names of this machine that lead nowhere yet: a container's own name may be known only seconds after it has started.
+//! Resolves the host names of this node's listeners. A container's own name may not resolve until seconds after it has started.
 //!
-//! - They are waited for as long as it takes, and the log says so after a second and then every ten.
-//! - The node can be told to end meanwhile. Whoever listens for that here goes on: the quorum's thread, which listens later,
-//!   hears nothing of signals that came before.
+//! - The node retries indefinitely. It logs a warning after one second, and then every ten seconds.
+//! - A signal can stop the node during the wait. The thread that handles these signals keeps running afterwards, because the quorum's
+//!   thread installs its handler later and would miss a signal that arrives in between.
 
 use std::future::ready;
 use std::io;
@@ -17,17 +17,17 @@ use tokio::time::{sleep, timeout};
 use super::quorum::tell_of_signals;
 use super::{Endings, StartError};
 
-/// A name that is known within this time is not worth a word.
+/// Nothing is logged if a name resolves within this time.
 const SILENT: Duration = Duration::from_secs(1);
-/// How often a node that waits says so again.
+/// The interval at which the warning is repeated.
 const SAY_EVERY: Duration = Duration::from_secs(10);
-/// Between two look-ups.
+/// The delay between DNS lookups.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The address of `host`, which `setting` names.
+/// Resolves `host`, retrying until that succeeds. `setting` names the source of the host for log messages.
 ///
 /// # Errors
-/// The node was told to end while it waited.
+/// The node was asked to stop while it waited.
 pub(super) fn resolve(
     (host, port): (&str, u16),
     setting: &str,
@@ -42,7 +42,7 @@ pub(super) fn resolve(
         found.next().ok_or_else(|| io::ErrorKind::NotFound.into())
     };
     let address = runtime.block_on(wait_for(host, setting, endings, look_up));
-    // A name server that does not answer would be waited for.
+    // Dropping the runtime would block on a DNS lookup that is still pending.
     runtime.shutdown_background();
     address
 }
@@ -50,7 +50,7 @@ pub(super) fn resolve(
 /// Runs `work` before the node has a runtime.
 ///
 /// # Errors
-/// The node was told to end first.
+/// The node was asked to stop before `work` finished.
 pub(super) fn unless_ended<T>(
     endings: &Endings,
     work: impl Future<Output = T>,
@@ -103,7 +103,8 @@ async fn wait_for(
     }
 }
 
-/// Returns once a signal is heard of, and no longer ends the process by itself.
+/// Starts a thread that reports stop signals to `endings`. Returns once its handlers are installed, so that a signal no longer kills the
+/// process.
 fn listen_for_signals(endings: Endings) -> Result<(), StartError> {
     let runtime = runtime()?;
     let (listening, listens) = sync_channel(1);
@@ -111,7 +112,7 @@ fn listen_for_signals(endings: Endings) -> Result<(), StartError> {
         let mut telling = pin!(tell_of_signals(endings));
         tokio::select! {
             biased;
-            // The first look at it is what asks the system for signals.
+            // The first poll installs the signal handlers.
             () = &mut telling => return,
             () = ready(()) => {}
         }
@@ -121,7 +122,7 @@ fn listen_for_signals(endings: Endings) -> Result<(), StartError> {
     let thread = std::thread::Builder::new().name("signals".to_owned());
     let thread = thread.spawn(move || runtime.block_on(listen));
     thread.map_err(StartError::Thread)?;
-    // Gone if a signal came at once: that has been told.
+    // This fails if the thread has already finished, for example because it has reported a signal.
     let _ = listens.recv();
     Ok(())
 }
@@ -138,7 +139,7 @@ mod tests {
     use super::*;
     use crate::node::Ending;
 
-    /// In Kubernetes the node ended, again and again, until its pod was known.
+    /// Regression: in Kubernetes, the node exited repeatedly until its pod's name appeared in DNS.
     #[test]
     fn a_name_that_is_known_late_is_waited_for() {
         let (endings, _told) = Endings::new();

@@ -1,7 +1,7 @@
 //! Keeps a node that has moved from using broker addresses that may be those of another running cluster.
 //!
-//! Fetchers, coordinators and clients connect to the addresses of active brokers. In a restored backup these are the original's
-//! until each broker has registered again or has been fenced, so the node starts its data plane only after that.
+//! Fetchers, coordinators and clients connect to the addresses of active brokers. In a restored backup, those addresses point to the
+//! original cluster until each broker has registered again or been fenced. The node starts its data plane only after that.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,8 +32,8 @@ impl OldBrokers {
         }
     }
 
-    /// Returns once no doubtful registration is active. A registration that outlasts a session is this cluster's own, because
-    /// only heartbeats to this cluster's controller keep it active.
+    /// Waits until no registration that may belong to the original cluster is active. A registration that outlasts the session timeout is
+    /// trusted, because only heartbeats to this cluster's controller can have kept it active.
     pub(super) async fn replaced(mut self, metadata: Publisher, session: Duration) {
         let nodes = self.left_behind.nodes().await;
         self.epochs.retain(|id, _| nodes.contains(&node_id(*id)));

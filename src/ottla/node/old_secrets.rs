@@ -1,7 +1,7 @@
-//! Removes the credentials that no mirror has any more from the quorum's files.
+//! Erases mirror credentials from the quorum's files once no mirror uses them.
 //!
-//! The node searches the files themselves and keeps no record of what is due. It therefore makes no difference whether it was down or
-//! was killed meanwhile, or which release replaced the credentials. It searches at its start, and whenever a mirror is stored.
+//! The node searches the files at startup and whenever a mirror is stored. It keeps no list of pending erasures. The result is therefore
+//! the same if the node was down or killed in the meantime, or if an older release replaced the credentials.
 
 use std::io;
 use std::ops::Range;
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use crate::metadata::{MetadataImage, Publisher};
 
-/// The least time between two searches.
+/// The minimum interval between searches.
 const DISTANCE: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 
@@ -32,7 +32,7 @@ pub(super) struct OldSecrets {
 
 impl OldSecrets {
     pub(super) async fn run(self, raft: Raft, mut mirror_writes: watch::Receiver<()>) {
-        // A node without any metadata would take all credentials for replaced ones.
+        // Wait for the metadata, because without it all credentials would look obsolete.
         drop(raft.applied().wait_for(Option::is_some).await);
         mirror_writes.mark_changed();
         while mirror_writes.changed().await.is_ok() {
@@ -76,7 +76,8 @@ impl OldSecrets {
         Ok(is_found)
     }
 
-    /// A file that was set aside may be the last trace of lost metadata, so it stays, and only the credentials in it are overwritten.
+    /// Returns whether the file is in use and holds obsolete credentials. In a file that was set aside, they are zeroed at once. That file
+    /// is kept, because it may be the last trace of lost metadata.
     fn search_file(&self, path: &Path) -> io::Result<bool> {
         let file = self.disk.open_to_read(path)?;
         let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
@@ -97,7 +98,8 @@ fn is_aside(path: &Path) -> bool {
     path.extension().is_some_and(|it| it == "aside")
 }
 
-/// The places of the credentials that no mirror has. Each ends before the next control character, which their JSON does not contain.
+/// Returns the byte ranges of the credentials that no mirror uses. A range ends at the next control character, because the credentials'
+/// JSON contains none.
 fn replaced(bytes: &[u8], image: &MetadataImage) -> Vec<Range<usize>> {
     let secrets = image.mirrors().iter().map(|(_, it)| it.secret.0.as_bytes());
     let current: Vec<_> = secrets.filter(|it| !it.is_empty()).collect();

@@ -1,9 +1,9 @@
-//! Whether a broker's process is gone: its address refuses connections. The controller decides when to probe; this connects.
+//! Probes whether a broker's process has died, by connecting to its address. The controller decides when to probe.
 //!
-//! - Only a refusal proves something, and only the second one in a row: a listener's queue may be full for a moment.
-//! - A process that is ending closes its sockets one after the other, so the probe that one of them caused may still
-//!   find the listener open. Such a connection is closed at once; it says nothing, and the probe goes on.
-//! - Silence, a failed look-up and an open port prove nothing: the broker's session decides.
+//! - The process counts as dead only after two refused connections in a row, because a listen backlog can be full for a moment.
+//! - A dying process closes its sockets one by one, so the probe may still find the listener open. A connection that is closed right after
+//!   it was accepted proves nothing, and the probe continues.
+//! - After a timeout, a failed DNS lookup or a lasting connection, the decision is left to the broker's session timeout.
 
 use std::io;
 use std::time::Duration;
@@ -14,13 +14,12 @@ use crate::controller::Prober;
 use crate::metadata::record::EndpointRecord;
 use crate::net::dial;
 
-/// Both tries together take no longer.
+/// The timeout for a whole probe, including all its connection attempts.
 const TIMEOUT: Duration = Duration::from_millis(200);
 const PAUSE: Duration = Duration::from_millis(20);
-/// A connection that lasts this long was taken by a process that lives.
+/// A connection that stays open for this long shows that the process is alive.
 const OPEN_AFTER: Duration = Duration::from_millis(50);
 
-/// Knocks over TCP.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TcpProber;
 
@@ -45,10 +44,10 @@ impl Prober for TcpProber {
     }
 }
 
-/// What a knock has found.
+/// The result of one connection attempt.
 enum Door {
     Open,
-    /// Open, and closed right after.
+    /// The connection was accepted and closed right away.
     Closing,
     Shut,
 }
@@ -57,7 +56,7 @@ async fn knock((host, port): &(String, u16)) -> Door {
     let mut stream = match dial::connect((host.as_str(), *port)).await {
         Ok(stream) => stream,
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Door::Shut,
-        // Taken, and given up before we could look at it: as below, only sooner.
+        // The peer accepted the connection and closed it before `connect` returned.
         Err(error)
             if matches!(
                 error.kind(),
@@ -69,7 +68,7 @@ async fn knock((host, port): &(String, u16)) -> Door {
         {
             return Door::Closing;
         }
-        // The address can't be found or reached: that says nothing of the process.
+        // The address cannot be resolved or reached, which does not prove that the process is dead.
         Err(_) => return Door::Open,
     };
     let closed = stream.read_u8();
@@ -85,7 +84,7 @@ mod tests {
 
     use super::*;
 
-    /// Knocks at a port while something else happens.
+    /// Probes a local port while `meanwhile` runs.
     fn is_gone(port: u16, meanwhile: impl Future<Output = ()>) -> bool {
         let endpoint = EndpointRecord {
             listener: "PLAINTEXT".to_owned(),
@@ -112,8 +111,8 @@ mod tests {
         assert!(is_gone(port, async {}));
     }
 
-    /// A killed process closed its connection to the controller before its listener, and was held for alive until its
-    /// session ended.
+    /// Regression: a killed process closed its connection to the controller before it closed its listener. It then counted as alive until
+    /// its session expired.
     #[test]
     fn who_is_ending_while_we_knock_is_gone() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,8 +1,7 @@
-//! The thread of the quorum and the controller.
+//! Runs the quorum and the controller on a dedicated thread.
 //!
-//! - It shares nothing with the data plane but the published image and bounded queues, so client traffic never costs
-//!   an election.
-//! - A fatal error of the quorum, or an entry that can't be applied, ends the node: going on would be another history.
+//! - The thread shares only the published image and bounded queues with the data plane, so client traffic cannot cause an election.
+//! - A fatal error of the quorum, or an entry that cannot be applied, stops the node. If it continued, its metadata would diverge.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -51,13 +50,13 @@ use crate::task;
 use crate::telemetry::counters::Counters;
 use crate::telemetry::steps;
 
-/// Where the quorum's log lies in the metadata directory.
+/// The subdirectory of the metadata directory that holds the quorum's files.
 pub(crate) const DIRECTORY: &str = "raft";
 
-/// Between two looks whether a snapshot is there, or a write-ahead log is gone.
+/// The polling interval while waiting for a snapshot, or for the removal of a write-ahead log.
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 
-/// What the rest of the node asks.
+/// The handles through which the rest of the node uses the quorum and the controller.
 #[derive(Clone, Debug)]
 struct Handles {
     cluster: Uuid,
@@ -81,7 +80,7 @@ pub(super) struct QuorumThread {
     thread: JoinHandle<()>,
 }
 
-/// What the thread is started with.
+/// The arguments of the quorum's thread.
 struct Setup {
     quorum: QuorumConfig,
     listener: Option<Listener>,
@@ -174,7 +173,7 @@ impl QuorumThread {
         cluster_id(self.handles.incarnation)
     }
 
-    /// What requests for the controller need: here, and on another node.
+    /// Creates the service that answers controller requests on this node, and the channel that sends them to the current controller.
     pub(super) fn controller(&self, config: &NodeConfig, metadata: &Publisher) -> ControllerSide {
         let cluster_id: Arc<str> = cluster_id(self.handles.cluster).into();
         let view: Arc<dyn QuorumView> = Arc::new(self.handles.quorum.clone());
@@ -196,7 +195,7 @@ impl QuorumThread {
         ControllerSide { service, admin }
     }
 
-    /// Starts the checkups, which end the node if they find that it must not go on.
+    /// Starts the checkups, which stop the node if they find a fatal problem.
     pub(super) fn start_checkups(
         &self,
         broker: Arc<crate::broker::Broker>,
@@ -221,37 +220,36 @@ impl QuorumThread {
         checkups
     }
 
-    /// Lets the calls of other brokers in.
+    /// Starts serving other brokers' calls on the quorum listener.
     pub(super) fn serve(&self, desk: Desk) {
         self.handles.door.serve(Arc::new(desk));
     }
 
-    /// What the leader last said about this node.
+    /// Watches the leader's latest response to this node's application for membership.
     pub(super) fn admission(&self) -> watch::Receiver<Admission> {
         self.handles.admission.clone()
     }
 
-    /// The way to the brokers of a node that is not one itself.
+    /// Returns the transport through which a controller-only node calls brokers.
     pub(super) fn relayed_peers(&self) -> RelayedPeers {
         self.handles.relayed.clone()
     }
 
-    /// Lets another voter lead the quorum, if this node does.
+    /// Transfers the quorum's leadership to another voter, if this node is the leader.
     pub(super) fn hand_over(&self, patience: Duration) {
         self.wait_at_most(patience, self.handles.quorum.clone().hand_over());
     }
 
-    /// The brokers' registrations as this node's disk held them.
+    /// The broker registrations that were on this node's disk at startup.
     pub(super) fn old_brokers(&self) -> OldBrokers {
         self.handles.old_brokers.clone()
     }
 
-    /// Where the quorum's work is done.
     pub(super) fn runtime(&self) -> &Handle {
         &self.runtime
     }
 
-    /// Waits for something while the node starts, unless the node must end first.
+    /// Blocks during startup until `what` completes. Fails if the node has to stop first.
     pub(super) fn wait_for(
         &self,
         what: impl Future<Output = ()> + Send + 'static,
@@ -269,7 +267,7 @@ impl QuorumThread {
         answered.recv().map_err(|_| StartError::ThreadEnded)?
     }
 
-    /// Waits for something while the node stops, and no longer than `patience`.
+    /// Blocks until `what` completes, but for at most `patience`.
     pub(super) fn wait_at_most(
         &self,
         patience: Duration,
@@ -290,13 +288,13 @@ impl QuorumThread {
     }
 }
 
-/// The ways to the controller.
+/// The server side and the client side of requests to the controller.
 pub(super) struct ControllerSide {
     pub(super) service: ControllerService,
     pub(super) admin: Admin,
 }
 
-/// Who is to leave the quorum. A broker that has been unregistered needs the metadata no more.
+/// Returns the nodes that are being decommissioned. A node stays an observer while its broker is registered, because it needs the metadata.
 fn leaving(image: &MetadataImage) -> Leaving {
     let mut leaving = Leaving::default();
     for broker in image.leaving() {
@@ -310,7 +308,7 @@ fn leaving(image: &MetadataImage) -> Leaving {
     leaving
 }
 
-/// What the controller is told of this process.
+/// Builds the command that registers this broker process with the controller.
 pub(super) fn registration(
     config: &NodeConfig,
     mut endpoints: Vec<Endpoint>,
@@ -323,7 +321,7 @@ pub(super) fn registration(
             .find(|listener| listener.name == name);
         listener.map_or(SecurityProtocol::Plaintext, |listener| listener.protocol)
     };
-    // A node that is only a controller takes the first endpoint for the inter-broker one.
+    // Put the inter-broker endpoint first, because controller-only nodes expect it there.
     endpoints.sort_by_key(|it| it.listener != config.inter_broker_listener);
     let endpoints = endpoints.into_iter().map(|endpoint| EndpointRecord {
         security_protocol: protocol_of(&endpoint.listener).wire_code(),
@@ -345,7 +343,7 @@ pub(super) fn registration(
     }
 }
 
-/// The life of the thread.
+/// The main function of the quorum's thread.
 fn run(
     runtime: &Runtime,
     setup: Setup,
@@ -356,7 +354,7 @@ fn run(
     let local = LocalSet::new();
     local.block_on(runtime, async {
         let endings = setup.endings.clone();
-        // From here on a node that waits for others can be told to end.
+        // Handle signals first, so that the node can be stopped while it waits for other nodes.
         task::spawn_local(tell_of_signals(endings.clone()));
         if endings.owns_process {
             task::spawn_local(tell_counters(setup.counters.clone()));
@@ -458,7 +456,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     Ok((handles, member))
 }
 
-/// Waits for somebody who asks the node to end.
+/// Waits for SIGTERM or SIGINT, and then asks the node to stop.
 pub(super) async fn tell_of_signals(endings: Endings) {
     if !endings.owns_process {
         return;
@@ -478,7 +476,7 @@ pub(super) async fn tell_of_signals(endings: Endings) {
     endings.end(ending);
 }
 
-/// Says the counters to whoever asks with a signal.
+/// Logs the counters on each SIGUSR1.
 async fn tell_counters(counters: Arc<Counters>) {
     match signal(SignalKind::user_defined1()) {
         Ok(mut asked) => {
@@ -503,15 +501,15 @@ async fn take_snapshots(raft: Raft, interval: Duration) {
     }
 }
 
-/// Takes everything out of the log that is not for older builds whenever the feature level was lowered: a snapshot covers it, and the
-/// entries are purged, for a node with an empty disk would be sent them.
+/// After each downgrade of the feature level, takes a snapshot and purges the entries that older releases may be unable to read. Without
+/// the purge, the leader would still send those entries to a node with an empty disk.
 async fn write_anew(
     raft: Raft,
     publisher: Publisher,
     dirs: Vec<Arc<LogDir>>,
     mut lowered: watch::Receiver<Option<LogIndex>>,
 ) {
-    // A node that ended between the snapshot and the purge does not see the lowering entry again.
+    // Repeat the purge at startup. A node that stopped between the snapshot and the purge does not apply the downgrade entry again.
     let is_lower = (1..FEATURE_MAX).contains(&publisher.load().feature_level());
     if is_lower
         && let Some(covered) = raft.metrics().snapshot
@@ -524,7 +522,7 @@ async fn write_anew(
         if let Some(at) = at {
             wait_for_drains(&publisher, &dirs).await;
             while raft.metrics().purged < Some(at) {
-                // A snapshot that was under way does not cover it, and keeps another from beginning.
+                // Keep asking, because a snapshot that was already in progress does not cover the downgrade, and blocks a new snapshot.
                 let asked = if raft.metrics().snapshot < Some(at) {
                     raft.trigger_snapshot().await
                 } else {
@@ -545,7 +543,7 @@ async fn write_anew(
     }
 }
 
-/// Waits until the directories have removed their write-ahead logs, if the feature level has none.
+/// Waits until the directories have removed their write-ahead logs, if the feature level does not support them.
 async fn wait_for_drains(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
     for dir in dirs {
         while dir.uses_write_ahead_log() && !publisher.load().supports(Feature::WriteAheadLog) {
@@ -560,7 +558,7 @@ async fn wait_for_drains(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
     }
 }
 
-/// Waits for the quorum to break.
+/// Stops the node when the quorum reports a fatal error.
 async fn tell_of_fatal(raft: Raft, endings: Endings) {
     endings.end(Ending::Fatal(raft.fatal().await.to_string()));
 }

@@ -1,4 +1,4 @@
-//! Tells systemd how the node is (`Type=notify`, `sd_notify(3)`). Without `NOTIFY_SOCKET` it does nothing.
+//! Reports the node's status to systemd (`Type=notify`, `sd_notify(3)`). Without `NOTIFY_SOCKET` it does nothing.
 
 use std::io;
 use std::os::unix::net::UnixDatagram;
@@ -12,12 +12,12 @@ use crate::monitor::Monitor;
 const SOCKET: &str = "NOTIFY_SOCKET";
 pub(super) const READY: &str = "READY=1";
 pub(super) const STOPPING: &str = "STOPPING=1";
-/// After this time a node counts as started although it still waits. Whoever starts the nodes of a cluster one after the other
-/// would otherwise wait for the first, and the first for the others.
+/// After this time the node reports itself as started, even if it is still waiting. Otherwise a script that starts the nodes one by one
+/// would deadlock, because the first node waits for the others.
 const START_WITHIN: Duration = Duration::from_secs(10);
 const STATUS_EVERY: Duration = Duration::from_secs(1);
 
-/// Keeps the line of `systemctl status` current until it is dropped.
+/// Keeps the status line in `systemctl status` up to date until this value is dropped.
 #[derive(Debug)]
 pub(super) struct Systemd {
     _running: SyncSender<()>,
@@ -50,7 +50,7 @@ fn notify(state: &str) {
     let Some(socket) = std::env::var_os(SOCKET) else {
         return;
     };
-    // The sd-notify crate lacks abstract names.
+    // The sd-notify crate is not used, because it does not support abstract socket names.
     let address = ottla_platform::socket::unix_address(&socket);
     let send = |address| UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address);
     if let Err(error) = address.and_then(send) {

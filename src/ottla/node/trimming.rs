@@ -1,4 +1,4 @@
-//! Returns the memory that a burst has left in the allocator to the system.
+//! Returns the allocator's free memory to the operating system after a burst of load.
 
 mod rule;
 
@@ -14,7 +14,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(2);
 /// Measuring and trimming lock the allocator, so the next pause is this many times as long as they took.
 const PAUSE_FACTOR: u32 = 1000;
-/// A node is busy if it uses more than this part of one processor.
+/// A node counts as busy if its CPU time exceeds the elapsed time divided by this number.
 const BUSY_PART: u32 = 4;
 
 /// Runs until the node stops.

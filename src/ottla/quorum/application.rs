@@ -1,4 +1,4 @@
-//! The call with which a node asks the leader to admit it, and its answer. docs/formats/hello.md has the bytes.
+//! Encodes the *application*, with which a node asks the leader to admit it, and the response. docs/formats/hello.md describes the layout.
 
 use uuid::Uuid;
 
@@ -8,26 +8,26 @@ use crate::metadata::{BrokerId, ImageVersion};
 use crate::wire::reader::Reader;
 use crate::wire::writer::Writer;
 
-/// What a node wants.
+/// A joining node's request to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Application {
-    /// To know which cluster the leader has.
+    /// Asks for the id of the leader's cluster.
     Cluster,
-    /// An id for a node like this.
+    /// Asks the leader to reserve an id for a node with this record.
     Id(NodeRecord),
-    /// To be a member.
+    /// Asks to become a member.
     Membership(Applicant),
 }
 
-/// A node as it wants to be known.
+/// A node's description of itself in an application for membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Applicant {
     pub(super) node: BrokerId,
     pub(super) directory: Uuid,
-    /// The incarnation of the cluster that its disk belongs to.
+    /// The incarnation of the cluster that the node's disk belongs to.
     pub(super) quorum: Uuid,
     pub(super) address: String,
-    /// Its seat is not sent.
+    /// The node's roles, rack and feature levels. The `seat` field is not transmitted.
     pub(super) record: NodeRecord,
 }
 
@@ -42,13 +42,13 @@ pub(super) struct Ruling {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// A majority has confirmed the leader, whose metadata have this version.
+    /// A leader that a majority has confirmed grants the application. The value is the version of the leader's metadata.
     Granted(ImageVersion),
     /// The id that was reserved.
     Id(BrokerId),
-    /// The node that answers does not lead, and names the address of the one that does.
+    /// The responding node is not the leader. The value is the leader's address, or empty if that is unknown.
     Elsewhere(String),
-    /// It is not granted now, for a reason that the operator can read.
+    /// The applicant must retry later. The value explains the reason to the operator.
     Wait(String),
     /// The node was decommissioned.
     Decommissioned,
@@ -116,7 +116,7 @@ fn read_record(reader: &mut Reader<'_>) -> Option<NodeRecord> {
 }
 
 impl Ruling {
-    /// The id of the answering node's incarnation of its cluster.
+    /// The responding node's incarnation id, or its cluster id if it has no incarnation.
     pub(super) fn quorum(&self) -> Uuid {
         self.incarnation.unwrap_or(self.cluster)
     }

@@ -1,12 +1,11 @@
-//! How a node without a quorum finds or begins one. Pure: answers in, a step out.
+//! Decides whether a node without a quorum joins one, creates one or waits, based on its peers' `Hello` responses. Pure.
 //!
-//! - There is never a second cluster: a node begins one only if *every* peer has answered, was started with the same
-//!   peers, and knows of no quorum; and of these nodes only the one with the lowest id begins.
-//! - So a committed entry is never forgotten: it lies on a majority, and one of them would have answered that it has a
-//!   quorum.
-//! - Peers that were named without ids say themselves who they are. "The same peers" then means that all have found the same
-//!   nodes behind the same addresses: a name may lead elsewhere on another machine.
-//! - Whatever does not fit is waited for, and said: an operator can mend it while the node waits.
+//! - A second cluster is never created. A node creates a cluster only if *every* peer has answered, has the same `--peers`, and knows of no
+//!   quorum. Only the node with the lowest id does so.
+//! - A committed entry is therefore never forgotten. A majority stores it, and any of those nodes would report its quorum.
+//! - Peers that are listed without ids report their own ids. All nodes must then have found the same ids at the same addresses, because a
+//!   name can resolve differently on another machine.
+//! - On any mismatch, the node logs the problem and waits, so that an operator can fix it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,52 +17,51 @@ use super::hello::{Hello, PeersDigest};
 use crate::config::Peer;
 use crate::metadata::BrokerId;
 
-/// A peer as it was named at the start, and who answers there: this node itself is among them.
+/// An entry of `--peers`, which may be this node, and the response from its address.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub(super) peer: Peer,
     pub(super) hello: Option<Hello>,
 }
 
-/// What to do now.
+/// The next action of a node without a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Nothing but to ask again.
+    /// Wait, and then ask the peers again.
     Wait(Waiting),
-    /// A quorum exists: belong to its cluster, and wait to be led.
+    /// A quorum exists. Bind the disk to its cluster and wait for the leader to call.
     Join {
-        /// Its cluster.
         cluster: Uuid,
     },
-    /// Begin a quorum of these.
+    /// Create a quorum with these members.
     Initialize {
-        /// The cluster, if an earlier try has named it.
+        /// The cluster id, if an earlier attempt has already chosen one.
         cluster: Option<Uuid>,
         /// Every peer, this node among them.
         members: BTreeMap<BrokerId, Founder>,
     },
 }
 
-/// A node that begins a quorum with others.
+/// An initial voter of a new quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Founder {
     pub(super) directory: Uuid,
-    /// Empty for a node alone.
+    /// Empty for a standalone node.
     pub(super) address: String,
 }
 
-/// What a node waits for.
+/// The reason why a node is waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Waiting {
     /// Peers that have not answered yet.
     Silent(Vec<Peer>),
     /// Peers that were started with other `--peers`.
     OtherPeers(Vec<BrokerId>),
-    /// Peers that were imported or restored from other metadata than this node, or only one side was.
+    /// Peers that do not stem from the same import or restore as this node.
     OtherImport(Vec<BrokerId>),
-    /// At a peer's address another node answers.
+    /// A node with an unexpected id answers at a peer's address.
     OtherNode { wanted: BrokerId, found: BrokerId },
-    /// A peer's disk belongs to another cluster than this one's, or than another peer's.
+    /// A peer's cluster id differs from this node's, or from another peer's.
     OtherCluster {
         peer: BrokerId,
         theirs: Uuid,
@@ -71,19 +69,19 @@ pub(super) enum Waiting {
     },
     /// One id answers at two addresses.
     Twins { node: BrokerId, peers: [Peer; 2] },
-    /// No address leads to this node.
+    /// None of the peers' addresses leads to this node.
     Unnamed(Vec<Peer>),
-    /// A name leads to more than one machine, which may be another one each time.
+    /// A peer's name resolves to several machines, so a different one may answer each time.
     Ambiguous(Peer),
-    /// Peers that have not heard from all yet.
+    /// Peers that have not yet learned the ids of all other peers.
     Finding(Vec<BrokerId>),
-    /// The node with the lowest id begins.
+    /// This peer has the lowest id, so it will create the cluster.
     Lowest(BrokerId),
     /// A member of an existing cluster calls this node from this address.
     Called(BrokerId, core::net::IpAddr),
 }
 
-/// The peers with their ids, once all have answered.
+/// Returns the peers with their ids filled in, or `None` while an id is still unknown.
 pub(super) fn found(asked: &[Asked]) -> Option<Vec<Peer>> {
     let named = |asked: &Asked| {
         let said = || asked.hello.map(|hello| hello.node);
@@ -96,7 +94,7 @@ pub(super) fn found(asked: &[Asked]) -> Option<Vec<Peer>> {
     asked.iter().map(named).collect()
 }
 
-/// Decides for `me`, with what was answered last.
+/// Decides the next step of the node `me` from the peers' latest responses.
 pub(super) fn decide(me: &Hello, asked: &[Asked]) -> Step {
     let answered: Vec<(&Peer, Hello)> = asked
         .iter()
@@ -165,7 +163,7 @@ pub(super) fn decide(me: &Hello, asked: &[Asked]) -> Step {
     }
 }
 
-/// Whether those who answer are not those who were meant.
+/// Detects a peer that answers with an unexpected id, or one id that answers at two addresses.
 fn confusion(answered: &[(&Peer, Hello)]) -> Option<Waiting> {
     for (at, (peer, hello)) in answered.iter().enumerate() {
         let found = hello.node;
@@ -252,7 +250,7 @@ impl fmt::Display for Waiting {
     }
 }
 
-/// Peers or nodes in a sentence.
+/// Displays items as a comma-separated list.
 struct List<'a, T>(&'a [T]);
 
 impl<T: fmt::Display> fmt::Display for List<'_, T> {
@@ -310,7 +308,7 @@ mod tests {
         }
     }
 
-    /// As node `number` is asked: with its id, or without one.
+    /// Builds the response of `node`. `is_named` says whether `--peers` includes its id.
     fn asked(node: i32, is_named: bool, hello: Option<Hello>) -> Asked {
         let mut peer = peer(node);
         peer.id = peer.id.filter(|_| is_named);
@@ -353,7 +351,7 @@ mod tests {
         }
     }
 
-    /// Two of three disks were wiped and the third node is down: it may hold what was committed.
+    /// Two of three disks were wiped, and the third node is down. That node may hold committed entries.
     #[test]
     fn a_majority_of_empty_nodes_does_not_begin_a_second_cluster() {
         let wait = Step::Wait(Waiting::Silent(vec![peer(3)]));
@@ -365,7 +363,7 @@ mod tests {
         let join = Step::Join { cluster: CLUSTER };
         assert_eq!(step(empty(1), &[member(2)]), join);
         assert_eq!(step(empty(1), &[empty(2), member(3)]), join);
-        // Other --peers don't matter then: the stored membership wins.
+        // A different --peers does not matter here, because the stored membership takes precedence.
         let other = Hello {
             peers: PeersDigest(2),
             ..member(3)
@@ -373,7 +371,7 @@ mod tests {
         assert_eq!(step(empty(1), &[other]), join);
     }
 
-    /// The lowest died between the naming of the cluster and its first entry, and comes again.
+    /// The node with the lowest id crashed after it stored the cluster id but before it wrote the first entry, and now restarts.
     #[test]
     fn a_beginning_that_was_cut_short_goes_on_under_the_same_name() {
         let named = |node| Hello {
@@ -438,7 +436,7 @@ mod tests {
         assert_eq!(decide(&empty(1), &[]), begin);
     }
 
-    /// Nodes that were named by their addresses alone, as `me` sees them; all have heard from all.
+    /// Returns the step of node `me` when the peers are listed without ids, and all nodes have received the same answers.
     fn unnamed(me: i32, answers: &[(i32, Option<Hello>)]) -> Step {
         let mut asked: Vec<Asked> = answers
             .iter()
@@ -456,7 +454,7 @@ mod tests {
         decide(&me, &asked)
     }
 
-    /// Three nodes without ids in their configuration made three clusters, and each was healthy.
+    /// Regression: three nodes whose peers were listed without ids created three separate clusters, each of which looked healthy.
     #[test]
     fn addresses_without_ids_make_one_cluster() {
         let all = [1, 2, 3].map(|node| (node, Some(empty(node))));
@@ -486,7 +484,7 @@ mod tests {
         let twin = (3, Some(empty(1)));
         let said = wait(unnamed(2, &[all[0], all[1], twin]));
         assert!(said.contains("node 1 answers at h1:9093 and at h3:9093"));
-        // Node 2 has not heard from all yet, or has found others behind the same names.
+        // Node 2 has not heard from all peers yet, or has found different nodes at the same addresses.
         let asked = [1, 2].map(|node| asked(node, false, Some(empty(node))));
         let peers: Vec<Peer> = asked.iter().map(|asked| asked.peer.clone()).collect();
         for (theirs, expected) in [

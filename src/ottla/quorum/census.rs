@@ -1,4 +1,4 @@
-//! Finds out who listens at quorum addresses, on behalf of a node that does not run.
+//! Finds out which nodes are listening at a list of quorum addresses. Offline commands use it while their own node is stopped.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::security::ClientSecurity;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
-/// What is at an address.
+/// The result of contacting one address.
 #[derive(Debug)]
 pub(crate) enum Presence {
     /// Nothing accepts a connection.
     Nobody,
-    /// Something accepts connections and does not introduce itself, for this reason.
+    /// A process accepts connections but returned no valid `Hello`. The value is the error.
     Unknown(String),
     /// A node, with the fields of its `Hello`.
     Node {
@@ -29,7 +29,7 @@ pub(crate) enum Presence {
     },
 }
 
-/// Asks all addresses at once. The question changes nothing on the nodes.
+/// Queries all addresses concurrently. The query changes nothing on the nodes.
 pub(crate) async fn census(
     addresses: Vec<String>,
     security: &ClientSecurity,

@@ -1,4 +1,4 @@
-//! What a node does when its part of the quorum's log is damaged or missing.
+//! Repairs or replaces a node's copy of the quorum's log at startup, if that copy is damaged or missing.
 //!
 //! - The quorum's only member rebuilds its files if no entry is lost.
 //! - Any other node may have forgotten votes and acknowledgements. It takes a new identity as a voter, sets its files aside and

@@ -1,4 +1,4 @@
-//! Keeps what a node knows about addresses in step with the membership.
+//! Updates the addresses that a node knows and stores whenever the membership changes.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use ottla_raft::Raft;
 use super::keeper::Keeper;
 use super::{ClusterIdentity, SAY_EVERY};
 
-/// Runs for as long as the node does. `would_found` says that its settings would create a cluster on an empty disk.
+/// Follows the membership until the node stops. `would_found` is true if the node's settings would create a cluster on an empty disk.
 pub(super) async fn run(
     keeper: Arc<Keeper>,
     identity: Arc<dyn ClusterIdentity>,
@@ -51,14 +51,14 @@ pub(super) async fn greet_if_absent(keeper: Arc<Keeper>, address: String) {
                 is_initialized: true,
                 ..keeper.asking.doors.hello()
             };
-            // The call itself is the message.
+            // The response does not matter. The call only tells the recipient that this cluster exists.
             drop(keeper.asking.connections.ask(address.clone(), &me).await);
             tokio::time::sleep(super::LISTEN_BEFORE_FOUNDING * 2 / 5).await;
         }
     }
 }
 
-/// Says why a member of a cluster that has no quorum listener will not hear from the others.
+/// For a node without a quorum listener, warns periodically if its membership lists other nodes.
 pub(super) async fn say_if_cut_off(raft: Raft) {
     let metrics = raft.metrics();
     let members = metrics.voters.iter().chain(&metrics.observers);

@@ -1,7 +1,7 @@
-//! `Hello`: what two nodes tell each other before there is a quorum that both belong to. Pure.
+//! The `Hello` message, with which nodes identify themselves even before they share a quorum. Pure.
 //!
-//! Kafka's framing, fields in Kafka's encoding, integers big endian; docs/formats/hello.md. A question is the asker's own
-//! `Hello` or its id, and the answer is the other's `Hello`.
+//! It uses Kafka's framing and big-endian field encoding, as described in docs/formats/hello.md. A request holds the caller's own `Hello`,
+//! its node id, or nothing. The response is the recipient's `Hello`.
 
 use std::collections::BTreeSet;
 
@@ -14,35 +14,34 @@ use crate::wire::reader::{DecodeError, Reader};
 use crate::wire::writer::{Segments, Writer};
 
 const MAGIC: i32 = i32::from_be_bytes(*b"OTHE");
-/// Fields are added behind the known ones, so an older node reads what it knows.
+/// New fields are appended at the end, so an older node can still read the fields that it knows.
 const VERSION: i16 = 1;
 
-/// What a node says of itself.
+/// A node's identity and its state in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
-    /// Who it is.
     pub(super) node: BrokerId,
-    /// The directory that holds its quorum log: a wiped disk has another one.
+    /// The id of the directory that holds the node's quorum log. A wiped disk gets a new id.
     pub(super) directory: Uuid,
-    /// The cluster that its disk belongs to.
+    /// The cluster that the node's disk belongs to.
     pub(super) cluster: Option<Uuid>,
-    /// Whether its quorum log holds a membership, so that a quorum exists.
+    /// Whether the node knows that a quorum exists, usually because its log holds a membership.
     pub(super) is_initialized: bool,
-    /// Of its `--peers`: nodes begin a cluster only if they all have the same.
+    /// The digest of the node's `--peers`. Nodes create a cluster only if their digests are equal.
     pub(super) peers: PeersDigest,
-    /// What a recovery of the quorum began, or `None` in a cluster that was never recovered. Only answers carry it.
+    /// The cluster's incarnation, or `None` if the cluster was never recovered, restored or imported. Only responses carry it.
     pub(super) incarnation: Option<Uuid>,
 }
 
-/// Nodes with addresses at which they may be.
+/// Node ids with their possible quorum addresses.
 pub(super) type Addresses = Vec<(BrokerId, String)>;
 
-/// Where the node that answers expects the other nodes. Earlier releases do not send these lists.
+/// The addresses at which the responding node expects the other nodes. Older releases do not send these lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Expected {
-    /// Its `--peers`.
+    /// The responding node's `--peers`.
     pub(super) peers: Option<Vec<Peer>>,
-    /// The voters and the node that asks, as far as it knows them.
+    /// The addresses of the voters, the caller and the responding node, as far as they are known.
     pub(super) members: Option<Addresses>,
 }
 
@@ -60,13 +59,13 @@ pub(super) fn read_addresses(reader: &mut Reader<'_>) -> Result<Addresses, Decod
     Ok(all.into_iter().flatten().collect())
 }
 
-/// The bytes of a message between nodes. One that is too long becomes empty, which no reader accepts.
+/// Finishes a message and returns its bytes. A message that is too long becomes empty, which every decoder rejects.
 pub(super) fn bytes_of(writer: Writer) -> Vec<u8> {
     let bytes = writer.finish().ok().and_then(Segments::into_bytes);
     bytes.unwrap_or_default().to_vec()
 }
 
-/// Equal for nodes that were started with the same `--peers`, in whatever order they stand there.
+/// A checksum of `--peers` that does not depend on the order of the entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PeersDigest(pub(super) u32);
 
@@ -87,7 +86,7 @@ impl PeersDigest {
     }
 }
 
-/// Why bytes are no `Hello`.
+/// The reason why a `Hello` could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum HelloError {
     #[error("the peer is not an ottla node")]
@@ -99,12 +98,12 @@ pub(super) enum HelloError {
 }
 
 impl Hello {
-    /// The bytes of a question.
+    /// Encodes this `Hello` as a request.
     pub(super) fn encode(&self) -> Vec<u8> {
         self.encode_with(&Expected::default())
     }
 
-    /// The bytes of an answer.
+    /// Encodes this `Hello` as a response.
     pub(super) fn encode_with(&self, expected: &Expected) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.i32(MAGIC);
@@ -128,7 +127,7 @@ impl Hello {
         bytes_of(writer)
     }
 
-    /// The id by which the nodes of one incarnation of a cluster know each other.
+    /// The id that all members of one quorum share. It is the incarnation if there is one, and otherwise the cluster id.
     pub(super) fn quorum(&self) -> Option<Uuid> {
         self.incarnation.or(self.cluster)
     }
@@ -211,7 +210,7 @@ mod tests {
         assert_eq!(Hello::decode(b"GET / HTTP/1.1"), Err(HelloError::Magic));
     }
 
-    /// docs/formats/hello.md, byte by byte.
+    /// Checks each byte against docs/formats/hello.md.
     #[test]
     fn the_bytes_are_those_of_the_page() {
         let hello = Hello {

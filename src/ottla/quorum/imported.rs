@@ -1,8 +1,8 @@
 //! The first start of a node that was imported from Apache Kafka (decision 0038) or restored from a backup.
 //!
-//! - The rules of `bootstrap` apply, so an import that is repeated later joins the cluster and never begins a second one.
-//! - Only the node that begins the quorum uses its imported metadata. All others copy the metadata from that node.
-//! - The file is removed before the quorum's log is first opened, so a crash can only repeat this step.
+//! - The rules of `bootstrap` apply, so a node that is imported again later joins the cluster and never creates a second one.
+//! - Only the node that creates the quorum uses its imported metadata. All others copy the metadata from that node.
+//! - The imported file is removed before the quorum's log is first opened, so it is safe to repeat this step after a crash.
 
 use std::io;
 use std::path::Path;
@@ -42,7 +42,7 @@ impl Search {
             .map_err(failed)
     }
 
-    /// Returns this node if it has to begin the quorum, and `None` once another has done so.
+    /// Waits until this node must create the quorum, and returns its details. Returns `None` if another node has created the quorum.
     async fn await_turn(&self) -> Option<Founder> {
         if !self.seeds.is_empty() {
             self.await_leader_at_seeds().await;

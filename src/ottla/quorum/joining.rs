@@ -1,9 +1,10 @@
-//! A node's side of joining: it finds the leader, and applies to it whenever the cluster does not know it as it is.
+//! The applicant's side of joining a cluster. A node finds the leader and sends it an application whenever the cluster's record of the node
+//! is missing or outdated.
 //!
-//! - A node applies only to addresses that the operator gave, and to stored members that the roster accepts. A restored copy
-//!   therefore does not reach its original.
-//! - A broker that the leader calls and knows correctly sends nothing. A node that is only a controller has no broker's
-//!   heartbeats, so it repeats its application instead.
+//! - A node applies only to addresses that the operator gave, and to stored members that the roster accepts. A restored copy therefore does
+//!   not reach the original cluster.
+//! - A broker sends nothing while the leader calls it and its record is correct. A controller-only node has no broker heartbeats, so it
+//!   repeats its application instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,32 +28,32 @@ use crate::metadata::{BrokerId, ImageVersion};
 use crate::security::ClientSecurity;
 use crate::task;
 
-/// Between two attempts of a node that is not admitted, at first and at last.
+/// The initial delay between applications of a node that is not admitted yet. The delay grows up to `LOOK_EVERY`.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A member that no leader has called for this long looks for one. A shorter wait is not logged.
+/// A member searches for the leader after this long without a call from it. Failures are logged only once they have lasted this long.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How many observers are asked for the leader in one attempt, when no voter answers.
 const OBSERVERS_ASKED: usize = 3;
 
-/// The leader's last word about this node.
+/// The leader's latest decision on this node's application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     Pending,
-    /// It granted an application that was sent at this time, and had metadata of this version.
+    /// The leader granted the application. The values are the time when it was sent and the version of the leader's metadata.
     Granted(MonoMillis, ImageVersion),
     Decommissioned,
-    /// Another process has this id. If this one waited, it would take the id at that one's next restart.
+    /// Another process runs with this node id. This process must exit, or it would take over the id when the other one restarts.
     Duplicate(String),
 }
 
-/// How a node describes itself, and where it applies.
+/// A node's description of itself, and the addresses to which it sends its application.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Joining {
     pub(super) record: NodeRecord,
     /// The addresses of `--join`.
     pub(super) seeds: Vec<Peer>,
-    /// The address of its quorum listener, unless `--peers` has another one.
+    /// The address of this node's quorum listener, unless `--peers` gives a different one.
     pub(super) address: Option<String>,
 }
 
@@ -76,7 +77,7 @@ impl Joining {
         }
     }
 
-    /// Has the cluster reserve an id for this node, however long that takes.
+    /// Asks the cluster to reserve an id for this node, and retries indefinitely.
     pub(crate) async fn ask_for_id(&self, security: &ClientSecurity) -> BrokerId {
         let (connections, application) = (
             Peers::new(None, &[], security),
@@ -105,7 +106,7 @@ impl Joining {
         false
     }
 
-    /// Keeps this node known to its cluster, for as long as it runs.
+    /// Keeps the cluster's record of this node up to date, until the node stops.
     pub(super) async fn run(self, keeper: Arc<Keeper>, admission: watch::Sender<Admission>) {
         let (mut retry, started) = (Retry::default(), Instant::now());
         let connections = &keeper.asking.connections;
@@ -159,11 +160,12 @@ impl Joining {
                         ..
                     }) => {
                         admission.send_replace(Admission::Duplicate(reason));
-                        // The node ends now, and must not look admitted until then.
+                        // The node is about to exit. Keep the sender alive, because a closed channel would end the wait for admission.
                         return std::future::pending().await;
                     }
                     Ok(_) => {
-                        // A node with an empty disk waits, because it may be about to be recommissioned.
+                        // The node was decommissioned. With an empty disk it waits instead of exiting, because it may be about to be
+                        // recommissioned.
                         if own_member(&metrics).is_some() {
                             admission.send_replace(Admission::Decommissioned);
                         }
@@ -175,7 +177,7 @@ impl Joining {
                     Err(reason) => failure = Some(reason),
                 }
             }
-            // A node of --peers already logs which voters are missing.
+            // A node that is listed in --peers already logs which voters are missing, so it only needs to log refusals here.
             let failure =
                 failure.map(|it| (matches!(it, Failure::Refused(_)) || !is_listed).then_some(it));
             if is_known && failure.is_none() {
@@ -187,7 +189,7 @@ impl Joining {
         }
     }
 
-    /// This node as it is now. `None` if it has no quorum listener.
+    /// Describes this node for an application. Returns `None` if it has no quorum listener.
     async fn applicant(&self, keeper: &Keeper, metrics: &Metrics) -> Option<Applicant> {
         let (me, roster) = (
             keeper.asking.doors.hello(),
@@ -195,7 +197,7 @@ impl Joining {
         );
         let is_unlisted = roster.address().is_none_or(|own| !roster.has(&own));
         if roster.address().is_none() || (is_unlisted && own_member(metrics).is_none()) {
-            // Its peers have no ids, and one of them may be this node.
+            // Peers may be listed without ids. Asking them reveals whether one of them is this node.
             keeper.asking.ask_all().await;
         }
         if roster.address().is_none() {
@@ -224,7 +226,7 @@ impl Joining {
         })
     }
 
-    /// Whom to ask for the leader, the likeliest first.
+    /// Lists the nodes to which an application can be sent, starting with the most likely leader.
     fn targets(&self, keeper: &Keeper, metrics: &Metrics) -> Vec<Target> {
         let mut voters: Vec<_> = metrics.voters.iter().collect();
         voters.sort_by_key(|(id, _)| Some(**id) != metrics.leader);
@@ -302,7 +304,8 @@ impl Retry {
     }
 }
 
-/// Repeats an application at these addresses until a leader grants it. `me` says which cluster that leader must have.
+/// Repeats an application to `seeds` until a leader grants it. If `me` is given, the leader must belong to the same cluster and
+/// incarnation.
 pub(super) async fn insist(
     connections: &Peers,
     seeds: &[Peer],
@@ -319,7 +322,7 @@ pub(super) async fn insist(
     }
 }
 
-/// Tries one target after the other, and the leader that each names.
+/// Sends the application to each target in turn until a leader decides on it. Follows one redirect for each target.
 async fn apply(
     connections: &Peers,
     targets: Vec<Target>,
@@ -335,7 +338,7 @@ async fn apply(
             ..
         }) = &ruling
         {
-            // Even without a leader, a candidate among these voters must be able to ask for this node's vote.
+            // Remember the voters even if there is no leader, so that a candidate among them can request this node's vote.
             connections.roster().hear_of(voters.clone());
             if !leader.is_empty() {
                 ruling = ask(connections, &Target::Address(leader.clone()), me, &bytes).await;
@@ -405,7 +408,7 @@ async fn ask(
     }
 }
 
-/// Says that the node at `address` and this one are on different sides of a recovery.
+/// Formats the message that the node at `address` belongs to a different incarnation of this cluster.
 pub(super) fn other_incarnation(address: &str) -> String {
     format!(
         "the node at {address} belongs to another incarnation of this cluster, because the quorum was recovered, and the two refuse \

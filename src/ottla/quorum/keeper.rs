@@ -1,6 +1,7 @@
-//! While this node leads, keeps the membership in step with the nodes and the operator's orders; while nobody does, says why.
+//! The task that maintains the quorum's membership. On the leader, it adapts the membership to the running nodes and the operator's orders.
+//! While there is no leader, it logs the reason.
 //!
-//! Only this task changes the membership. Applications and orders store what they want and wake it.
+//! Only this task changes the membership. The handlers of applications and orders record the desired change and wake the task.
 
 mod admission;
 mod orders;
@@ -29,21 +30,21 @@ use crate::task;
 pub(crate) use orders::QuorumHandle;
 pub(crate) use registry::Registry;
 
-/// How often the leader looks.
+/// How often the task checks the leader and the membership.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// After so many looks without a leader a node says why there is none: an election takes far less.
+/// After this many checks without a leader, the node logs the reason. A normal election takes far less time.
 const LOOK_COUNT_LEADERLESS: u32 = 6;
-/// So many looks later it says so again.
+/// The warning is repeated after this many further checks.
 const LOOK_COUNT_SAID: u32 = 20;
-/// An application counts for this long. A node that is not admitted repeats it sooner.
+/// How long the leader remembers an application. A node that has not been admitted yet applies again within this time.
 const APPLICATION_COUNTS_FOR: Duration = Duration::from_secs(3);
 
-/// What the task shares with applications and orders.
+/// The state that the membership task shares with the handlers of applications and orders.
 pub(super) struct Keeper {
     pub(super) raft: Raft,
     pub(super) asking: Asking,
     leaving: WhoLeaves,
-    /// A quorum without a controller has none, and only the nodes of `--peers`.
+    /// `None` if the quorum runs without a controller. Only the nodes of `--peers` can then be members.
     registry: Option<Registry>,
     runtime: Handle,
     wake: Notify,
@@ -56,18 +57,18 @@ pub(super) struct Keeper {
 struct Noted {
     /// The applicants that the leader has reached, and when.
     applicants: BTreeMap<NodeId, (Member, Instant)>,
-    /// The first nodes of a new cluster that are only controllers, with their highest feature levels.
+    /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature level that it supports.
     founders: BTreeMap<BrokerId, u16>,
-    /// What the log has said about nodes of another incarnation.
+    /// Rate-limits the warnings about peers of another cluster or incarnation.
     strangers: Said,
 }
 
-/// What the task remembers during one leadership.
+/// The task's state for one term as the leader.
 #[derive(Default)]
 struct Reign {
-    /// The term in which this node has applied all earlier commits.
+    /// The term in which this node has passed a barrier, and has therefore applied all earlier commits.
     term: Option<Term>,
-    /// Since when it has known of each node. An earlier silence does not count, because this node was not calling then.
+    /// When this leader first knew of each node. A node's silence counts only from then, because this node was not calling it before.
     known_since: BTreeMap<NodeId, Instant>,
 }
 
@@ -100,7 +101,7 @@ impl Keeper {
         let (mut leadership, me) = (self.raft.leadership(), self.raft.node());
         let mut greeted = None;
         loop {
-            // A new leader looks at once, because an operator may be waiting for an order that the last one began.
+            // A new leader checks at once, because an operator may be waiting for an order that the previous leader started.
             tokio::select! {
                 () = task::sleep_aligned(LOOK_EVERY) => {}
                 () = self.wake.notified() => {}
@@ -140,7 +141,7 @@ impl Keeper {
         if let Some(registry) = &self.registry {
             seating.dead = reign.dead(&metrics, &seen, registry);
             if let Some(node) = registry.dismiss_absent(&metrics, &mut seating) {
-                // The next look tries again.
+                // If this fails, the next check retries it.
                 drop(self.alter(AlterNodes::Forget(node)).await);
                 return;
             }
@@ -173,7 +174,7 @@ impl Keeper {
                 }
             }
             Step::Promise { from, to } => {
-                // An order that is being stored may change these seats.
+                // Back off while an order is being stored, because it may change the same nodes' seats.
                 let Ok(_no_order) = self.ordering.try_lock() else {
                     tokio::time::sleep(orders::CHECK_EVERY).await;
                     return Ok(());
@@ -199,7 +200,7 @@ impl Keeper {
         }
     }
 
-    /// This node, the applicants and the peers of this cluster that answer, each with the disk and at the place that it has now.
+    /// Returns this node, the recent applicants, and the peers of this cluster that answer, each with its current directory id and address.
     async fn look(&self) -> Vec<Seen> {
         let (asked, me) = (self.asking.ask_all().await, self.asking.doors.hello());
         let mut noted = self.noted();
@@ -228,7 +229,7 @@ impl Keeper {
             let hello = hello.filter(|hello| {
                 hello.quorum() == me.quorum() && peer.id.is_none_or(|id| id == hello.node)
             })?;
-            // A node that has joined says itself where it is.
+            // Skip a joined node, because it reports its own address in its application.
             (!self.record(hello.node).has_joined)
                 .then(|| (node_id(hello.node), member(hello.directory, peer.address())))
         });
@@ -259,7 +260,7 @@ impl Keeper {
             self.asking.doors.hello(),
         );
         if metrics.voters.is_empty() && self.asking.peers.is_empty() {
-            // A node that joins logs the leader's own reason.
+            // A joining node already logs why its application has failed.
             return;
         }
         let roster = self.asking.connections.roster();
@@ -290,14 +291,14 @@ impl Keeper {
 }
 
 impl Reign {
-    /// The members, and the nodes that only have a record, that have been silent for too long.
+    /// Returns the nodes that have been silent for too long. This includes nodes that have a metadata record but are not members.
     fn dead(&mut self, metrics: &Metrics, seen: &[Seen], registry: &Registry) -> BTreeSet<NodeId> {
         let (before, now) = (std::mem::take(&mut self.known_since), Instant::now());
         let nodes = metrics.replicas.keys().copied().chain(registry.nodes());
         self.known_since = nodes
             .map(|node| (node, before.get(&node).copied().unwrap_or(now)))
             .collect_tree();
-        // A node that is on its way in has not been called yet.
+        // Restart the clock for nodes that are being added, because the leader has not called them yet.
         let arriving = seen
             .iter()
             .filter(|seen| metrics.voters.get(&seen.node) != Some(&seen.member));
@@ -311,7 +312,7 @@ impl Reign {
     }
 }
 
-/// Says who leads the quorum, for whoever reads the log.
+/// Logs each change of the quorum's leader.
 pub(super) async fn say_who_leads(raft: Raft) {
     let mut leadership = raft.leadership();
     let mut said = None;

@@ -1,4 +1,4 @@
-//! Finds the nodes whose broker registrations may belong to the original of which this cluster is a copy.
+//! In a cluster that may be a restored copy, finds the broker registrations that may still point to the original cluster.
 //!
 //! The metadata of a restored backup lists the original's brokers as active, with the addresses at which they still serve. A
 //! node that starts at a new address therefore distrusts the registration of every other node whose address has changed too.
@@ -12,7 +12,7 @@ use super::hello::Hello;
 use super::transport::Peers;
 use super::{Asking, node_id};
 
-/// The members that the stored membership places at addresses that `--peers` does not contain.
+/// The members whose stored addresses are not in `--peers`.
 #[derive(Clone, Debug)]
 pub(crate) struct LeftBehind {
     stored: BTreeMap<NodeId, String>,
@@ -22,8 +22,8 @@ pub(crate) struct LeftBehind {
 }
 
 impl LeftBehind {
-    /// Compares the membership of a log that was just opened with `--peers`. It finds nobody unless this node has moved.
-    /// `address` is this node's if `--peers` does not give it.
+    /// Compares the membership of a newly opened log with `--peers`. The result is empty unless this node's own address has changed.
+    /// `address` is used as this node's address if `--peers` does not give one.
     pub(super) fn find(raft: &Raft, asking: &Asking, address: Option<&str>) -> Self {
         let metrics = raft.metrics();
         let roster = asking.connections.roster();
@@ -48,7 +48,7 @@ impl LeftBehind {
         }
     }
 
-    /// These members, except those whose old and new address lead to the same process.
+    /// Returns the members that were found, except those whose old and new addresses lead to the same process.
     pub(crate) async fn nodes(self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for (node, stored) in &self.stored {

@@ -1,14 +1,14 @@
-//! What other nodes of the quorum ask this one, and the Kafka requests of operators' tools (KIP-919).
+//! The quorum listener. It serves the private calls of other nodes, and the Kafka requests of admin tools (KIP-919).
 //!
 //! - Only a principal that counts as a node may make a private call. Kafka requests go to the broker's handlers, which apply the ACLs.
-//! - Before this node has found its cluster it answers `Hello` and nothing else: a call of the quorum is answered
-//!   with no bytes, which no caller takes for a vote or an acknowledgement.
-//! - It never says that it has no quorum while it can't know: between the start of a disk that has a cluster and the
-//!   opening of its log it does not introduce itself, and once its quorum has stopped it still counts as one. Else a
-//!   wiped peer could take restarting nodes for empty ones, and begin a second history.
-//! - Identities are checked by the quorum itself, before a call has any effect.
-//! - The calls of brokers go to the service that the node sets once it is there; each connection has a handle of its own,
-//!   dropped when the connection ends.
+//! - Until this node has found its cluster, it answers only `Hello`. A Raft call gets an empty response, which no caller mistakes for a
+//!   vote or an acknowledgement.
+//! - The node reports that it has no quorum only when it is certain. If its disk belongs to a cluster, it returns no `Hello` until its log
+//!   is open. After Raft has stopped, it still reports a quorum. Otherwise a wiped peer could mistake restarting nodes for empty ones, and
+//!   create a second history.
+//! - The Raft layer checks the identities in a call before the call has any effect.
+//! - Calls from brokers go to a service that the node installs later in its startup. Each connection has its own handler, which is dropped
+//!   when the connection closes.
 
 use std::cell::OnceCell;
 use std::net::{IpAddr, SocketAddr};
@@ -37,48 +37,48 @@ use crate::wire::api::ApiKey;
 use crate::wire::header::HeaderError;
 use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
-/// A member of a cluster calls again well within this time, for as long as it runs.
+/// How long a call from a cluster member is remembered. A running member calls again well within this time.
 const CALLER_COUNTS_FOR: Duration = Duration::from_secs(5);
 
-/// The body of an answer, on its way. It stays on the listener's thread.
+/// A future that resolves to the body of a response. It runs on the listener's thread.
 pub type CallAnswer = Pin<Box<dyn Future<Output = Vec<u8>>>>;
 
-/// What serves the calls of brokers.
+/// The service that answers calls from brokers.
 pub trait ServeBrokers: Send + Sync {
-    /// The part of one connection, made on the listener's thread; it is dropped when the connection ends.
+    /// Creates the handler for one connection, on the listener's thread. The handler is dropped when the connection closes.
     fn connected(&self, core: &Rc<Core>) -> Box<dyn BrokerConnection>;
 
-    /// Answers the body of a `Hello`, if that is a checkup.
+    /// Answers a `Hello` call whose body is a checkup. Returns `None` for any other body.
     fn checkup(&self, _body: &[u8]) -> Option<Vec<u8>> {
         None
     }
 
-    /// What answers the Kafka requests of one connection. `None` closes the connection.
+    /// Creates the dispatcher for the Kafka requests of one connection. Returning `None` closes the connection.
     fn client(&self, _: &Rc<Core>, _: SocketAddr, _principal: Arc<str>) -> Option<Dispatcher> {
         None
     }
 }
 
-/// The calls of one connection.
+/// Handles the calls on one connection from a broker. Each method takes the body of the call.
 pub trait BrokerConnection {
-    /// Answers a call of a broker for itself, given its body.
+    /// Answers a call that a broker makes on its own behalf, such as a heartbeat.
     fn broker(&self, body: BytesMut) -> CallAnswer;
 
-    /// Answers a call that a broker passes on for a client, given its body.
+    /// Answers a client's request that a broker has forwarded.
     fn forward(&self, body: BytesMut) -> CallAnswer;
 
-    /// Answers a call for the lag of consumer groups, given its body.
+    /// Answers a query for the lag of consumer groups.
     fn backlog(&self, body: BytesMut) -> CallAnswer;
 
-    /// Answers a request of a user of another node's console, given the call's body.
+    /// Answers a request that another node relays to this broker, for example for a user of its console.
     fn relay(&self, body: BytesMut) -> CallAnswer;
 }
 
-/// What the connections answer from. The quorum's start fills it in.
+/// The state that all connections of the listener share. It is filled in step by step during startup.
 #[derive(Clone)]
 pub(super) struct Doors(Arc<Inner>);
 
-/// The door for the calls of brokers.
+/// A handle for installing the service that answers calls from brokers.
 #[derive(Clone)]
 pub struct BrokerDoor(pub(super) Doors);
 
@@ -89,7 +89,7 @@ impl std::fmt::Debug for BrokerDoor {
 }
 
 impl BrokerDoor {
-    /// Lets the calls in. The first one set stays.
+    /// Installs the service, unless one is already installed.
     pub fn serve(&self, brokers: Arc<dyn ServeBrokers>) {
         self.0.brokers().get_or_insert(brokers);
     }
@@ -114,7 +114,7 @@ struct Inner {
 }
 
 impl Doors {
-    /// Doors behind which there is no quorum yet.
+    /// Creates the state for a node whose quorum has not started yet.
     pub(super) fn new(hello: Hello, roster: Roster) -> Self {
         Self(Arc::new(Inner {
             hello: Mutex::new(hello),
@@ -132,12 +132,12 @@ impl Doors {
         self.0.brokers.lock()
     }
 
-    /// The member of a cluster that has called last, from where, and when.
+    /// The id and address of the cluster member that called last, and the time of its call.
     fn last_member(&self) -> MutexGuard<'_, Option<(BrokerId, IpAddr, Instant)>> {
         self.0.last_member.lock()
     }
 
-    /// A member of an existing cluster that keeps calling this node, while this node has no cluster.
+    /// Returns the member of an existing cluster that has called recently, but only while this node has no cluster.
     pub(super) fn calling_member(&self) -> Option<(BrokerId, IpAddr)> {
         let (node, address, at) = (*self.last_member())?;
         (self.hello().cluster.is_none() && at.elapsed() < CALLER_COUNTS_FOR)
@@ -148,48 +148,49 @@ impl Doors {
         *self.0.hello.lock()
     }
 
-    /// The disk belongs to a cluster from now on.
+    /// Sets the cluster and the incarnation that this node reports in its `Hello`.
     pub(super) fn set_cluster(&self, cluster: Uuid, incarnation: Option<Uuid>) {
         let mut hello = self.0.hello.lock();
         (hello.cluster, hello.incarnation) = (Some(cluster), incarnation);
     }
 
-    /// This node has another identity as a voter from now on.
+    /// Sets the directory id that this node reports, after it has taken a new identity as a voter.
     pub(super) fn set_directory(&self, directory: Uuid) {
         let mut hello = self.0.hello.lock();
         hello.directory = directory;
     }
 
-    /// The cluster has a quorum, even if this node's log is empty.
+    /// Makes this node report that a quorum exists, even if its own log is empty.
     pub(super) fn set_initialized(&self) {
         let mut hello = self.0.hello.lock();
         hello.is_initialized = true;
     }
 
-    /// Lets the node introduce itself before it has opened a log.
+    /// Lets the node answer `Hello` before it has opened a log.
     pub(super) fn set_newly_imported(&self) {
         self.0.is_newly_imported.store(true, Ordering::Relaxed);
     }
 
-    /// This node knows more of the peers that it was told of.
+    /// Updates the digest of the peers after this node has learned their ids.
     pub(super) fn set_peers(&self, peers: PeersDigest) {
         let mut hello = self.0.hello.lock();
         hello.peers = peers;
     }
 
-    /// Lets the applications of other nodes in.
+    /// Starts accepting applications from other nodes.
     pub(super) fn admit_through(&self, keeper: &Arc<Keeper>) {
         let _ = self.0.keeper.set(Arc::downgrade(keeper));
     }
 
-    /// Lets the calls of the quorum in.
+    /// Starts accepting Raft calls.
     pub(super) fn open(&self, raft: Raft) {
         let _ = self.0.raft.set(raft);
     }
 }
 
 impl Doors {
-    /// Whether the log has a quorum. That never ends, so the leader's regular questions need not wake the quorum's thread.
+    /// Whether the Raft node is initialized. A positive result is permanent and is cached, so that the leader's periodic `Hello` calls do
+    /// not wake the quorum's thread.
     async fn has_quorum(&self, raft: &Raft) -> bool {
         let known = &self.0.has_quorum;
         if !known.load(Ordering::Relaxed) && raft.is_initialized().await.unwrap_or(true) {
@@ -198,7 +199,7 @@ impl Doors {
         known.load(Ordering::Relaxed)
     }
 
-    /// What this node says of itself now; nothing if it can't know.
+    /// Returns this node's current `Hello`, or `None` if it cannot tell yet whether it has a quorum.
     async fn introduce(&self) -> Option<Hello> {
         let hello = self.hello();
         let is_initialized = match self.0.raft.get() {
@@ -215,7 +216,7 @@ impl Doors {
     }
 }
 
-/// One connection.
+/// The state of one incoming connection.
 pub(super) struct Visit {
     doors: Doors,
     core: Rc<Core>,
@@ -293,7 +294,7 @@ impl Service for Visit {
                     .ok()
                     .map(i32::from_be_bytes)
                     .and_then(BrokerId::from_wire);
-                // Only a member of a cluster asks with its id alone.
+                // Only a member of a cluster sends a request that holds just its id.
                 let greeting = Hello::decode(request.body).ok();
                 if let Some(member) =
                     asker.or_else(|| Some(greeting.filter(|it| it.is_initialized)?.node))
@@ -302,7 +303,7 @@ impl Service for Visit {
                 } else if greeting.is_some_and(|it| it.cluster.is_none())
                     && doors.calling_member().is_some()
                 {
-                    // Without this node's answer, the other empty nodes do not begin a cluster either.
+                    // A cluster already exists. Withhold the `Hello`, so that the empty caller cannot create a second cluster.
                     return answer(correlation_id, b"");
                 }
                 let expected = doors.0.roster.expected(asker);
@@ -334,7 +335,7 @@ impl Service for Visit {
             PrivateApi::Relay => {
                 frame.advance(start);
                 match self.calls().map(|calls| calls.relay(frame)) {
-                    // A command sends several requests at once: they are worked on side by side.
+                    // Handle relayed requests concurrently, because a console command sends several at once.
                     Some(answered) => {
                         Reply::waiting(async move { answer(correlation_id, &answered.await) })
                     }
@@ -361,7 +362,7 @@ fn answer(correlation_id: i32, body: &[u8]) -> Reply {
     }
 }
 
-/// Makes the service of each connection. The policy is the listener's.
+/// Creates the service for each connection, from the listener's shared state and security policy.
 #[derive(Clone)]
 pub(super) struct Visits(pub(super) Doors, pub(super) Arc<Policy>);
 

@@ -7,7 +7,7 @@ use ottla_raft::{Raft, majority};
 use crate::task;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The warning is repeated after this many looks.
+/// The warning is repeated after this many checks.
 const LOOK_COUNT_SAID: u32 = 20;
 
 /// Runs for as long as the node does.
@@ -29,7 +29,7 @@ pub(super) async fn watch(raft: Raft) {
             }
             continue;
         };
-        // The first look is not reported: a process that was suspended has not had the time to hear anybody yet.
+        // Do not warn at the first failed check, because a process that was just resumed has not had time to receive any responses.
         if looks % LOOK_COUNT_SAID == 1 {
             let reason = majority::describe(metrics.node, &silent);
             tracing::warn!("the quorum has no leader: {reason}");

@@ -1,12 +1,13 @@
-//! Tells the nodes of this cluster from the nodes of a copy of it. Pure.
+//! Distinguishes the nodes of this cluster from those of a restored copy. Pure.
 //!
-//! A restored backup has the same cluster id, node ids and directory ids as the original, and its metadata holds the original's
-//! addresses. Only its own address and `--peers` differ, so this file compares what both ends expect before a connection carries any call.
+//! A restored backup has the same cluster id, node ids and directory ids as the original, and its metadata holds the original's addresses.
+//! Only the nodes' own addresses and `--peers` differ. Before a connection carries any call, the caller therefore checks at which address
+//! the other node expects it.
 //!
-//! - An address that only the membership names is used only if the node there expects this node at this node's own address.
-//! - An address in `--peers` is used unless the node there expects this node elsewhere, and another process with this node's id
-//!   still runs there.
-//! - A node that has missed the arrival of new voters learns their addresses by asking the nodes that it knows.
+//! - An address that appears only in the membership is used only if the node there expects the caller at the caller's actual address.
+//! - An address in `--peers` is used unless the node there expects the caller at another address, at which a process with the caller's id
+//!   is still running.
+//! - A node that has missed the addition of new voters learns their addresses from the nodes that it knows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -20,10 +21,10 @@ use super::hello::{Addresses, Expected, Hello, PeersDigest};
 use crate::config::Peer;
 use crate::metadata::BrokerId;
 
-/// Where this node expects the nodes of its cluster. Clones share what they learn.
+/// The addresses at which this node expects the nodes of its cluster. Clones share the learned addresses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
-    /// This node, if the caller has named it.
+    /// This node's id, if it is known.
     pub(super) own: Option<BrokerId>,
     pub(super) peers: Vec<Peer>,
     learned: Arc<Mutex<Learned>>,
@@ -31,7 +32,7 @@ pub(crate) struct Roster {
 
 #[derive(Debug, Default)]
 struct Learned {
-    /// Where this process is, which need not be where the membership says.
+    /// This process's actual address, which may differ from its address in the membership.
     address: Option<String>,
     /// The addresses in this node's copy of the membership.
     stored: BTreeMap<BrokerId, String>,
@@ -44,9 +45,9 @@ struct Learned {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Ours,
-    /// It belongs to the original of which this node is a copy, or to a copy of this node's cluster.
+    /// The other node belongs to a different copy of this cluster.
     Foreign,
-    /// It expects this node at this address. Either this node has moved, or its original still runs there.
+    /// The other node expects this node at the given address. Either this node has moved, or it is a copy whose original still runs there.
     OursUnlessTwinAt(String),
 }
 
@@ -93,7 +94,7 @@ impl Roster {
         self.learned().told = voters;
     }
 
-    /// The voters, and `asker` if it is a member, with their addresses.
+    /// Returns the addresses of the voters, of this node, and of `asker` if it is a member.
     pub(super) fn members(&self, asker: Option<BrokerId>) -> Addresses {
         let learned = self.learned();
         let nodes = learned.voters.iter().copied().chain(asker);
@@ -103,7 +104,7 @@ impl Roster {
             .collect()
     }
 
-    /// What this node tells `asker` when it introduces itself.
+    /// Returns the address lists for this node's `Hello` response to `asker`.
     pub(super) fn expected(&self, asker: Option<BrokerId>) -> Expected {
         let mut members = self.members(asker);
         members.extend_from_slice(&self.learned().told);
@@ -121,7 +122,7 @@ impl Roster {
         }
     }
 
-    /// Whether the other node's membership, or what a leader has told it, has this node where it is.
+    /// Whether the other node's list of members contains this node with its actual address.
     fn is_expected(&self, expected: &Expected) -> bool {
         let own = self.own.zip(self.address());
         own.is_some_and(|own| expected.members.iter().flatten().any(|it| *it == own))
@@ -132,7 +133,8 @@ impl Roster {
         self.peers.iter().any(|peer| peer.address() == address)
     }
 
-    /// `theirs` are the other node's `--peers`, which the earliest releases do not tell.
+    /// Judges a node by comparing both sides' `--peers`. `theirs` is `None` if the other node runs an early release that does not send
+    /// them.
     fn judge_by_peers(&self, address: &str, hello: &Hello, theirs: Option<&[Peer]>) -> Verdict {
         let expected = theirs.and_then(|theirs| self.own_address_in(theirs));
         let own = self.own_address_in(&self.peers);

@@ -1,10 +1,9 @@
 //! Calls to the other nodes of the quorum.
 //!
-//! - A connection for each kind of calls to each node, never shared: a heartbeat must not queue behind entries or a
-//!   piece of a snapshot.
-//! - A node is looked for where `--peers` says, and where the membership says: one of them may be out of date, and
-//!   somebody else may answer there. The [`Roster`] keeps a copy of a cluster from calling the original.
-//! - A connection that broke is opened anew by the next call; nothing is sent twice.
+//! - Each kind of call has its own connection to each node, so that a heartbeat never queues behind entries or a piece of a snapshot.
+//! - A node is tried both at its address in `--peers` and at its address in the membership. Either may be outdated and belong to another
+//!   node by now. The [`Roster`] keeps a copy of a cluster from calling the original.
+//! - The next call reopens a broken connection. The transport never resends a request.
 
 mod link;
 
@@ -29,31 +28,31 @@ use link::{Identity, Link, OpenError};
 
 pub(crate) use link::host_port;
 
-/// What takes longer than this is as good as gone: several times the way around the world.
+/// The limits of a connection to a peer. The timeouts allow for several trips around the world, so a slower peer counts as down.
 const LIMITS: PeerLimits = PeerLimits {
     in_flight_count: 16,
-    // Answers say yes or no; only what is asked is large.
+    // Only the requests are large. Most responses are short acknowledgements.
     response_bytes: 1 << 20,
     connect: Duration::from_secs(1),
     unacknowledged: Some(Duration::from_secs(1)),
 };
-/// The answer to a client's request shows what was made, config by config: larger than what nodes tell each other.
+/// The limits for forwarded and relayed requests. Their responses can be large, for example when they list every config of each new topic.
 const FORWARD_LIMITS: PeerLimits = PeerLimits {
     response_bytes: 100 << 20,
     ..LIMITS
 };
-/// How long a peer is waited for that is asked for its own sake.
+/// The timeout for a `Hello` call.
 const ASK_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long the leader may take to answer an application. It asks up to two nodes who they are.
+/// The timeout for an application. It allows for the `Hello` calls with which the leader checks the applicant.
 const ADMIT_WITHIN: Duration = Duration::from_secs(6);
 
-/// Whom a node applies to.
+/// The recipient of an application.
 #[derive(Clone, Debug)]
 pub(super) enum Target {
     /// A node of the stored membership, which the [`Roster`] has to accept.
     Member(Peer),
-    /// Whoever listens at an address that the operator or an accepted node has named.
+    /// Any node that listens at this address, which came from the operator or from an accepted node.
     Address(String),
 }
 
@@ -72,7 +71,7 @@ pub(super) struct Peers(Arc<Book>);
 
 #[derive(Debug)]
 struct Book {
-    /// Where nodes are by what was said at the start, as far as it is known who is there.
+    /// The addresses from `--peers` whose node ids are known.
     named: Mutex<BTreeMap<NodeId, String>>,
     links: Mutex<Links>,
     security: ClientSecurity,
@@ -81,11 +80,11 @@ struct Book {
 
 type Links = HashMap<(Whom, PrivateApi), Arc<Link>>;
 
-/// Whom a call is for.
+/// The destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Whom {
     addresses: Vec<String>,
-    /// The node and directory that must answer; `None` takes any.
+    /// The node and directory that must answer. With `None`, any node is accepted.
     addressee: Option<Identity>,
 }
 
@@ -98,18 +97,18 @@ impl Whom {
     }
 }
 
-/// Why a call has no answer.
+/// The reason why a call returned no response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
-    /// It was not sent.
+    /// The request was not sent.
     #[error(transparent)]
     NotSent(Arc<OpenError>),
-    /// It may have arrived.
+    /// The request may have reached the peer.
     #[error(transparent)]
     Unknown(#[from] PeerError),
 }
 
-/// Why a node did not introduce itself.
+/// The reason why a `Hello` call or an application failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AskError {
     #[error(transparent)]
@@ -119,7 +118,7 @@ pub(super) enum AskError {
 }
 
 impl Peers {
-    /// Without connections yet; `named` are the peers that the node `own` was started with.
+    /// Creates an empty connection pool for the node `own`. `named` holds its `--peers`.
     pub(super) fn new(
         own: Option<BrokerId>,
         named: &[config::Peer],
@@ -145,7 +144,7 @@ impl Peers {
         &self.0.roster
     }
 
-    /// Closes the connections to members that have left, and to whoever only applied.
+    /// Closes the connections to nodes that are no longer members, and to plain addresses that are not in `--peers`.
     pub(super) fn keep_only(&self, metrics: &Metrics) {
         let mut links = self.0.links.lock();
         links.retain(|(whom, _), _| match whom.addressee {
@@ -156,7 +155,7 @@ impl Peers {
         });
     }
 
-    /// Sends an application. Returns `None` if the node there runs a release that takes none.
+    /// Sends an application. Returns `None` if the recipient runs a release that does not support applications.
     pub(super) async fn apply(
         &self,
         to: &Target,
@@ -202,13 +201,13 @@ impl Peers {
         Arc::clone(link)
     }
 
-    /// A member, wherever it may be.
+    /// Returns a destination with all known addresses of a member.
     fn member(&self, peer: &Peer) -> Whom {
         let named = self.0.named.lock();
         let mut addresses: Vec<_> = named.get(&peer.id).cloned().into_iter().collect();
         drop(named);
         let stored = &peer.member.address;
-        // A node that began alone has stored none.
+        // A node that started as a standalone node has no stored address.
         if !stored.is_empty() && !addresses.contains(stored) {
             addresses.push(stored.clone());
         }
@@ -234,14 +233,14 @@ impl Peers {
         Ok(link::exchange(&connection, api, body, within).await?)
     }
 
-    /// Who listens at `address`, and where that node expects itself and the voters.
+    /// Returns the `Hello` of the node at `address`, and the addresses that it has for itself and the voters.
     pub(super) async fn ask_where(&self, address: String) -> Result<(Hello, Addresses), AskError> {
         let answer = self.call(Whom::at(address), PrivateApi::Hello, b"", ASK_WITHIN);
         let (hello, expected) = Hello::decode_answer(&answer.await?)?;
         Ok((hello, expected.members.unwrap_or_default()))
     }
 
-    /// Introduces `me` to the node at `address`, and returns how that one introduces itself.
+    /// Sends `me` to the node at `address`, and returns that node's `Hello`.
     pub(super) async fn ask(&self, address: String, me: &Hello) -> Result<Hello, AskError> {
         let me = me.encode();
         let answer = self.call(Whom::at(address), PrivateApi::Hello, &me, ASK_WITHIN);
@@ -259,7 +258,7 @@ impl Peers {
             );
             Hello::decode_answer(&answer.await.ok()?).ok()
         };
-        // A question with an id would keep an empty node from beginning a cluster, so the first one has none.
+        // Send an empty request first, because a request with an id would keep an empty node from creating a cluster.
         ask(&[])
             .await
             .is_some_and(|(hello, _)| hello.is_initialized)
@@ -293,7 +292,7 @@ impl Transport for Peers {
     }
 }
 
-/// Connections that carry a broker's calls to other nodes, one for each kind of calls.
+/// The connections that carry a broker's calls to other nodes. Each kind of call has its own connection.
 #[derive(Clone, Debug)]
 pub struct Carriers {
     peers: Peers,
@@ -302,12 +301,12 @@ pub struct Carriers {
 }
 
 impl Carriers {
-    /// No connection yet; these are the nodes that were named at the start.
+    /// Creates an empty connection pool. `named` holds the nodes of `--peers`.
     pub fn new(named: &[config::Peer], security: &ClientSecurity) -> Self {
         Self::of_node(Peers::new(None, named, security).roster().clone(), security)
     }
 
-    /// The same for a node that knows its own id, and can therefore check where the other nodes expect it.
+    /// Like `new`, but with the node's roster, so that each connection can check at which address the peer expects this node.
     pub(crate) fn of_node(roster: Roster, security: &ClientSecurity) -> Self {
         Self {
             peers: Peers::of(roster.clone(), security),
@@ -328,7 +327,7 @@ impl Carriers {
             .ok()
     }
 
-    /// Where this node expects the others. All of its connections must share this.
+    /// Returns the node's roster, which all its connections must share.
     pub(crate) fn roster(&self) -> Roster {
         self.peers.roster().clone()
     }
@@ -395,7 +394,8 @@ mod tests {
         }
     }
 
-    /// A listener that says it is node 1 with that directory and these peers, and answers each call with its number.
+    /// Starts a fake node 1 with this directory id and these peers, and returns its address. It answers other calls than `Hello` with
+    /// `directory`.
     async fn node(directory: u128, peers: &[config::Peer]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -435,8 +435,8 @@ mod tests {
         }
     }
 
-    /// `--peers` named a machine that another node had got meanwhile: it refused every call, and the node was never
-    /// looked for where the membership says.
+    /// Regression: an address in `--peers` had been reassigned to another node, which refused every call. The transport never tried the
+    /// address in the membership.
     #[tokio::test]
     async fn a_node_is_found_though_another_listens_where_peers_says() {
         let other = node(7, &[]).await;
@@ -463,8 +463,8 @@ mod tests {
         assert_eq!(call().await.unwrap(), 8_u128.to_be_bytes());
     }
 
-    /// openraft waits before it calls the unreachable again, and sends at once after a connection that broke: a proxy
-    /// that accepts for a dead node kept both sides busy.
+    /// Regression: a proxy that accepted connections for a dead node caused a busy loop. openraft retries at once after a broken
+    /// connection, and backs off only if the peer is reported as unreachable.
     #[tokio::test]
     async fn who_accepts_and_hangs_up_is_unreachable() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

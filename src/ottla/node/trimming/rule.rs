@@ -3,12 +3,12 @@
 //! A busy node soon uses its free memory again, so it is measured seldom, and trimmed only if two measurements in a row agree.
 
 const SURPLUS_MIN: u64 = 8 << 20;
-/// A smaller part of the resident memory is not worth a trim.
+/// A trim is worthwhile only if the surplus is at least the resident memory divided by this number.
 const SURPLUS_PART: u64 = 8;
-/// A busy node is measured once in this many looks.
+/// A busy node is measured only once in this many checks.
 const BUSY_LOOKS: u32 = 12;
 
-/// In bytes.
+/// A measurement of the heap, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Heap {
     pub(super) resident: u64,
@@ -16,7 +16,7 @@ pub(super) struct Heap {
 }
 
 impl Heap {
-    /// Negative if much is allocated and has never been touched.
+    /// The resident bytes that are not allocated. This is negative if many allocated pages have never been touched.
     fn unused(self) -> i128 {
         i128::from(self.resident) - i128::from(self.allocated)
     }
@@ -24,7 +24,8 @@ impl Heap {
 
 #[derive(Debug, Default)]
 pub(super) struct Trimming {
-    /// The least unused memory since the last trim. Stacks and partly used pages cannot be returned.
+    /// The lowest amount of unused memory since the last trim. It estimates the part that cannot be returned, such as stacks and partly
+    /// used pages.
     floor: i128,
     skipped_looks: u32,
     had_surplus: bool,

@@ -1,6 +1,6 @@
 //! The leader's side of joining: it checks an application, stores the node's roles, and has the node added.
 //!
-//! - A node's record is committed before it becomes a member, so no leader takes it for one that is due a vote.
+//! - A node's record is committed before the node becomes a member, so that no leader promotes it without knowing its roles.
 //! - A member is not replaced or moved while its process answers.
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ impl From<AlterError> for Outcome {
 }
 
 impl Keeper {
-    /// Answers an application that came over the network. The work runs where the quorum's connections live.
+    /// Answers an application that came over the network. The work runs on the quorum's runtime, which owns the connections.
     pub(in crate::quorum) async fn answer(self: Arc<Self>, application: &[u8]) -> Vec<u8> {
         let Some(application) = Application::decode(application) else {
             return Vec::new();
@@ -92,7 +92,7 @@ impl Keeper {
             let pending = self.noted().applicants.get(&node).map(|(it, _)| it.clone());
             let others = known.into_iter().chain(pending).map(|it| it.address);
             match self.check(&applicant, others.collect()).await {
-                // The member itself outwaits a copy that has applied in its absence.
+                // If a copy applied while the real member was down, the real member waits instead of exiting as a duplicate.
                 Err(Outcome::Duplicate(reason)) if is_member => return Err(Outcome::Wait(reason)),
                 checked => checked?,
             }
@@ -150,7 +150,7 @@ impl Keeper {
             )));
         }
         for other in others.iter().filter(|other| *other != address) {
-            // The old address may be another name for the applicant, which then lists its new address.
+            // The old address may be an alias of the applicant. In that case the response lists the applicant's new address.
             if let Ok((hello, members)) = ask(other).await
                 && (hello.node, hello.quorum()) == (id, me.quorum())
                 && !members.contains(&(id, address.clone()))

@@ -1,4 +1,5 @@
-//! Carries out an operator's orders: it stores the node's seat, and waits until the leader, this one or the next, has acted on it.
+//! Carries out an operator's orders. To add or remove a voter, it stores the request in the node's metadata record (its *seat*), and waits
+//! until this leader or the next has changed the membership.
 
 use std::fmt;
 use std::pin::Pin;
@@ -17,13 +18,13 @@ use crate::metadata::BrokerId;
 use crate::metadata::node::Seat;
 use crate::quorum::broker_id;
 
-/// Between two looks at whether an order has taken effect.
+/// How often an order checks whether it has taken effect.
 pub(super) const CHECK_EVERY: Duration = Duration::from_millis(10);
 const ORDER_WITHIN: Duration = Duration::from_secs(15);
 /// A new leader has heard from every running member after this long.
 const HEARD_WITHIN: Duration = Duration::from_millis(600);
 
-/// The quorum as the rest of the node uses it.
+/// The handle through which the rest of the node reads the quorum's status and submits orders.
 #[derive(Clone)]
 pub(crate) struct QuorumHandle(pub(in crate::quorum) Arc<Keeper>);
 
@@ -58,7 +59,7 @@ impl QuorumView for QuorumHandle {
 }
 
 impl QuorumHandle {
-    /// Lets another voter lead if this node does, because it is about to stop.
+    /// Transfers the leadership to another voter before a shutdown, if this node is the leader.
     pub(crate) async fn hand_over(self) {
         let metrics = self.metrics();
         let successor = self.0.seating().successor(&metrics);

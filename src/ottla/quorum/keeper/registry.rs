@@ -1,4 +1,4 @@
-//! Reads and changes what the metadata say about the nodes, in the quorum's terms.
+//! Reads and changes the node records in the metadata, and converts them into input for the membership rules.
 
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ use crate::quorum::node_id;
 pub(crate) struct Registry {
     pub(crate) metadata: Publisher,
     pub(crate) controller: ControllerHandle,
-    /// How long a node may be silent before it is replaced as a voter, or forgotten.
+    /// How long a node may be silent before it is replaced as a voter, or its record is removed.
     pub(crate) replace_after: Duration,
 }
 
-/// Why the records may not have changed.
+/// The reason why a change to the node records failed or was not confirmed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AlterError {
     #[error(transparent)]
@@ -68,7 +68,8 @@ impl Registry {
         }
     }
 
-    /// Lets the dead observers go that are not brokers. Returns a node that has gone and still has a record.
+    /// Marks the dead observers that are not brokers as leaving. Returns a node that has already left but still has a record, if there is
+    /// one.
     pub(super) fn dismiss_absent(
         &self,
         metrics: &Metrics,
@@ -100,7 +101,7 @@ impl Keeper {
             .unwrap_or_default()
     }
 
-    /// Whether the metadata describe a node as it describes itself.
+    /// Whether the stored record matches the applicant's own description, ignoring the seat.
     pub(in crate::quorum) fn has_record_of(&self, applicant: &Applicant) -> bool {
         let seat = applicant.record.seat;
         applicant.record

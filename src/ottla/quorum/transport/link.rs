@@ -1,14 +1,12 @@
-//! One way to one node: a connection that may be open, or not yet, or not any more.
+//! A connection to one node, which is opened on demand and reopened after a failure.
 //!
-//! - A task of its own opens it. A look-up of a name or a connect may take longer than the call that needs
-//!   it, and would then never come to its end. A call
-//!   that gives up does not stop the task, and the next call finds the connection open.
-//! - One opening at a time; all who call meanwhile wait for that one.
-//! - Where a node may be is tried turn by turn: the address where it was found stays, after another one it is the next
-//!   one's turn.
-//! - Found means that the node has said who it is. An old `--peers` may name an address that somebody else has by now:
-//!   if that one's refusals counted as answers, the node would not be looked for where it is. It is asked before the first
-//!   call, so that a call that was sent has reached its addressee; an end that accepts and hangs up counts as none.
+//! - A separate task opens the connection, because a DNS lookup or a connect can take longer than the caller's timeout. The task continues
+//!   when the caller times out, and the next call finds the connection open.
+//! - Only one attempt runs at a time, and all callers wait for it.
+//! - The link keeps an address for as long as it works, and moves on to the node's next address after a failed attempt.
+//! - Before the first call, the expected node must identify itself with `Hello`. An outdated `--peers` may point to another node, and if
+//!   its refusals counted as responses, the right address would never be tried. A peer that accepts the connection and closes it counts as
+//!   unreachable.
 //! - A copy of the cluster has the same identities, so the [`Roster`] must accept the node as well.
 
 use std::sync::Arc;
@@ -28,52 +26,52 @@ use crate::security::ClientSecurity;
 use crate::task;
 use crate::wire::private::{PrivateApi, PrivateRequest, answer_body};
 
-/// How long a node may take to say who it is.
+/// How long a node may take to identify itself.
 const HELLO_WITHIN: Duration = Duration::from_secs(1);
 
-/// How an opening ended; many may have waited for it.
+/// The result of a connection attempt, which all waiting callers share.
 type Opened = Result<Arc<PeerConnection>, Arc<OpenError>>;
-/// An opening under way, or over.
+/// A connection attempt. The value is `None` while the attempt is in progress.
 type Opening = watch::Receiver<Option<Opened>>;
 
-/// A node and its disk. A wiped disk makes it another one, which refuses what is meant for the former.
+/// A node id and its directory id. A node with a wiped disk has a new identity, and refuses calls that are addressed to the old one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::quorum) struct Identity {
     pub(super) node: NodeId,
     pub(super) directory: DirectoryId,
 }
 
-/// A way to a node.
+/// A connection to one node that is opened on demand.
 #[derive(Debug)]
 pub(super) struct Link {
-    /// Where the node may be.
+    /// The addresses at which the node may be listening.
     addresses: Vec<String>,
-    /// The node and directory that must answer; `None` takes any.
+    /// The node and directory that must answer. With `None`, any node is accepted.
     addressee: Option<Identity>,
     limits: PeerLimits,
     security: ClientSecurity,
     roster: Arc<Roster>,
-    /// Whether the log already says that a node of another copy of the cluster was found.
+    /// Whether this link has already logged that it found a node of another copy of the cluster.
     has_warned: AtomicBool,
     /// Which of the addresses is tried next.
     next: AtomicUsize,
-    /// What came of the last opening, or will.
+    /// The latest connection attempt, which may still be in progress.
     last: Mutex<Option<Opening>>,
 }
 
-/// Why there is no connection. Nothing that was to be called has been sent.
+/// The reason why a connection could not be opened. The caller's request has not been sent.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::quorum) enum OpenError {
-    /// Nobody answers there.
+    /// Connecting to the address failed.
     #[error("{address}: {source}")]
     Connect { address: String, source: PeerError },
-    /// The other end accepted and did not introduce itself.
+    /// The peer accepted the connection but did not answer `Hello`.
     #[error("{address} did not identify itself as a quorum node: {source}")]
     Silent { address: String, source: PeerError },
-    /// The answer is no introduction: it is no node of ottla, or one that does not know its identity yet.
+    /// The response is not a valid `Hello`. The peer is not an ottla node, or is not ready to identify itself.
     #[error("{address} did not identify itself as a quorum node: {source}")]
     Unknown { address: String, source: HelloError },
-    /// Somebody else answers.
+    /// The peer has an unexpected node id or directory id.
     #[error("{address} is node {} with directory {}", found.node, found.directory)]
     Other { address: String, found: Identity },
     /// The address is known only from the membership, and the node there does not expect this one.
@@ -89,10 +87,10 @@ pub(in crate::quorum) enum OpenError {
          node is a copy, remove the original's addresses from --peers. If it has moved, stop the old process"
     )]
     Twin { address: String, twin: String },
-    /// It goes on, and the caller no longer waits.
+    /// The caller timed out. The attempt continues in the background.
     #[error("the connection attempt timed out after {} ms", after.as_millis())]
     Late { after: Duration },
-    /// The runtime ended meanwhile.
+    /// The runtime shut down during the attempt.
     #[error("the node is stopping")]
     Stopping,
 }
@@ -117,11 +115,10 @@ impl Link {
         }
     }
 
-    /// The open connection, after as long as it takes to open one, but not longer than `within`. Must be called within
-    /// the runtime that the connection is to live on.
+    /// Returns the connection, waiting up to `within` for it to open. Must be called within the runtime that will drive the connection.
     ///
     /// # Errors
-    /// [`OpenError`]; the next call tries again, at the next address.
+    /// See [`OpenError`]. After a failed attempt, the next call tries the next address.
     pub(super) async fn connected(self: &Arc<Self>, within: Duration) -> Opened {
         let mut opening = self.opening();
         if let Some(opened) = &*opening.borrow() {
@@ -134,7 +131,7 @@ impl Link {
         opened.unwrap_or_else(|| Err(Arc::new(OpenError::Stopping)))
     }
 
-    /// The last opening if it is of use, else a new one.
+    /// Returns the latest connection attempt if it is still usable, and otherwise starts a new one.
     fn opening(self: &Arc<Self>) -> Opening {
         let mut last = self.last.lock();
         if let Some(opening) = last.as_ref().filter(|opening| is_of_use(opening)) {
@@ -158,7 +155,7 @@ impl Link {
         if let Err(error) = &reached {
             tracing::debug!(%error, "a node was not found where it was looked for");
             let is_of_a_copy = match error {
-                // A node without --peers applies to the leader, whose answer names the cause.
+                // A node without --peers needs no warning here, because the leader's response to its application explains the cause.
                 OpenError::Foreign { .. } => !self.roster.peers.is_empty(),
                 other => matches!(other, OpenError::Twin { .. }),
             };
@@ -212,7 +209,7 @@ impl Link {
     }
 }
 
-/// Who the other end says it is, and where it expects the other nodes.
+/// Requests the peer's `Hello`, and the addresses at which it expects the other nodes.
 async fn introduced(
     connection: &PeerConnection,
     address: &str,
@@ -249,17 +246,17 @@ pub(super) async fn exchange(
     Ok(answer_body(&frame).to_vec())
 }
 
-/// Whether it is under way or its connection is open.
+/// Whether the attempt is still in progress, or has produced a connection that is still open.
 fn is_of_use(opening: &Opening) -> bool {
     match &*opening.borrow() {
         Some(Ok(connection)) => !connection.is_broken(),
         Some(Err(_)) => false,
-        // Its task may be gone with an earlier runtime.
+        // The attempt's task may have been dropped together with an earlier runtime.
         None => opening.has_changed().is_ok(),
     }
 }
 
-/// The parts of `host:port`; an IPv6 address stands in brackets. What is neither can't be resolved, and says so.
+/// Splits `host:port`, and removes the brackets around an IPv6 address. A missing or invalid port becomes 0, so connecting fails later.
 pub(crate) fn host_port(address: &str) -> (&str, u16) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     let host = host.strip_prefix('[').unwrap_or(host);
@@ -280,8 +277,8 @@ mod tests {
         unacknowledged: None,
     };
 
-    /// A name server that took 50 ms kept a leader from ever reaching its follower: each append gave up after 40 ms,
-    /// and took the connection that was being made with it.
+    /// Regression: a DNS lookup that took 50 ms kept a leader from ever reaching its follower. Each append timed out after 40 ms, which
+    /// also cancelled the connection attempt.
     #[tokio::test]
     async fn a_caller_that_gives_up_stops_no_opening() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -294,7 +291,7 @@ mod tests {
             Arc::default(),
         ));
         for _ in 0..30_000 {
-            // Its time is over when it is first polled.
+            // With a timeout of zero, each call gives up at its first poll.
             if link.connected(Duration::ZERO).await.is_ok() {
                 return;
             }
