@@ -1,4 +1,4 @@
-//! What the broker needs of the monitor to tell clients what is going on.
+//! The interface through which handlers get rates and consumer lag from the monitor, which lives in the top crate.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -6,19 +6,19 @@ use std::sync::Arc;
 use ottla_telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
 use ottla_telemetry::problems::Problem;
 
-/// Rows on their way. They are shared by all who ask within a second.
+/// A future that yields the rows of a sample. Callers that ask within the same second share one sample.
 pub type Sampled<T> = Pin<Box<dyn Future<Output = Arc<Vec<T>>>>>;
 
-/// A group with the rows of its partitions. `lag` and `worst` are left for who knows which topics the caller may see.
+/// A group with the rows of its partitions. The caller fills in `lag` and `worst`, which depend on the topics that the client may see.
 pub type GroupSample = (GroupRow, Vec<LagRow>);
 
 /// The rates and the lag of one node.
 pub trait Activity: Send + Sync {
     /// The partitions that this broker leads, by topic.
     fn partitions(self: Arc<Self>) -> Sampled<LogRow>;
-    /// The clients that are connected to it.
+    /// The clients that are connected to this broker.
     fn clients(self: Arc<Self>) -> Sampled<ClientRow>;
-    /// The groups that it coordinates.
+    /// The groups that this broker coordinates.
     fn groups(self: Arc<Self>) -> Sampled<GroupSample>;
 
     /// How many partitions of the offsets topic were missing from the latest sample of groups, although this broker leads them.
@@ -31,7 +31,7 @@ pub trait Activity: Send + Sync {
         0
     }
 
-    /// The problem, if the latest samples of lag were incomplete.
+    /// Returns a problem to report if the latest samples of consumer lag were incomplete.
     fn lag_problem(&self) -> Option<Problem> {
         None
     }

@@ -1,4 +1,4 @@
-//! What the admin handlers share: the controller, the quorum's state, producer ids.
+//! Gives the admin handlers access to the controller, the quorum's state and new producer ids.
 //!
 //! An admin request is answered once this broker's own image and replicas show its effect, so that
 //! create-then-describe and create-then-produce work on one connection.
@@ -25,32 +25,32 @@ use super::context::ConnectionContext;
 use super::controller_channel::{ClientRequest, ControllerChannel, Unanswered};
 use super::partitions::is_shown;
 
-/// A client that gives the controller no time at all still gets this much: the usual answer takes
-/// milliseconds, and a time-out would leave it in doubt for nothing.
+/// The shortest wait for the controller, even if the request's timeout is 0. An answer usually takes milliseconds, and a timeout
+/// would needlessly leave the client unsure of the outcome.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_mins(5);
-/// How long a block of producer ids may take: a producer waits, and asks again.
+/// The timeout for allocating a block of producer ids. It is short, because a producer is waiting and will retry.
 const PRODUCER_IDS_WITHIN: Duration = Duration::from_secs(5);
-/// How long a client's request may wait for another node's answer: Kafka's request.timeout.ms.
+/// The timeout for a request that is forwarded to the controller. It equals Kafka's default `request.timeout.ms`.
 const FORWARD_WITHIN: Duration = Duration::from_secs(30);
-/// How long an answer waits for this broker's own replicas.
+/// How long a response may wait for this broker to apply the change that the request made.
 const APPLY_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The handles of the admin requests.
+/// The state that the admin handlers share.
 #[derive(Debug)]
 pub struct Admin {
-    /// The cluster's id on its disks; see [`Broker::cluster_id`] for what clients are told.
+    /// The cluster id in the data directories. Clients may see a different one: see [`Broker::cluster_id`].
     pub cluster_id: Arc<str>,
-    /// Where commands go.
+    /// This node's controller, which accepts commands only while the node leads the quorum.
     pub controller: ControllerHandle,
     /// The quorum's state.
     pub quorum: Arc<dyn QuorumView>,
-    /// The way to the controller, wherever it is.
+    /// The channel to the active controller, on this node or another.
     channel: ControllerChannel,
     producer_ids: Mutex<Option<ProducerIdBlock>>,
 }
 
-/// Why there is no answer of the controller, in the protocol's words.
+/// The error code and message for a request that the controller did not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NoAnswer {
     pub(crate) code: ErrorCode,
@@ -63,7 +63,7 @@ impl From<ControllerError> for NoAnswer {
             ControllerError::NotController { .. } | ControllerError::Stopping => {
                 ErrorCode::NotController
             }
-            // It may have happened: the client must look before it tries again.
+            // The change may have been made, so the client must check before it retries.
             ControllerError::OutcomeUnknown => ErrorCode::RequestTimedOut,
             ControllerError::TooLarge { .. } => ErrorCode::PolicyViolation,
             ControllerError::DiskFull => ErrorCode::KafkaStorageError,
@@ -77,7 +77,7 @@ impl From<ControllerError> for NoAnswer {
 }
 
 impl Admin {
-    /// The handles of a node.
+    /// Creates the state. The first block of producer ids is allocated on first use.
     pub fn new(
         cluster_id: Arc<str>,
         controller: ControllerHandle,
@@ -93,17 +93,17 @@ impl Admin {
         }
     }
 
-    /// The way to the controller.
+    /// The channel to the active controller.
     pub fn channel(&self) -> &ControllerChannel {
         &self.channel
     }
 
-    /// Where the registration of this process is told.
+    /// The channel that publishes this process's broker epoch.
     pub(super) fn registration(&self) -> watch::Sender<Option<BrokerEpoch>> {
         self.channel.registration()
     }
 
-    /// This node stops: see [`ControllerChannel::stop`].
+    /// Stops retrying calls to the controller, because the node is shutting down. See [`ControllerChannel::stop`].
     pub fn stop(&self) {
         self.channel.stop();
     }
@@ -128,7 +128,7 @@ pub(crate) fn patience(timeout_ms: i32) -> Duration {
 }
 
 impl Broker {
-    /// Waits for the controller's answer as long as the client does.
+    /// Waits for the controller's answer until the request's timeout expires.
     pub(crate) async fn ask<T>(
         &self,
         timeout_ms: i32,
@@ -143,16 +143,16 @@ impl Broker {
         }
     }
 
-    /// Waits until this broker's replicas follow what its image says now.
+    /// Waits until the current image has been applied to this broker's replicas, for at most `APPLY_PATIENCE`.
     pub(crate) async fn caught_up(&self) {
         let version = self.metadata.load().version();
         let mut applied = self.applied.subscribe();
         let reached = applied.wait_for(|applied| *applied >= version);
-        // The change is made whether or not the replicas were quick: the answer doesn't wait longer.
+        // The change is already committed, so a timeout here is not an error.
         let _ = tokio::time::timeout(APPLY_PATIENCE, reached).await;
     }
 
-    /// A producer id that nobody else has.
+    /// Allocates a producer id that is unique in the cluster.
     pub(crate) async fn next_producer_id(&self) -> Result<i64, NoAnswer> {
         let mut block = self.admin.producer_ids.lock().await;
         // A block from before a mirror's promotion may have ids that the source has used.
@@ -204,8 +204,8 @@ impl Broker {
         }
     }
 
-    /// Has the controller on another node answer a client's request, and waits until this broker shows what it did.
-    /// `None`: this node is to answer it.
+    /// Forwards a client's request to the controller, and waits briefly until this broker has applied the resulting change.
+    /// Returns `None` if this node is the controller and must handle the request itself.
     pub(crate) async fn forwarded(
         &self,
         connection: &ConnectionContext,
@@ -230,12 +230,12 @@ impl Broker {
         }
     }
 
-    /// The cluster's id as clients are told.
+    /// The cluster id that clients see.
     pub fn cluster_id<'a>(&'a self, image: &'a MetadataImage) -> &'a str {
         image.cluster_id().unwrap_or(&self.admin.cluster_id)
     }
 
-    /// The layers of a resource's configs on this broker.
+    /// The layers from which this broker resolves a setting. `topic` holds the overrides of a topic, if any.
     pub fn config_layers<'a>(
         &'a self,
         image: &'a MetadataImage,
@@ -249,7 +249,7 @@ impl Broker {
         }
     }
 
-    /// The controller as clients see it: the quorum's leader if it is a live broker.
+    /// The controller id that clients see: the quorum's leader if that is an unfenced broker, and otherwise this broker.
     pub(crate) fn controller_id(&self, image: &MetadataImage) -> BrokerId {
         let leader = self.admin.quorum.leader();
         leader

@@ -1,5 +1,4 @@
-//! The controller's refusals in the protocol's words: every variant is named, so a new one does not
-//! compile until it has a code.
+//! Maps the controller's errors to Kafka's error codes. The matches are exhaustive, so a new variant does not compile until it has a code.
 
 use ottla_config::subscription::SubscriptionError;
 use ottla_controller::command::{
@@ -41,7 +40,7 @@ impl DeleteTopicErrorCode for DeleteTopicError {
     }
 }
 
-/// The code of a refused deletion depends on what the client knows.
+/// Like `ToErrorCode`, for `DeleteTopics`, whose error code depends on the request's version.
 pub(crate) trait DeleteTopicErrorCode {
     fn code(&self, version: i16) -> ErrorCode;
 }
@@ -136,7 +135,7 @@ impl ToErrorCode for AlterConfigsError {
             | Self::NotPerBroker { .. }
             | Self::OnlyPerBroker { .. }
             | Self::Conflict(_)
-            // kafka-configs.sh says of UNSUPPORTED_VERSION that the cluster lacks the API, and nothing else.
+            // Not UNSUPPORTED_VERSION: for that code, kafka-configs.sh only prints that the cluster lacks the API.
             | Self::Level { .. }
             | Self::Group(_)
             | Self::Subscription(SubscriptionError::Value(_) | SubscriptionError::Pattern { .. })
@@ -152,7 +151,7 @@ impl ToErrorCode for AlterConfigsError {
 impl ToErrorCode for ChangeBrokerError {
     fn code(&self) -> ErrorCode {
         match self {
-            // An epoch without a registration is of one that is gone.
+            // If the broker is not registered, its epoch belongs to a registration that has been removed.
             Self::NotRegistered { .. } | Self::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
         }
     }

@@ -1,9 +1,8 @@
-//! Carries the ISR proposals of this broker's leaders to the controller, and its answers back.
+//! Sends the ISR changes that this broker's leaders propose to the controller (`AlterPartition`), and passes the results to the replicas.
 //!
-//! - One request is on its way at a time; what is proposed meanwhile goes with the next one, and of one partition only
-//!   the latest proposal counts.
-//! - A proposal without a clear answer is sent again unchanged, for as long as the metadata show the state that it was
-//!   made on: the epochs in it keep the controller from carrying it out twice.
+//! - One request is in flight at a time. New proposals wait for the next request, and only a partition's latest proposal is kept.
+//! - A proposal without a definite result is resent unchanged, for as long as the metadata show the state on which it was based.
+//!   Its epochs prevent the controller from applying it twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,15 +31,15 @@ use super::controller_channel::ControllerChannel;
 /// The pause before a retry, and after a request that was not full. Every node has to store and apply each request, so the thousands of
 /// proposals after a restart must not go a few at a time.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long one request looks for the controller and waits for it.
+/// The timeout of one request, including the time to find the controller.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
-/// Partitions in one request: the controller decides each, and the next request waits for it.
+/// The most partitions in one request. Later proposals have to wait until the controller has decided all of them.
 const BATCH_MAX: usize = 1_000;
 
-/// The proposals that wait for an answer, by partition: the latest of each.
+/// The latest unanswered proposal of each partition.
 type Waiting = BTreeMap<(TopicId, PartitionIndex), IsrProposal>;
 
-/// Carries proposals until nobody can make one any more.
+/// Sends proposals to the controller until the channel `proposals` is closed.
 pub async fn run(
     broker: Arc<Broker>,
     channel: ControllerChannel,
@@ -70,7 +69,7 @@ fn keep(waiting: &mut Waiting, proposal: IsrProposal) {
     waiting.insert((topic, partition), proposal);
 }
 
-/// The first proposals that still stand. It drops those before them that the metadata have decided: the replica hears of it from there.
+/// Returns the proposals for the next request. Obsolete proposals are dropped, and their replicas learn the outcome from the metadata.
 fn next_batch(broker: &Broker, waiting: &mut Waiting) -> Vec<IsrProposal> {
     let image = broker.metadata.image();
     let (mut batch, mut over) = (Vec::new(), Vec::new());
@@ -91,7 +90,7 @@ fn next_batch(broker: &Broker, waiting: &mut Waiting) -> Vec<IsrProposal> {
     batch
 }
 
-/// Whether the controller can still accept it. An image that is behind the replica says nothing.
+/// Whether the controller can still accept the proposal. Also true if the image is older than the proposal, and so cannot tell.
 pub fn stands(image: &MetadataImage, me: BrokerId, proposal: &IsrProposal) -> bool {
     let topic = image.topics().by_id(proposal.key.topic);
     let partition = topic.and_then(|topic| topic.partition(proposal.key.partition));
@@ -103,7 +102,7 @@ pub fn stands(image: &MetadataImage, me: BrokerId, proposal: &IsrProposal) -> bo
     })
 }
 
-/// Sends a batch and hands the answers out. `false`: something has to be sent again.
+/// Sends a batch of proposals and passes the results to the replicas. Returns `false` if any proposal must be resent.
 async fn send(
     broker: &Broker,
     channel: &ControllerChannel,
@@ -117,11 +116,11 @@ async fn send(
     tracing::debug!(partitions = asked.len(), "asks for other in-sync sets");
     let body = match channel.ask(&request, CALL_WITHIN).await {
         Ok(answered) => {
-            // A set was decided over settings that this broker must have by then: one that is too small for a raised
-            // minimum must commit nothing under the old one.
+            // First apply the settings under which the controller decided. Otherwise an ISR that is too small for a raised
+            // min.insync.replicas could commit records under the old value.
             let mut applied = broker.applied.subscribe();
             let is_there = applied.wait_for(|applied| *applied >= answered.version);
-            // Asking again is harmless, and the others that wait may be decided without it.
+            // Resending is harmless, and a longer wait would delay the other proposals.
             if !matches!(timeout(CALL_WITHIN, is_there).await, Ok(Ok(_))) {
                 return false;
             }
@@ -160,7 +159,7 @@ async fn send(
     is_all
 }
 
-/// What the controller is asked: every proposal, with the leader under its own registration.
+/// Builds the `AlterPartition` request for `proposals`. `epoch` is the current broker epoch of the leader, `broker`.
 pub fn request(
     broker: BrokerId,
     epoch: BrokerEpoch,
@@ -171,7 +170,7 @@ pub fn request(
         let topic_id = proposal.key.topic.uuid();
         let members = proposal.isr.iter().map(|(member, known)| BrokerState {
             broker_id: member.get(),
-            // A leader does not fetch from itself: it is in sync under its present registration.
+            // A follower's broker epoch is known from its fetches. The leader does not fetch, so use its current epoch.
             broker_epoch: BrokerEpoch::to_wire(if *member == broker {
                 Some(epoch)
             } else {
@@ -186,7 +185,7 @@ pub fn request(
             leader_recovery_state: 0,
             partition_epoch: proposal.partition_epoch.get(),
         };
-        // They come by topic.
+        // The proposals are sorted by topic.
         match topics.last_mut() {
             Some(last) if last.topic_id == topic_id => last.partitions.push(one),
             _ => topics.push(RequestedTopicData {
@@ -217,7 +216,7 @@ fn by_partition(
     partitions.collect_tree()
 }
 
-/// What a result means to the replica; `None`: ask again.
+/// Converts one partition's result into the answer for its replica. Returns `None` if the proposal must be resent.
 pub fn answer(result: &PartitionData) -> Option<IsrAnswer> {
     match result.error_code {
         ErrorCode::None => {
@@ -228,7 +227,7 @@ pub fn answer(result: &PartitionData) -> Option<IsrAnswer> {
                 isr: isr.collect::<Option<_>>()?,
             })
         }
-        // Only this refusal raises the partition epoch, and so rules out that an earlier copy of the request is still accepted.
+        // Only this error raises the partition epoch, which guarantees that no earlier copy of the request can still be accepted.
         ErrorCode::IneligibleReplica => Some(IsrAnswer::NotApplied),
         ErrorCode::UnknownTopicId
         | ErrorCode::UnknownTopicOrPartition

@@ -1,10 +1,10 @@
-//! From a change of the metadata to the replicas of this broker.
+//! Applies each change of the metadata to this broker: it creates, reconfigures and deletes replicas, and notifies the coordinators.
 //!
-//! - Deletions come before creations, so that a topic made again under its name finds its place free.
-//! - Settings come before the in-sync sets that were decided over them: a set that is too small for a raised minimum must
-//!   commit nothing under the old one.
-//! - Partitions are keyed by topic id: a stale name never reaches another topic's log.
-//! - One step that fails leaves the others to go on: each replica carries its own failure.
+//! - Deletions come before creations, so that a recreated topic does not collide with the deleted topic of the same name.
+//! - Settings come before ISR changes. Otherwise an ISR that is too small for a raised `min.insync.replicas` could commit records
+//!   under the old value.
+//! - Partitions are keyed by topic id, so a stale name never leads to another topic's log.
+//! - A failure affects only its own replica. The rest of the change is still applied.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -24,19 +24,19 @@ use ottla_telemetry::steps;
 
 use super::{Broker, cordon, housekeeping};
 
-/// Whose replicas follow the metadata, and what it was told at start.
+/// The parts of a broker that are needed to apply metadata to its replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct Here<'a> {
-    /// This broker.
+    /// This broker's id.
     pub id: BrokerId,
-    /// The lowest layer of topic configs.
+    /// The node's static settings, which are the lowest layer of a topic's configuration.
     pub fixed: &'a StaticConfig,
-    /// What it holds.
+    /// This broker's replicas.
     pub replicas: &'a Replicas,
 }
 
 impl Broker {
-    /// The facts about this broker that decide its part in a partition.
+    /// Borrows the parts of this broker that are needed to apply metadata to its replicas.
     pub fn here(&self) -> Here<'_> {
         Here {
             id: self.id,
@@ -46,7 +46,8 @@ impl Broker {
     }
 }
 
-/// The effective configuration of a topic on this broker. While the nodes differ, it keeps as much as any of its partitions.
+/// The effective configuration of a topic on this broker. If the nodes that hold the topic have different defaults, the value that
+/// retains the most data is used (N2).
 pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> TopicConfig {
     let holders = match image.existing_or_kept(topic) {
         Some(found) => Holders::of_topic(here.id, image, found),
@@ -99,8 +100,7 @@ fn config_among(
     }
 }
 
-/// Applies every published change, and sees to what needs doing from time to time, until the
-/// publisher is gone.
+/// Applies every published change and runs the periodic housekeeping, until the publisher is dropped.
 pub async fn run(broker: Arc<Broker>, changes: Subscription) {
     broker.replicas.counters().steps.attach();
     tokio::select! {
@@ -115,7 +115,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
     while let Some(Published { delta, image }) = changes.next().await {
         let was_first = std::mem::take(&mut is_first);
         if was_first {
-            // The first change begins with nothing: it does not tell of topics that went since the logs were looked through.
+            // The first delta starts from an empty image, so it does not list topics that were deleted since the check at startup.
             set_strays_aside(broker.here(), &image);
         }
         broker
@@ -145,7 +145,8 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
                         is_other
                     });
                 }
-                // An earlier release stored what it did not use, and the controller does not know what each node was given.
+                // This can happen because earlier releases stored settings that they did not use, and because the controller does
+                // not know each node's static settings.
                 Err(error) => {
                     tracing::error!(%error, "the dynamic settings have no effect on this node, \
                         because one is invalid: correct it with `ottla broker config set` or \
@@ -165,7 +166,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
             broker.live.borrow().is_assignment_interval_given;
         if let Some(topic) = image.topics().by_name(ottla_metadata::GROUP_TOPIC) {
             let segment_size = topic_config(broker.here(), &image, topic.id()).segment_size;
-            // A follower accepts a response of this size, whatever it has asked for.
+            // A follower always accepts a fetch response of this size, even if it asked for less.
             let fetched = broker.config.replica.fetch_response_size_max;
             let fetched = fetched.saturating_add(broker.config.network.request_size_max);
             groups.limit_events(segment_size.min(fetched));
@@ -182,7 +183,7 @@ async fn follow(broker: &Broker, mut changes: Subscription) {
     }
 }
 
-/// Applies one change.
+/// Applies one delta to the replicas. `image` is the metadata after the change.
 pub fn apply(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     here.replicas.set_feature_level(image.feature_level());
     delete(here, delta, image);
@@ -197,12 +198,12 @@ fn is_here(here: Here<'_>, partition: &PartitionImage) -> bool {
     partition.has_replica(here.id)
 }
 
-/// A partition of a topic that exists or is kept.
+/// Looks up a partition, including those of deleted topics that are kept for restoring.
 fn existing_or_kept(image: &MetadataImage, key: ReplicaKey) -> Option<&Arc<PartitionImage>> {
     image.existing_or_kept(key.topic)?.partition(key.partition)
 }
 
-/// The replicas that these topics have here.
+/// This broker's replicas of `topics`.
 fn replicas_of(here: Here<'_>, topics: &BTreeMap<TopicId, Arc<TopicImage>>) -> Vec<ReplicaKey> {
     let mut keys = Vec::new();
     for (id, topic) in topics {
@@ -251,7 +252,7 @@ fn delete(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     }
 }
 
-/// The configurations of some partitions. Those with the same inputs share one, because resolving it costs more than changing a replica.
+/// A cache of resolved configurations, shared by partitions with the same inputs. Resolving one costs more than updating a replica.
 struct Configs<'a> {
     here: Here<'a>,
     image: &'a MetadataImage,
@@ -323,7 +324,7 @@ fn create_and_lead(configs: &mut Configs<'_>, delta: &MetadataDelta) {
     }
 }
 
-/// Tells the partitions led here which brokers are not active any more, so that commits don't wait for them.
+/// Tells this broker's leaders which brokers have become inactive or have restarted, so that commits do not wait for them.
 fn tell_of_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     let is_active =
         |side: &Option<Arc<BrokerImage>>| side.as_ref().is_some_and(|broker| broker.is_active());
@@ -341,7 +342,8 @@ fn tell_of_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     }
 }
 
-/// Nor is a replica whose directory went, or that has left the ISR because its disk is full or its broker is sidelined.
+/// Tells this broker's leaders not to wait for followers whose directory is offline, or that are kept out of the ISR because their
+/// disk is full or their broker is sidelined.
 fn tell_of_directories(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let tell = |topic: TopicId, index: PartitionIndex, partition: &PartitionImage| {
         if partition.leader != Some(here.id) {
@@ -402,7 +404,7 @@ fn is_about_broker(broker: BrokerId, delta: &MetadataDelta) -> bool {
 
 fn configure(configs: &mut Configs<'_>, delta: &MetadataDelta) {
     let (here, image) = (configs.here, configs.image);
-    // Another broker's value counts too, if it keeps more.
+    // A change to any broker's defaults can affect every topic, because the value that retains the most data wins (N2).
     let is_default =
         |it: &ConfigResource| matches!(it, ConfigResource::Cluster | ConfigResource::Broker(_));
     let topics: Vec<_> = if delta.configs.iter().any(is_default) {
@@ -429,11 +431,11 @@ fn configure(configs: &mut Configs<'_>, delta: &MetadataDelta) {
     }
 }
 
-/// Sets aside the logs that no metadata know of, and old copies of replicas that went on in another directory. It is done
-/// before logs are scanned, once the image has caught up, and for the first image that replicas follow.
+/// Sets aside the logs that the metadata do not assign to this broker, and old copies of replicas that now live in another directory.
+/// It runs at startup, once the image has caught up and before logs are scanned, and again for the first image that is applied.
 ///
-/// They are renamed, not removed: the metadata may be the part that is wrong. Only the logs of purged topics go, and a twin,
-/// which a crash during a move between directories leaves.
+/// The logs are renamed rather than deleted, because the metadata may be wrong. Only two kinds are deleted: the logs of purged
+/// topics, and the identical copy that a crash during a move between directories leaves behind.
 pub fn set_strays_aside(here: Here<'_>, image: &MetadataImage) {
     here.replicas.evict_strays(image);
 }

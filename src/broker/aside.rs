@@ -1,8 +1,10 @@
-//! Threads that answer long requests: about thousands of partitions, or about all that there is.
+//! A pool of threads for expensive requests, such as those that name thousands of partitions or list all topics.
 //!
-//! - A core serves many connections, and none of them waits until another one's long answer is made.
-//! - Each thread is like a core without connections. Requests that wait for something are set aside there as well.
-//! - A connection has one request here at a time: later ones are not started before it is answered. Only calls of the registry overlap.
+//! A data core serves many connections, and such a request would delay all of them. Each thread here works like a data core without
+//! connections: while one request waits, the thread handles others.
+//!
+//! A connection has at most one request here, and its later requests start only after that one is answered. The exception is
+//! `CallRegistry`, whose requests may overlap.
 
 use std::pin::Pin;
 use std::rc::Rc;
@@ -21,16 +23,16 @@ use super::core::Core;
 use super::reply::{CloseReason, Holding, Reply, Response};
 
 const THREAD_COUNT: usize = 4;
-/// Requests on their way to a thread that has not taken them over yet.
+/// The most requests that can be queued for one thread.
 const QUEUE_COUNT_MAX: usize = 128;
 
-/// What a handler is called with.
+/// The function that handles a request.
 type Handle = fn(Context, Body) -> Reply;
 
-/// Work that needs a core.
+/// Work to run on one of the threads. It receives that thread's `Core`.
 type Job = Box<dyn FnOnce(Rc<Core>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
-/// The threads of a broker. They start when they are needed, and end with this.
+/// The pool. Its threads start on demand, and exit when the pool is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Aside {
     threads: Mutex<Vec<Thread>>,
@@ -39,11 +41,11 @@ pub(super) struct Aside {
 #[derive(Clone, Debug)]
 struct Thread {
     requests: mpsc::Sender<Job>,
-    /// Requests that it has.
+    /// The number of jobs that are queued or running on this thread.
     count: Arc<AtomicUsize>,
 }
 
-/// A request, with what its context is made of on another thread.
+/// A request, with the values from which another thread rebuilds its `Context`.
 #[derive(Debug)]
 struct Asked {
     handle: Handle,
@@ -59,7 +61,7 @@ struct Asked {
     answer: oneshot::Sender<Ended>,
 }
 
-/// A reply that waits for nothing any more.
+/// A completed `Reply`, in a form that can be sent between threads.
 #[derive(Debug)]
 enum Ended {
     Ready(Response),
@@ -68,7 +70,7 @@ enum Ended {
 }
 
 impl Aside {
-    /// Has another thread answer the request.
+    /// Handles the request on one of the pool's threads.
     pub(crate) async fn answer(cx: Context, body: Body, handle: Handle) -> Reply {
         let (answer, answered) = oneshot::channel();
         let asked = Asked {
@@ -103,7 +105,7 @@ impl Aside {
         }
     }
 
-    /// Runs `work` on one of the threads, until it is done or nobody waits for it. `None` if there is no thread.
+    /// Runs `work` on one of the threads, and cancels it if this future is dropped. Returns `None` if a thread could not be started.
     pub(super) async fn run<T: Send + 'static, F: Future<Output = T> + 'static>(
         &self,
         work: impl FnOnce(Rc<Core>) -> F + Send + 'static,
@@ -123,7 +125,7 @@ impl Aside {
         answered.await.ok()
     }
 
-    /// The thread that has the fewest requests, or a new one while all are busy.
+    /// Returns the thread with the fewest jobs. If all are busy and the pool is not full, starts a new one.
     fn idlest(&self) -> std::io::Result<Thread> {
         let mut threads = self.threads.lock();
         let count = |thread: &&Thread| thread.count.load(Ordering::Acquire);
@@ -141,7 +143,7 @@ impl Aside {
 
 impl Thread {
     async fn post(&self, job: Job) {
-        // The thread ends only after the last sender.
+        // This cannot fail, because the thread exits only after the last sender is dropped.
         if let Ok(room) = self.requests.reserve().await {
             self.count.fetch_add(1, Ordering::AcqRel);
             room.send(job);
@@ -190,7 +192,7 @@ impl Asked {
         let mut answer = self.answer;
         let reply = tokio::select! {
             reply = (self.handle)(cx, self.body).settled() => reply,
-            // Its connection is gone.
+            // The client's connection has closed.
             () = answer.closed() => return,
         };
         let _ = answer.send(match reply {

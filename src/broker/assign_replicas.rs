@@ -1,9 +1,9 @@
-//! Tells the controller in which directories this broker's replicas lie, wherever the metadata say otherwise.
+//! Reports a replica's data directory to the controller (`AssignReplicasToDirs`) whenever the metadata name a different one.
 //!
-//! - One request is on its way at a time; what comes into doubt meanwhile goes with the next one.
-//! - A report stands until the metadata show it, and is sent again until the controller has taken it.
-//! - What no metadata know of any more is dropped: it would be refused for ever, and what can be told would wait behind it
-//!   (KAFKA-17190).
+//! - One request is in flight at a time. New reports wait for the next request.
+//! - A report is resent until the controller accepts it, and is kept until the metadata show it.
+//! - A report is dropped if its replica is no longer in the metadata. The controller would reject it forever, and it would block
+//!   the valid reports behind it (KAFKA-17190).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ use ottla_wire::reader::Reader;
 use super::Broker;
 use super::controller_channel::ControllerChannel;
 
-/// Before what was not taken is sent again.
+/// The pause before reports that were not accepted are resent.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// How long one request looks for the controller and waits for it.
+/// The timeout of one request, including the time to find the controller.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
-/// Partitions in one request: the controller decides all of them in one entry.
+/// The most partitions in one request. The controller records all of them in one Raft entry.
 const BATCH_MAX: usize = 2_000;
 
-/// Tells the controller where replicas lie. Ends with the broker.
+/// Reports the directories of replicas to the controller, until the broker stops.
 pub async fn run(broker: Arc<Broker>, channel: ControllerChannel) {
     let mut versions = broker.metadata.versions();
     let mut reports = Reports::default();
@@ -60,14 +60,14 @@ pub async fn run(broker: Arc<Broker>, channel: ControllerChannel) {
     }
 }
 
-/// What the controller is to hear, by replica: the latest of each.
+/// The latest pending report of each replica.
 #[derive(Debug, Default)]
 pub struct Reports(BTreeMap<ReplicaKey, Report>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Report {
     directory: DirectoryId,
-    /// The metadata that should show it: the controller has taken it.
+    /// Once the controller has accepted the report, the metadata version that should show it.
     taken_at: Option<ImageVersion>,
 }
 
@@ -79,7 +79,7 @@ impl Report {
 }
 
 impl Reports {
-    /// A replica lies there, and the metadata may say something else.
+    /// Queues a report that the replica is in `directory`, replacing any earlier report for it.
     pub fn add(&mut self, key: ReplicaKey, directory: DirectoryId) {
         let report = Report {
             directory,
@@ -88,8 +88,8 @@ impl Reports {
         self.0.insert(key, report);
     }
 
-    /// Forgets the reports that the metadata show, and those of replicas that they no longer know. It stops when it has passed
-    /// enough due reports for one request, so that a long backlog is not checked again for each request.
+    /// Drops the reports that the metadata already show, and those whose replica no longer exists. The scan stops once it has seen
+    /// enough due reports for one request, so that a long backlog is not checked in full for each request.
     pub fn forget_what_is_over(&mut self, image: &MetadataImage, me: BrokerId) {
         let (mut over, mut due) = (Vec::new(), 0);
         for (key, report) in &self.0 {
@@ -110,7 +110,8 @@ impl Reports {
         }
     }
 
-    /// What the controller has not taken, or has and yet the metadata don't show it by now; at most so many.
+    /// Returns up to `count_max` reports to send. A report is due if the controller has not accepted it, or if it is still pending
+    /// at the metadata version that should have shown it.
     pub fn due(&self, image: &MetadataImage, count_max: usize) -> Vec<(ReplicaKey, DirectoryId)> {
         let due = self.0.iter().filter(|(_, report)| report.is_due(image));
         due.map(|(key, report)| (*key, report.directory))
@@ -118,24 +119,24 @@ impl Reports {
             .collect()
     }
 
-    /// What the controller said of one report.
+    /// Records the controller's result for one report. `at` is the controller's metadata version.
     fn answered(&mut self, key: ReplicaKey, sent: DirectoryId, error: ErrorCode, at: ImageVersion) {
         match (error, self.0.get_mut(&key)) {
             (ErrorCode::None, Some(report)) if report.directory == sent => {
                 report.taken_at = Some(at);
             }
             (ErrorCode::InvalidRequest, Some(report)) if report.directory == sent => {
-                // Another try ends in the same way.
+                // A retry would fail in the same way.
                 tracing::warn!(?key, directory = %sent, "the controller rejected the assignment of a replica to a data directory");
                 self.0.remove(&key);
             }
-            // The topic went, or the controller is busy: the metadata will tell, or the next try.
+            // Keep the report. It is retried if the controller was busy, and dropped later if the topic was deleted.
             _ => {}
         }
     }
 }
 
-/// Sends what is due and takes in what the controller says. `false`: something has to be sent again.
+/// Sends the due reports and records the results. Returns `false` unless the controller accepted all of them.
 async fn send(
     broker: &Broker,
     channel: &ControllerChannel,
@@ -245,7 +246,7 @@ mod tests {
         DirectoryId::new(Uuid::from_u128(id))
     }
 
-    /// A topic with this id, whose partitions this broker has in directory 7000.
+    /// An image with one topic, all of whose partitions are in this broker's directory 7000.
     fn image(topic: u128, partitions: i32) -> MetadataImage {
         let id = TopicId::new(Uuid::from_u128(topic)).to_bytes();
         let named = Record::Topic {
@@ -294,17 +295,17 @@ mod tests {
         assert!(due(&mut reports, &image).is_empty() && reports.0.is_empty());
         reports.add(key(500, 0), directory(8000));
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
-        // Not taken: again.
+        // A report that was not accepted is due again.
         let now = image.version();
         let busy = ErrorCode::OperationNotAttempted;
         reports.answered(key(500, 0), directory(8000), busy, now);
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
-        // Taken: the metadata are waited for, and if they come without it, again.
+        // An accepted report waits for the metadata, and is due again if they do not show it.
         reports.answered(key(500, 0), directory(8000), ErrorCode::None, now.next());
         assert!(due(&mut reports, &image).is_empty());
         reports.answered(key(500, 0), directory(8000), ErrorCode::None, now);
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
-        // What was taken is not what is to be told by now.
+        // The acceptance of an older report does not count for a newer one.
         reports.add(key(500, 0), directory(9000));
         reports.answered(key(500, 0), directory(8000), ErrorCode::None, now.next());
         assert_eq!(due(&mut reports, &image), [key(500, 0)]);
@@ -327,8 +328,7 @@ mod tests {
         assert_eq!(reports.due(&image, BATCH_MAX).len(), BATCH_MAX - 1);
     }
 
-    /// KAFKA-17190: topics that were deleted while their replicas were being placed were told of again and again, and the
-    /// placement of all others waited behind them.
+    /// In KAFKA-17190, Kafka kept resending the reports for deleted topics, which blocked the reports for all other replicas.
     #[test]
     fn a_deleted_topic_holds_up_no_other_replica() {
         let image = image(500, 2);
@@ -337,7 +337,7 @@ mod tests {
             reports.add(key(400, partition), directory(8000));
         }
         reports.add(key(500, 1), directory(8000));
-        // What the controller would say to each attempt.
+        // Simulate the controller's answer to each attempt.
         for _ in 0..3 {
             for gone in due(&mut reports, &image) {
                 let unknown = ErrorCode::UnknownTopicId;

@@ -1,6 +1,6 @@
 //! Records administrative requests in the audit log, on the node that the client talks to.
 //!
-//! The request is carried through and recorded even if its client leaves before the answer, or if there is no answer.
+//! A request is completed and recorded even if its client disconnects early, or if it produces no response.
 
 mod interventions;
 mod mirrors;
@@ -22,9 +22,9 @@ use super::reply::Reply;
 use interventions::Intervention;
 use targets::Target;
 
-/// Bytes of a frame's size.
+/// The length of a frame's size prefix.
 const SIZE_BYTES: usize = 4;
-/// Lines of one request with the same error.
+/// The most audit lines with the same error that one request can produce.
 const FAILURES_MAX: usize = 20;
 
 /// Why a request is recorded.
@@ -44,8 +44,8 @@ fn subject(cx: &Context, body: &Body) -> Option<Subject> {
     administration.or_else(|| Intervention::of(cx, body).map(Subject::Intervention))
 }
 
-/// A coordinator ends every transaction with the request with which an operator aborts one. Without a shared secret, it can be told
-/// from an operator only by connecting as this node would.
+/// Whether this is a `WriteTxnMarkers` request from a transaction coordinator, rather than from an operator who aborts a transaction.
+/// Without a shared secret, the only sign of a coordinator is that it uses the same user, listener and client id as this node would.
 fn is_coordinators_marker(cx: &Context) -> bool {
     if cx.api != ApiKey::WriteTxnMarkers {
         return false;
@@ -64,7 +64,7 @@ fn is_coordinators_marker(cx: &Context) -> bool {
             && cx.client_id.as_deref() == Some(super::peers::CLIENT_ID))
 }
 
-/// Has `route` answer the request. If the audit log covers the request, its outcome is recorded before the answer leaves.
+/// Passes the request to `route`. If the audit log covers the request, its outcome is recorded before the response is sent.
 pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply) -> Reply {
     let Some(mut subject) = subject(&cx, &body) else {
         return route(cx, body);
@@ -98,7 +98,7 @@ pub(super) fn answer(cx: Context, body: Body, route: fn(Context, Body) -> Reply)
         .await;
         reply
     });
-    // The task is cancelled only with its core, and so is whoever waits here.
+    // The task is cancelled only when its core stops, which also cancels this future.
     Reply::held(async { recorded.await.unwrap_or(Reply::Silent) })
 }
 
@@ -156,8 +156,8 @@ async fn record(
     log.record(&acts.collect::<Vec<_>>()).await;
 }
 
-/// Anybody can send a request that fails for a million names. Everything that was done keeps its line; of what failed the first few do,
-/// and one more line for each error counts the rest.
+/// Limits the lines for failed targets, because any client can send a request that fails for a million names. Every success keeps
+/// its line. For each error, the first `FAILURES_MAX` targets keep theirs, and one more line counts the rest.
 fn summarise_failures(targets: &mut Vec<Target>) {
     let mut counts = BTreeMap::new();
     targets.retain_mut(|target| {

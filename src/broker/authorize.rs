@@ -1,4 +1,4 @@
-//! How handlers ask whether the connection's principal may. The rules are in [`ottla_security::authorizer`].
+//! The authorization checks that handlers make for the connection's principal. The rules are in [`ottla_security::authorizer`].
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use ottla_security::authorizer::Caller;
 pub use ottla_security::authorizer::Resource;
 use ottla_wire::error_code::ErrorCode;
 
-/// What can be done to a group.
+/// The ACL operations that apply to a group.
 pub const GROUP_OPERATIONS: &[Operation] = &[
     Operation::Read,
     Operation::Delete,
@@ -21,7 +21,7 @@ pub const GROUP_OPERATIONS: &[Operation] = &[
     Operation::AlterConfigs,
 ];
 
-/// What can be done to the cluster.
+/// The ACL operations that apply to the cluster.
 const CLUSTER_OPERATIONS: &[Operation] = &[
     Operation::Create,
     Operation::Alter,
@@ -32,7 +32,7 @@ const CLUSTER_OPERATIONS: &[Operation] = &[
     Operation::IdempotentWrite,
 ];
 
-/// What can be done to a topic.
+/// The ACL operations that apply to a topic.
 pub const TOPIC_OPERATIONS: &[Operation] = &[
     Operation::Read,
     Operation::Write,
@@ -64,7 +64,7 @@ pub fn authorize(cx: &Context, operation: Operation, resource: Resource<'_>) -> 
     is_allowed
 }
 
-/// The same without a log line: for what only filters a listing, or has an alternative.
+/// Like `authorize`, but a denial is not logged. Use it to filter a listing, or when another permission would also suffice.
 pub fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
     cx.broker
         .security
@@ -74,7 +74,8 @@ pub fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bo
 
 /// The topic that a request names, if the principal may do `operation` to it.
 ///
-/// A name is refused whether or not a topic has it, so that the answer does not tell. An id is not to be guessed.
+/// A name is authorized whether or not the topic exists, so that the error does not reveal its existence. An unknown id is reported
+/// as unknown, because ids cannot be guessed.
 pub(crate) fn find_allowed_topic<'i>(
     cx: &Context,
     image: &'i MetadataImage,
@@ -94,12 +95,12 @@ pub(crate) fn find_allowed_topic<'i>(
     }
 }
 
-/// Whether answers can depend on who asks.
+/// Whether an authorizer is configured, so that responses can depend on the principal.
 pub fn has_authorizer(cx: &Context) -> bool {
     cx.broker.security.access.has_authorizer()
 }
 
-/// Which topics the principal may describe, for the group coordinator; `None` if all of them.
+/// A filter with which the group coordinator checks whether the principal may describe a topic. `None` without an authorizer.
 pub fn sight(cx: &Context) -> Option<Sight> {
     has_authorizer(cx).then(|| {
         let security = cx.broker.security.clone();
@@ -116,7 +117,7 @@ pub fn sight(cx: &Context) -> Option<Sight> {
     })
 }
 
-/// What the principal may do to the cluster, one bit each; none if it may not describe it.
+/// The bit set of the principal's authorized operations on the cluster. It is empty if the principal may not describe the cluster.
 pub fn cluster_operations(cx: &Context) -> i32 {
     if permits(cx, Operation::Describe, Resource::Cluster) {
         allowed_operations(cx, Resource::Cluster, CLUSTER_OPERATIONS)
@@ -130,7 +131,7 @@ pub fn may_write_any_topic(cx: &Context) -> bool {
     cx.broker.security.access.may_write_any_topic(caller(cx))
 }
 
-/// Those of `operations` that the principal may do, one bit each.
+/// The bit set of those `operations` that the principal may perform on `resource`.
 pub fn allowed_operations(cx: &Context, resource: Resource<'_>, operations: &[Operation]) -> i32 {
     let allowed = operations
         .iter()

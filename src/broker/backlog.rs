@@ -1,6 +1,6 @@
-//! What consumers have not read of the partitions that this broker leads: how many records, and how old the first is.
+//! Computes a consumer's backlog in the partitions that this broker leads: the number of unread records, and the age of the oldest.
 //!
-//! The age takes a read of a batch header, which may wait for the disk, so lookups have threads of their own.
+//! Finding the age requires reading a batch header, which may block on the disk, so lookups run on separate threads.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use ottla_wire::backlog::{self, Backlog, Position};
 use super::Broker;
 use crate::remote::Call;
 
-/// Concurrent lookups, and so the most threads that a hung disk can block.
+/// The most concurrent lookups, and therefore the most threads that a hung disk can block.
 pub(super) const LOOKUPS_MAX: usize = 2;
-/// How long a lookup waits for a thread. By then its scrape has timed out.
+/// How long a lookup waits for a thread. After that, the metrics scrape that needs it has timed out anyway.
 const START_WITHIN: Duration = Duration::from_secs(1);
-/// A log that takes longer to open is there for the next scrape.
+/// How long a lookup waits for closed logs to open. A slower log keeps opening, and is ready for the next scrape.
 const OPEN_WITHIN: Duration = Duration::from_millis(300);
 
-/// Answers the call of another node; with no bytes if it can't be read.
+/// Answers another node's backlog call. The answer is empty if the call is malformed or no thread is free.
 pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
     let backlogs = async { look_up(broker, backlog::decode_call(body)?).await }.await;
     backlogs
@@ -72,7 +72,7 @@ fn tiered_partition(broker: &Broker, position: &Position) -> Option<ReplicaKey> 
     (first < led.log.log_start().get()).then(|| replica.key())
 }
 
-/// The age of the newest record in the offset's chunk. The manifest knows it, so no records are downloaded.
+/// The age of the newest record in the chunk that holds `offset`. It comes from the manifest, so no records are downloaded.
 async fn tiered_age_ms(
     broker: &Broker,
     key: ReplicaKey,
@@ -137,8 +137,8 @@ fn at(broker: &Broker, position: &Position) -> Option<Backlog> {
     })
 }
 
-/// The age of the oldest unread record. Transaction markers and aborted records never reach an application, so a consumer that
-/// commits what it has processed stays in front of them, and they do not count.
+/// The age of the oldest unread record. Transaction markers and aborted records are skipped: an application never receives them,
+/// so its committed offset can stay before them even though it has processed everything.
 fn age_ms(log: &LogView, unread: Range<Offset>) -> Option<u64> {
     let Some(first) = log.first_record_in(unread).ok()? else {
         return Some(0);

@@ -1,8 +1,8 @@
-//! The metrics that clients push (KIP-714): the subscriptions in force, and what each client instance has sent.
+//! The metrics that clients push (KIP-714). This module holds the current subscriptions and each client instance's latest values.
 //!
-//! - A data core only asks whether there are subscriptions. The lock is taken by threads for long requests and by those of pages.
-//! - A payload is decompressed and decoded without the lock.
-//! - All of it is in this node's memory only. A client that goes on at another node starts its sums from 0 there.
+//! - A data core only checks whether subscriptions exist. Only the threads for long requests and for HTTP pages take the lock.
+//! - A payload is decompressed and decoded outside the lock.
+//! - The values are kept only in this node's memory. If a client switches to another node, its sums restart from 0 there.
 
 mod account;
 mod instances;
@@ -29,7 +29,7 @@ pub(super) use instances::{Push, Refusal};
 pub(super) use terms::Client;
 use terms::{Subscriptions, Terms};
 
-/// One per broker.
+/// One broker's subscriptions, and the metrics that clients have pushed to it.
 #[derive(Debug)]
 pub struct ClientMetrics {
     /// `telemetry.max.bytes`.
@@ -58,7 +58,7 @@ impl ClientMetrics {
             .configs()
             .subscriptions()
             .filter_map(|(name, configs)| {
-                // The controller that checked it may be of another release.
+                // The controller has validated these settings, but it may run a different release.
                 Subscription::new(configs)
                     .inspect_err(|error| {
                         tracing::error!(name, %error, "a subscription to client metrics has no \
@@ -76,13 +76,13 @@ impl ClientMetrics {
         !self.subscriptions.load().all.is_empty()
     }
 
-    /// What a client is to push.
+    /// Tells a client which metrics to push, and how often.
     pub(super) fn subscribe(&self, client: Client) -> Result<Arc<Terms>, Refusal> {
         let mut instances = self.instances.lock();
         instances.subscribe(clock::mono(), &self.subscriptions.load(), client)
     }
 
-    /// Takes a client's metrics in.
+    /// Validates, decodes and stores a client's push.
     pub(super) fn push(
         &self,
         client: Client,
@@ -107,14 +107,14 @@ impl ClientMetrics {
         Ok(())
     }
 
-    /// Forgets what has expired, also when no client pushes and nobody scrapes. Not for a data core.
+    /// Drops expired instances, which otherwise happens only during requests and scrapes. Do not call it on a data core.
     pub(super) fn expire(&self) {
         self.instances
             .lock()
             .sweep(clock::mono(), &self.subscriptions.load());
     }
 
-    /// The clients that have metrics here, by instance id. Not for a data core.
+    /// The clients that have metrics here, sorted by instance id. Do not call it on a data core.
     pub fn snapshot(&self) -> Vec<ClientInstance> {
         let pushed = {
             let mut instances = self.instances.lock();
@@ -134,7 +134,7 @@ impl ClientMetrics {
         shown.collect()
     }
 
-    /// How many pushed data points were beyond a limit.
+    /// How many pushed data points were dropped because they exceeded a limit.
     pub fn dropped_count(&self) -> u64 {
         self.dropped_count.load(Ordering::Relaxed)
     }

@@ -1,8 +1,9 @@
-//! Reads of logs that may wait for the disk. Other threads make them, so that a data core goes on serving its connections.
+//! Runs *cold* reads, which may block on the disk, on separate threads, so that a data core keeps serving its connections.
 //!
-//! - A core reads only records that this process has lately written. The log knows which those are without a look at a file.
-//! - Even those can have left the page cache. A core that notices a disk read hands over the rest, and the connection's next reads.
-//! - Jobs are short and run in the order of their arrival. A long request makes one job after the other, so readers take turns.
+//! - A data core reads only records that this process wrote recently. The log can identify them without touching a file.
+//! - Even those may have left the page cache. If a core notices that it has read from the disk, it hands the rest of the request,
+//!   and the connection's next reads, to these threads.
+//! - Jobs are short and run in arrival order. A long request submits one job at a time, so readers take turns.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -15,17 +16,17 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::context::Context;
 use crate::workers::Line;
 
-/// Jobs that wait for disks at once.
+/// The most jobs that run at once.
 const RUNNING_MAX: usize = 64;
 /// A job that takes longer no longer counts as running, so that a disk that hangs does not stop the reads of other disks.
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
-/// This includes the threads of overdue jobs.
+/// The most threads, including those that overdue jobs occupy.
 const THREAD_COUNT_MAX: usize = 4 * RUNNING_MAX;
-/// Reads that are expected to be cold after one that was: more than one read-ahead serves. Loading records that are cached
-/// costs a thread for nothing, so a few evicted pages must not keep a fast reader on this path.
+/// After a cold read, this many further reads of the connection are treated as cold. That is more than one read-ahead covers. It is
+/// still small, because the threads are wasted on cached records, and a few evicted pages must not keep a fast reader on them.
 const EXPECTED_COUNT: u8 = 32;
 
-/// The threads of a broker.
+/// A broker's pool of threads for cold reads.
 #[derive(Debug)]
 pub(crate) struct ColdReads {
     turns: Semaphore,
@@ -65,7 +66,7 @@ impl ColdReads {
     }
 }
 
-/// Whether the connection's next read is expected to need the disk, however new its records are. Asked once for each read.
+/// Whether to treat the connection's next read as cold, even if its records are recent. Each call counts down, so call it once per read.
 pub(crate) fn is_expected(cx: &Context) -> bool {
     let left = &cx.connection.learned.cold_fetches;
     left.replace(left.get().saturating_sub(1)) > 0
@@ -75,9 +76,9 @@ pub(crate) fn expect_more(cx: &Context) {
     cx.connection.learned.cold_fetches.set(EXPECTED_COUNT);
 }
 
-/// Whether this core has caused disk reads since it last asked; never, on a kernel that does not count them.
+/// Whether this core has read from a disk since its last call. Always `false` on a kernel without I/O accounting.
 ///
-/// A read with `RWF_NOWAIT` can't tell: it starts read-ahead, and succeeds if the disk is quick just then.
+/// `RWF_NOWAIT` cannot detect a cold read: it starts read-ahead, and succeeds if the disk happens to be fast enough.
 pub(crate) fn has_core_read_from_disk() -> bool {
     thread_local! {
         static SEEN: Cell<u64> = const { Cell::new(0) };
@@ -85,7 +86,7 @@ pub(crate) fn has_core_read_from_disk() -> bool {
     thread_disk_read_bytes().is_some_and(|bytes| SEEN.replace(bytes) < bytes)
 }
 
-/// How much the calling thread had read from disks at some moment.
+/// A snapshot of the number of bytes that the calling thread has read from disks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskReads(Option<u64>);
 
@@ -112,9 +113,9 @@ pub(crate) fn read_if_warm(
     Ok(range.is_checked().then_some(range))
 }
 
-/// Like [`LogView::read`], and the range is in the page cache afterwards, so that a core can send it. Not for a data core.
+/// Like [`LogView::read`], but also loads the range into the page cache, so that a core can send it. Do not call it on a data core.
 ///
-/// S9: bytes that have come from the disk are verified, however lately they were written.
+/// S9: bytes that come from the disk are verified, even if they were written recently.
 pub(crate) fn load(
     log: &LogView,
     offset: Offset,
@@ -139,7 +140,7 @@ pub(crate) fn load(
 /// Waits until the range is in the page cache.
 fn read_through(range: &FileRange) {
     let Some(file) = range.file().and_then(fs::File::fd) else {
-        // Only a small range has no descriptor of its own.
+        // A range without a file descriptor is always small, so simply read it.
         drop(range.read_to_vec());
         return;
     };

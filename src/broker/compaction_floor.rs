@@ -29,7 +29,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(40);
 /// The offset up to which one other broker has cleaned each log.
 type Cleaned = BTreeMap<ReplicaKey, Offset>;
 
-/// Sets the floors until it is dropped. It needs a `LocalSet`.
+/// Keeps the floors up to date until the future is dropped. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     let mut settings = broker.live.subscribe();
     let mut answers: BTreeMap<BrokerId, Cleaned> = BTreeMap::new();
@@ -90,7 +90,7 @@ fn set_floors(
     wanted
 }
 
-/// The floor that follows from the answers of the other replicas, where `None` is no answer.
+/// The lowest offset up to which the other replicas have cleaned. `None` stands for a replica that has not answered, and counts as 0.
 fn floor(cleaned: impl Iterator<Item = Option<Offset>>) -> Offset {
     let cleaned = cleaned.map(|offset| offset.unwrap_or(Offset::ZERO));
     cleaned.min().unwrap_or(Offset::MAX)

@@ -1,10 +1,11 @@
-//! The one owner of a broker's doubt about its leaderships (decision 0016).
+//! Decides whether a broker can still trust that it leads its partitions, from its contact with other nodes (decision 0016).
 //!
-//! - A broker that knows from another node that its metadata are *outdated* refuses writes and tells no committed offsets (N1). They
-//!   either no longer advance, or lack the broker's own fence.
-//! - A broker that merely hears no controller refuses nothing.
-//! - After a pause of the whole process, the requests in its sockets would overtake the news that it was replaced. They therefore
-//!   wait for the controller's answer, but only briefly. A machine that sleeps together with its monotonic clock is not noticed.
+//! - A broker's metadata are *outdated* if another node has shown that they no longer advance, or that the broker has been fenced
+//!   in a newer version. The broker then rejects writes and does not serve committed offsets (N1).
+//! - A broker that merely cannot reach the controller keeps serving.
+//! - If the whole process was paused, the broker would handle the requests in its sockets before learning that it was replaced.
+//!   They therefore wait briefly for the controller's next answer. A pause is detected as a gap between regular readings of the
+//!   monotonic clock, so a suspension that also stops that clock goes unnoticed.
 
 mod staleness;
 
@@ -18,9 +19,9 @@ use ottla_telemetry::clock;
 
 use staleness::Staleness;
 
-/// A gap of this part of the session between two looks at the clock is a pause. A shorter one cannot end the session.
+/// A gap of `session / SESSION_PART` between two clock readings counts as a pause. A shorter gap cannot make the session expire.
 const SESSION_PART: u32 = 4;
-/// The number of looks at the clock in that time.
+/// How many times the clock is read within the shortest gap that counts as a pause.
 const LOOKS: u32 = 3;
 /// The longest time for which requests wait after a pause.
 const WAKE_WAIT: Duration = Duration::from_secs(3);
@@ -49,24 +50,24 @@ impl Moment {
     }
 }
 
-/// What this broker has heard from the controller and the other nodes.
+/// The state of this broker's contact with the controller and the other nodes.
 #[derive(Debug)]
 pub struct Contact {
     session: Duration,
-    /// When the last heartbeat was sent whose answer let this broker lead.
+    /// The send time of the last heartbeat whose answer showed this broker as unfenced.
     heard: Moment,
-    /// The last regular look at the clock. There is none before the broker starts and after it has stopped.
+    /// The last regular clock reading. It is unset before the broker starts and after it has stopped.
     looked: Moment,
-    /// The end of the last pause, until the controller answers a later heartbeat.
+    /// When the last pause ended. It is cleared once the controller answers a later heartbeat.
     woke: Moment,
     staleness: Mutex<Staleness>,
-    /// The verdicts of `staleness`.
+    /// This flag and the next copy the results of `staleness`, so that they can be read without its lock.
     is_stale: AtomicBool,
     is_replaced: AtomicBool,
 }
 
 impl Contact {
-    /// No contact yet, of a broker that is fenced after `session`.
+    /// The initial state. `session` is the time without heartbeats after which the controller fences a broker.
     pub(super) fn new(session: Duration) -> Self {
         Self {
             session,
@@ -79,7 +80,7 @@ impl Contact {
         }
     }
 
-    /// The controller has answered a heartbeat that was sent then, and the broker is not fenced.
+    /// Records that the controller has answered the heartbeat sent at `sent`, and that the broker is not fenced.
     pub(super) fn heard(&self, sent: MonoMillis) {
         self.heard.set(Some(sent));
     }
@@ -90,7 +91,7 @@ impl Contact {
         heard.is_none_or(|sent| now.since(sent) < self.session)
     }
 
-    /// Whether a controller has shown that this broker's metadata no longer advance. That is a problem for the operator.
+    /// Whether the controller's answers show that this broker's metadata no longer advance. This is reported to the operator.
     pub fn is_stale(&self) -> bool {
         self.is_stale.load(Ordering::Relaxed)
     }
@@ -105,22 +106,22 @@ impl Contact {
         self.is_stale() || self.is_replaced()
     }
 
-    /// Sets whether this node's calls are answered while no other node's calls arrive.
+    /// Sets whether this node is *deaf*: other nodes answer its calls, but none of their calls reach it.
     pub fn set_deaf(&self, is_deaf: bool) {
         self.learn(|staleness| staleness.set_deaf(is_deaf));
     }
 
-    /// The broker's replicas follow the metadata of this version.
+    /// Records that the metadata of `version` have been applied to the broker's replicas.
     pub(super) fn applied(&self, version: ImageVersion) {
         self.learn(|staleness| staleness.applied(version));
     }
 
-    /// A controller with metadata of this version has answered a heartbeat.
+    /// Compares this broker's metadata version with the one in the controller's answer to a heartbeat.
     pub(super) fn compare(&self, now: MonoMillis, own: ImageVersion, controllers: ImageVersion) {
         self.learn(|staleness| staleness.compare(now, own, controllers));
     }
 
-    /// Another node has metadata of this version, in which this broker is fenced.
+    /// Records that another node sees this broker as fenced in the metadata of `version`.
     pub(super) fn fenced_in(&self, version: ImageVersion) {
         self.learn(|staleness| staleness.fenced_in(version));
     }
@@ -142,18 +143,18 @@ impl Contact {
         (self.shortest_pause() / LOOKS).max(Duration::from_millis(1))
     }
 
-    /// Looks at the clock, and returns whether the process was paused since the last look.
+    /// Records a regular clock reading, and returns whether the process was paused since the previous one.
     pub(super) fn look(&self, now: MonoMillis) -> bool {
         let is_pause = self.is_pause(now);
         if is_pause {
-            // This comes first, so that a core that finds the new look also finds the pause.
+            // Set `woke` before `looked`, so that a core that sees the new reading also sees the pause.
             self.woke.set(Some(now));
         }
         self.looked.set(Some(now));
         is_pause
     }
 
-    /// Ends the regular looks, after which nothing counts as a pause.
+    /// Turns off the detection of pauses, because the regular clock readings stop.
     pub(super) fn stop_looking(&self) {
         self.looked.set(None);
     }
@@ -163,7 +164,7 @@ impl Contact {
         looked.is_some_and(|at| now.since(at) >= self.shortest_pause())
     }
 
-    /// The broker has applied all that the controller knew when it answered a heartbeat, which was sent at `sent`.
+    /// Records that the broker has applied all metadata that the controller had when it answered the heartbeat sent at `sent`.
     pub(super) fn caught_up(&self, sent: MonoMillis) {
         if self.woke.get().is_some_and(|woke| woke <= sent) {
             self.woke.set(None);
@@ -238,7 +239,7 @@ mod tests {
         assert!(!contact.is_waking(at(9_001)));
     }
 
-    /// Without a controller, such a broker never acknowledged a write again.
+    /// Regression: a broker that was paused and then found no controller never acknowledged a write again.
     #[test]
     fn the_wait_after_a_pause_ends_without_a_controller() {
         let contact = contact();

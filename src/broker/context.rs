@@ -1,4 +1,4 @@
-//! What a handler knows besides its request: the node's handles, the connection, the header.
+//! The context that a handler receives with each request: the broker, the connection and the request's header.
 //!
 //! A context is made for each request and is cheap to clone. It stays on its core, so a handler's
 //! future need not be `Send`.
@@ -33,25 +33,25 @@ use super::quota::{Allowance, is_unmetered};
 use super::read_only;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 
-/// How long a request that names no time waits for the controller: Kafka's default of request.timeout.ms.
+/// How long a request without a timeout field waits for the controller. It equals Kafka's default `request.timeout.ms`.
 pub(crate) const REQUEST_TIMEOUT_MS: i32 = 30_000;
 
-/// Who is at the other end of a connection.
+/// The client's identity, and the state that the requests of one connection share.
 #[derive(Clone, Debug)]
 pub struct ConnectionContext {
     /// The listener's name.
     pub listener: Arc<str>,
     /// The client's address.
     pub peer: SocketAddr,
-    /// Who the client is.
+    /// The principal as which the client's requests are authorized.
     pub principal: Arc<str>,
-    /// Whether another broker has passed the requests on: they go no further.
+    /// Whether another broker forwarded the requests. They are never forwarded a second time.
     pub is_forwarded: bool,
     /// Whether the client has connected to the quorum's listener, where it expects a controller and not a broker.
     pub is_to_quorum: bool,
-    /// What the connection's earlier requests have shown.
+    /// State from the connection's earlier requests.
     pub learned: Learned,
-    /// Shared with the threads that answer its long requests.
+    /// The connection's quota state, which is shared with the threads that handle its long requests.
     pub allowance: Arc<Allowance>,
 }
 
@@ -68,46 +68,46 @@ impl ConnectionContext {
         }
     }
 
-    /// For requests that this node makes in its own name.
+    /// A stand-in connection for requests that the node itself makes.
     pub fn of_node(principal: &str) -> Self {
         Self::new("".into(), ([0, 0, 0, 0], 0).into(), principal.into())
     }
 }
 
-/// What handlers remember of a connection.
+/// The state that handlers keep between the requests of a connection.
 #[derive(Clone, Debug, Default)]
 pub struct Learned {
     /// Whether the client has named librdkafka, or a binding of it, as its software.
     pub(crate) is_librdkafka: Cell<bool>,
-    /// Set while a request is only rehearsed, to whether some of it was denied.
+    /// Set during the dry run that checks a request's authorization (see `rehearsal`). The flag records whether anything was denied.
     pub(crate) rehearsal: Option<Arc<std::sync::atomic::AtomicBool>>,
-    /// The name and the version of the client's software, if it has told them.
+    /// The name and version of the client's software, if the client has sent them.
     pub(crate) software: RefCell<Option<(String, String)>>,
-    /// Ends with the connection: a weak reference tells whether that is still open.
+    /// Dropped with the connection, so a weak reference to it shows whether the connection is still open.
     pub(crate) alive: Arc<()>,
-    /// Whether its last fetch was a follower's.
+    /// Whether the last fetch came from a follower.
     pub(crate) is_follower: Cell<bool>,
-    /// How many more of its fetches are expected to need the disk.
+    /// How many of the connection's next fetches are expected to read from the disk.
     pub(crate) cold_fetches: Cell<u8>,
-    /// The partitions of its last fetch, if that had no session.
+    /// The partitions of the last fetch, if that fetch had no session.
     pub(crate) last_fetch: LastFetch,
-    /// The share sessions that it has opened, and that end with it.
+    /// The share sessions that were opened over this connection. They close with it.
     pub(crate) share_sessions: RefCell<Vec<Arc<crate::share::session::Lease>>>,
-    /// The client id of its last produce request, and that client's account in the ledger of clients' state.
+    /// The client id of the last produce request, and that client's account in the ledger of clients' state.
     pub(crate) producer: RefCell<Option<(String, Holder)>>,
-    /// For each partition, the first batch of a transaction, until it is in the log or refused for good.
+    /// For each partition, the first batch of a transaction, until it is appended or fails with a non-retriable error.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, Unsent>>,
     /// For each partition, the first batch that must be sent again because the schema registry was unavailable.
     pub(crate) first_unchecked: RefCell<BTreeMap<ReplicaKey, Unsent>>,
 }
 
-/// A batch that may have to be sent again.
+/// A batch that the producer may have to resend, and that its later batches must not overtake.
 #[derive(Clone, Debug)]
 pub(crate) struct Unsent {
-    /// In another leader epoch it may have been sent again to another broker.
+    /// The producer and its epoch. The leader epoch is included because, once it changes, the batch may have gone to another broker.
     pub(crate) writer: (ProducerId, ProducerEpoch, LeaderEpoch),
     pub(crate) sequence: Sequence,
-    /// The outcome of its request, once the batch has been submitted to its partition.
+    /// The outcome of the request that carries the batch. It is set once the batch has been submitted to its partition.
     pub(crate) request: Weak<crate::wait::Wait>,
 }
 
@@ -118,26 +118,26 @@ impl Unsent {
     }
 }
 
-/// What a handler knows besides its request.
+/// The context in which a handler serves one request.
 #[derive(Clone, Debug)]
 pub struct Context {
-    /// The node's handles.
+    /// The state that all of the node's requests share.
     pub broker: Arc<Broker>,
-    /// The connection's core.
+    /// The core on which the handler runs.
     pub core: Rc<Core>,
-    /// The connection.
+    /// The connection on which the request arrived.
     pub connection: Rc<ConnectionContext>,
-    /// What is asked.
+    /// The request's API.
     pub api: ApiKey,
-    /// The version of the request, which the answer has, too.
+    /// The API version of the request and of its response.
     pub version: i16,
-    /// The number that the answer repeats.
+    /// The correlation id from the request's header.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client id from the request's header.
     pub client_id: Option<Rc<str>>,
-    /// Set if the request was passed on to the controller and that failed: why. It is answered with this, and not tried again.
+    /// The error, if forwarding the request to the controller has failed. The local handler then reports it instead of retrying.
     pub(crate) unanswered: Option<ControllerError>,
-    /// What the request's frame counts for: bytes of it that outlive the request keep a clone.
+    /// The request's share of the memory budget. Code that keeps bytes of the frame after the request must keep a clone of this.
     pub(crate) holding: Option<Holding>,
 }
 
@@ -155,7 +155,7 @@ impl Body {
 }
 
 impl Context {
-    /// For work that this node does in its own name, without a request.
+    /// A context for work that the node itself starts, without a client's request.
     pub(crate) fn of_node(broker: Arc<Broker>, core: Rc<Core>, api: ApiKey) -> Self {
         Self {
             broker,
@@ -181,7 +181,7 @@ impl Context {
         principal::is_node(&self.connection.principal) && self.connection.peer.port() == 0
     }
 
-    /// The client that a coordinator counts new state for. `None` for the node's own work.
+    /// The client to which a coordinator charges the state that this request creates. `None` for the node's own work.
     pub(crate) fn coordinator_caller(&self) -> Option<Caller> {
         let connection = &self.connection;
         let client_id = self.client_id.as_deref().unwrap_or_default();
@@ -206,7 +206,8 @@ impl Context {
         )
     }
 
-    /// Waits for the controller's answer as long as the client does, unless the cluster is read-only for this request.
+    /// Waits for the controller's answer until the request's timeout expires. Fails at once if the cluster is read-only for this
+    /// request, or if forwarding the request has failed.
     pub(crate) async fn ask<T>(
         &self,
         timeout_ms: i32,
@@ -229,7 +230,7 @@ impl Context {
         self.respond_with(Vec::new(), body)
     }
 
-    /// Encodes a response that names ranges of files.
+    /// Encodes a response that includes ranges of files.
     pub(crate) fn respond_with(
         &self,
         files: Vec<FileSlice>,
@@ -238,7 +239,7 @@ impl Context {
         self.respond_in_version(self.version, files, body)
     }
 
-    /// As `respond_with`, in another version than the request's.
+    /// Like `respond_with`, but encodes the response in `version` instead of the request's version.
     pub(crate) fn respond_in_version(
         &self,
         version: i16,
@@ -283,12 +284,12 @@ impl Context {
         if is_replication || is_unmetered(self.api) {
             return None;
         }
-        // The time of this request is known only once it has left: it counts for the next.
+        // This request's duration is known only after its response is sent, so it affects the throttle of the next request.
         self.meter().charge(QuotaKey::RequestPercentage, 0.0);
         self.connection.allowance.wait()
     }
 
-    /// The end of a connection whose client sent a body that is none.
+    /// Closes the connection because the request's body is malformed.
     pub(crate) fn undecodable(&self, source: DecodeError) -> Reply {
         Reply::Close(CloseReason::Body {
             api: self.api,

@@ -1,10 +1,11 @@
-//! This broker's way to the controller, wherever that is.
+//! Sends this broker's own requests, and those that it forwards for clients, to the controller.
 //!
-//! - The controller is the quorum's leader: its name and address come from the quorum itself; a node that was asked in
-//!   vain may know better.
-//! - A node that leads itself serves its own calls, through the same function and from the same bytes as another's.
-//! - A call that surely was not carried out is tried again until its time is over; one that may have been is not.
-//! - Connections live on the quorum's runtime: a busy core holds up no call of another one.
+//! The controller is the quorum's leader, so its id and address come from this node's view of the quorum. If that view is out of date,
+//! the node that receives the call rejects it, and may name the current leader.
+//!
+//! - If this node is the controller, its own calls go through the same encoding and the same service as those of other nodes.
+//! - A call that certainly had no effect is retried until its timeout. A call that may have had an effect is not retried.
+//! - The connections run on the quorum's runtime, so that a busy data core cannot delay the calls of other cores.
 
 use std::error::Error;
 use std::fmt;
@@ -30,45 +31,45 @@ use tokio::sync::watch;
 use super::controller_service::ControllerService;
 use super::members;
 
-/// Between two looks for the controller.
+/// The pauses between attempts to reach the controller.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
-/// How often a call that waits looks whether the one it asked still leads.
+/// How often a pending call checks whether the quorum's leader has changed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// How long a former leader may still answer a client's request. The request itself may have made it hand over.
+/// How long a forwarded request still waits for a former leader's answer. The request itself may have caused the change of leader.
 const HANDOVER_GRACE: Duration = Duration::from_secs(2);
-/// No other node has named a leader.
+/// The value of `hint` when no other node has named a leader.
 const NO_HINT: i32 = -1;
 
-/// Calls of one class share a connection, and never wait for those of another.
+/// The class of a call to another node. Each class has its own connection, so its calls never wait for those of another class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CarryClass {
-    /// The broker's own: registration, heartbeats, ISR changes.
+    /// The broker's own requests, such as its registration, heartbeats and ISR changes.
     Lifecycle,
-    /// Those of clients.
+    /// Admin requests that are forwarded for clients.
     Admin,
-    /// Those for the lag of consumer groups, to the leaders of partitions.
+    /// Lookups of consumer lag, which go to the leaders of partitions.
     Backlog,
-    /// Those of the console's users, to any broker.
+    /// Kafka requests that are relayed to any node, such as those of the console's users.
     Relay,
-    /// Changes of the voters or of their leader. They last until an election is over.
+    /// Requests that change the quorum's voters or its leader. They can take as long as an election.
     QuorumOrder,
 }
 
-/// A carried call's answer, on its way.
+/// A future that yields the answer to a call.
 pub type Carried<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, CarryError>> + Send + 'a>>;
 
 /// Why a call has no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum CarryError {
-    /// It was not sent.
+    /// The call was not sent, so it is safe to retry.
     #[error("{0}")]
     NotSent(#[source] Box<dyn Error + Send + Sync>),
-    /// It may have arrived.
+    /// The call may have reached the other node.
     #[error("{0}")]
     Unknown(#[source] Box<dyn Error + Send + Sync>),
 }
 
-/// Carries calls to other nodes.
+/// The transport for calls to other nodes.
 pub trait Carry: fmt::Debug + Send + Sync {
     /// Sends the body of a call to a member of the quorum and waits for the body of its answer.
     fn carry<'a>(
@@ -83,19 +84,19 @@ pub trait Carry: fmt::Debug + Send + Sync {
 /// Why the controller did not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unanswered {
-    /// No leader was found in time; nothing was carried out.
+    /// No leader was found in time. The request had no effect.
     #[error("the controller is unreachable")]
     NoController,
-    /// This node is the controller: a client's request is for it to answer.
+    /// This node is the controller, so it must handle the client's request itself.
     #[error("this node is the controller")]
     Mine,
-    /// It may have been carried out.
+    /// The request may or may not have taken effect.
     #[error("the controller changed, or did not answer in time")]
     OutcomeUnknown,
-    /// The call is longer than a frame can be; nothing was sent.
+    /// The call exceeds the maximum frame size, and was not sent.
     #[error("the request is too large to be sent to the controller")]
     TooLarge,
-    /// This node's metadata differ from the controller's of the same version: it must end.
+    /// This node's metadata differ from the controller's at the same version, so the node must exit.
     #[error(
         "the metadata of this node differ from those of the controller, probably because a data directory was restored from a \
          backup. To keep this node's metadata, stop all nodes and replace the directory `raft` of the others with a copy of this \
@@ -104,29 +105,29 @@ pub enum Unanswered {
     Diverged,
 }
 
-/// What the controller has answered.
+/// The controller's answer to a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answered {
     /// The version of the controller's metadata when it answered.
     pub version: ImageVersion,
-    /// The answer's message to a broker's call; the whole response to a client's request that was passed on.
+    /// The response's body for the broker's own request, or the response with its header for a forwarded request.
     pub body: Vec<u8>,
 }
 
-/// A client's request to pass on.
+/// A client's request to forward to the controller.
 #[derive(Clone, Debug)]
 pub struct ClientRequest {
-    /// The listener it came to.
+    /// The listener on which the request arrived.
     pub listener: Arc<str>,
-    /// Who sent it.
+    /// The client's principal.
     pub principal: Arc<str>,
     /// The client's address.
     pub client: String,
-    /// Header and message.
+    /// The request's header and body.
     pub frame: Vec<u8>,
 }
 
-/// The way to the controller. Clones are the same one.
+/// The channel to the controller. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct ControllerChannel(Arc<Inner>);
 
@@ -135,14 +136,13 @@ struct Inner {
     service: ControllerService,
     quorum: Arc<dyn QuorumView>,
     carry: Box<dyn Carry>,
-    /// The registration of this process.
+    /// This process's broker epoch, once it has registered.
     registration: watch::Sender<Option<BrokerEpoch>>,
     runtime: Handle,
-    /// The leader that the last node named when it refused a call because it is not the controller. Tried once.
+    /// The leader named in the last `NotController` answer. It is used for one attempt only.
     hint: AtomicI32,
-    /// Whose turn it is to be asked when no leader is known.
+    /// A counter for trying the quorum's members in rotation while no leader is known.
     turn: AtomicUsize,
-    /// Whether this node stops.
     is_stopping: AtomicBool,
 }
 
@@ -157,7 +157,7 @@ enum Call {
 }
 
 impl ControllerChannel {
-    /// The way of the node that `service` serves; its calls run on `runtime`.
+    /// Creates the channel. `service` answers the calls while this node is the controller, and all calls run on `runtime`.
     pub fn new(
         service: ControllerService,
         quorum: Arc<dyn QuorumView>,
@@ -177,17 +177,17 @@ impl ControllerChannel {
         }))
     }
 
-    /// This node stops: calls that find no controller end at once, as nobody may be left to elect one.
+    /// Makes calls fail at once if they find no controller. This is for a shutdown, when too few nodes may be left to elect one.
     pub fn stop(&self) {
         self.0.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Where the registration of this process is told.
+    /// The channel that publishes this process's broker epoch.
     pub(super) fn registration(&self) -> watch::Sender<Option<BrokerEpoch>> {
         self.0.registration.clone()
     }
 
-    /// Asks the controller for this broker. The answer is a message in the request's newest version.
+    /// Sends one of this broker's own requests to the controller. The request and the response use the API's newest version.
     ///
     /// # Errors
     /// [`Unanswered`].
@@ -208,7 +208,7 @@ impl ControllerChannel {
         self.run(call, within).await
     }
 
-    /// Passes a client's request on.
+    /// Forwards a client's request to the controller.
     ///
     /// # Errors
     /// [`Unanswered`]; `Mine` if this node is the controller.
@@ -246,7 +246,7 @@ impl ControllerChannel {
         let inner = Arc::clone(&self.0);
         let calling = async move { inner.call(&call, within).await };
         let called = self.0.runtime.spawn(calling).await;
-        // The runtime ends with the node.
+        // The task is cancelled only when the node shuts down its runtime.
         called.unwrap_or(Err(Unanswered::OutcomeUnknown))
     }
 }
@@ -323,7 +323,7 @@ impl Inner {
 
     fn judge(&self, bytes: &[u8]) -> Result<Attempt, Unanswered> {
         if bytes.is_empty() {
-            // It does not serve yet.
+            // An empty answer means that the other node is still starting.
             self.hint.store(NO_HINT, Ordering::Relaxed);
             return Ok(Attempt::Again);
         }
@@ -345,19 +345,19 @@ impl Inner {
                 Ok(Attempt::Again)
             }
             Ok(Answer::Diverged) => Err(Unanswered::Diverged),
-            // It has answered, or this build can't read what: another try would be answered alike.
+            // The controller cannot answer, or this release cannot decode its answer. A retry would have the same result.
             Ok(Answer::Unanswerable) | Err(_) => Err(Unanswered::OutcomeUnknown),
         }
     }
 
-    /// Whom to ask: the leader that this node knows of, or the one that it was pointed to. If it knows of none, any member
-    /// may: nobody tells a node of a leader that is no member any more.
+    /// Chooses the node to call: the hinted leader, or else the leader that this node knows. Without either, it tries the other
+    /// members in rotation, because a node that has been removed from the quorum is no longer told who leads.
     fn target(&self) -> Option<Target> {
         let metrics = self.quorum.metrics();
         let hint = self.hint.swap(NO_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);
         let is_other = |node: &NodeId| *node != metrics.node;
-        // Whoever was removed while it led does not notice.
+        // A node that was removed from the quorum while it led still considers itself the leader.
         let can_lead = |node: &NodeId| is_other(node) || metrics.voters.contains_key(node);
         let anybody = || {
             let members = metrics.voters.keys().chain(metrics.observers.keys());
@@ -383,9 +383,9 @@ impl Inner {
         Some(Target { leader, peer })
     }
 
-    /// Returns once this node hears of a leader that is not the one asked.
+    /// Completes once this node learns of a new leader other than `asked`. Forwarded requests get `HANDOVER_GRACE` on top.
     async fn deposed(&self, asked: BrokerId, class: CarryClass) {
-        // Whoever was asked upon a hint may be newer than what this node knows.
+        // Only a change counts, because `asked` may come from a hint that is newer than this node's view.
         let known = self.quorum.leader();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
@@ -437,14 +437,14 @@ impl Inner {
     }
 }
 
-/// Whom to ask.
+/// The node to which a call is sent.
 struct Target {
     leader: BrokerId,
     /// `None` for this node itself.
     peer: Option<Peer>,
 }
 
-/// What became of one try.
+/// The outcome of one attempt to call the controller.
 enum Attempt {
     Answered(Answered),
     Again,

@@ -1,9 +1,8 @@
-//! What this node answers to brokers while it is the controller: from the bytes of a call to those of its answer.
+//! Serves the brokers' calls while this node is the controller. It decodes each call into a command, and encodes the result.
 //!
-//! - A call of another cluster, or meant for another node, is not looked at any further; nor is any while this node
-//!   does not lead.
-//! - A sender whose image differs from ours of the same version follows another history, and is told to end (M1).
-//! - Whether the controller accepts a command is the controller's business; here are only its words in the protocol.
+//! - A call is rejected if it comes from another cluster, if it is addressed to another node, or if this node does not lead the quorum.
+//! - If the sender's image differs from this node's at the same version, their histories have diverged, and the sender must exit (M1).
+//! - The controller decides whether a command is accepted. This module only translates to and from the protocol.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
@@ -41,7 +40,7 @@ use uuid::Uuid;
 use super::admin::NoAnswer;
 use crate::ToErrorCode as _;
 
-/// The controller's side of the calls. Clones are the same one.
+/// The server for the brokers' calls to the controller. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct ControllerService(Arc<Inner>);
 
@@ -58,23 +57,23 @@ struct Inner {
 
 /// Finds out which process runs at the address of a member of the quorum.
 pub trait Processes: Send + Sync {
-    /// `None` if no process there says who it is.
+    /// The incarnation of the process at `node`'s address, or `None` if no process there identifies itself.
     fn find(
         self: Arc<Self>,
         node: BrokerId,
     ) -> Pin<Box<dyn Future<Output = Option<Incarnation>> + Send>>;
 }
 
-/// An answer, and whose call it was.
+/// The answer to a call, and the broker that made the call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Served {
     /// The body of the answer.
     pub bytes: Vec<u8>,
-    /// A registration that the controller has just vouched for: its process is at the other end.
+    /// The calling broker and its epoch, if the controller has just accepted its registration or heartbeat.
     pub broker: Option<(BrokerId, BrokerEpoch)>,
 }
 
-/// Why a call has no answer in Kafka's words.
+/// Why a call gets no Kafka response.
 enum Refused {
     NotController(Option<BrokerId>),
     Malformed(DecodeError),
@@ -87,11 +86,11 @@ impl From<DecodeError> for Refused {
     }
 }
 
-/// The broker that a response vouches for, and its bytes.
+/// The broker whose registration or heartbeat was accepted, if any, and the encoded response.
 type Response = (Option<(BrokerId, BrokerEpoch)>, Vec<u8>);
 
 impl ControllerService {
-    /// The service of a node.
+    /// Creates the service for `node`.
     pub fn new(
         node: BrokerId,
         (cluster, cluster_id): (Uuid, Arc<str>),
@@ -110,12 +109,13 @@ impl ControllerService {
         }))
     }
 
-    /// Lets the controller tell a restarted broker from a clone of its disks.
+    /// Sets the lookup with which the controller distinguishes a restarted broker from a process that runs on a clone of its disks.
     pub fn find_processes_with(&self, processes: Weak<dyn Processes>) {
         let _ = self.0.processes.set(processes);
     }
 
-    /// A clone has the directories of the registered process too, but the member's address still leads to the original.
+    /// Rejects the registration of a process that runs on a clone of a registered broker's disks. Such a process has the same
+    /// directory ids, but the quorum's address for the node still leads to the original process.
     async fn check_process(&self, command: &RegisterBroker) -> Result<(), ErrorCode> {
         let has_same_disk = self
             .0
@@ -155,12 +155,12 @@ impl ControllerService {
         &self.0.metadata
     }
 
-    /// The connection of a registered broker has ended: is the process still there?
+    /// Asks the controller to probe a registered broker whose connection has closed, because its process may have died.
     pub fn suspect(&self, broker: BrokerId, epoch: BrokerEpoch) {
         self.0.controller.suspect(broker, epoch);
     }
 
-    /// Why a call is not for this node now; `None` if it is.
+    /// Checks a call's envelope. Returns the rejection to send, or `None` if this node may serve the call.
     pub fn refusal(&self, envelope: &Envelope) -> Option<Answer<'static>> {
         if envelope.cluster != self.0.cluster || envelope.addressee != self.0.node.get() {
             return Some(Answer::Stranger);
@@ -183,7 +183,7 @@ impl ControllerService {
         None
     }
 
-    /// The body of an answer: of what was done, and this node's image by now.
+    /// Wraps `body` in a successful answer, together with this node's current metadata version.
     pub fn answered(&self, body: &[u8]) -> Vec<u8> {
         let image_version = self.0.metadata.load().version().0;
         encode(&Answer::Ok {
@@ -192,7 +192,7 @@ impl ControllerService {
         })
     }
 
-    /// Answers the call of a broker for itself.
+    /// Answers a broker's own call, as opposed to a client's request that it forwards.
     pub async fn answer(&self, body: &[u8]) -> Served {
         let call = match BrokerCall::decode(body) {
             Ok(call) => call,
@@ -351,8 +351,8 @@ impl ControllerService {
         }
     }
 
-    /// Passes on the full and cordoned directories of a heartbeat if they are news. This is a command of its own, because the
-    /// heartbeat must succeed even if the quorum's disk is full too. The next heartbeat repeats a report that has failed.
+    /// Reports a heartbeat's full and cordoned directories to the controller if they have changed. This is a separate command, because
+    /// the heartbeat must succeed even if the quorum's disk is full too. If the report fails, the next heartbeat repeats it.
     async fn report_directories(
         &self,
         broker: BrokerId,
@@ -476,7 +476,7 @@ impl ControllerService {
     }
 }
 
-/// Sorts out what another node may answer; what only this one can is a code.
+/// Separates `NotController`, after which the caller tries another node, from the other errors, which become error codes.
 fn unless_not_controller<T>(
     answer: Result<T, ControllerError>,
 ) -> Result<Result<T, ErrorCode>, Refused> {
@@ -491,7 +491,7 @@ fn known(broker: i32, epoch: i64) -> Option<(BrokerId, BrokerEpoch)> {
     BrokerId::from_wire(broker).zip(BrokerEpoch::from_wire(epoch))
 }
 
-/// The command in a request of a registered broker.
+/// Converts a broker's `AlterPartition` request into the controller's command.
 pub fn altering(
     (broker, epoch): (BrokerId, BrokerEpoch),
     request: &AlterPartitionRequest,
@@ -501,7 +501,7 @@ pub fn altering(
             partition: one.partition_index,
             leader_epoch: one.leader_epoch,
             partition_epoch: one.partition_epoch,
-            // Before version 3 the members have no epochs.
+            // Before version 3, the request has no broker epochs for the ISR's members.
             isr: if one.new_isr_with_epochs.is_empty() {
                 one.new_isr.iter().map(|member| (*member, -1)).collect()
             } else {
@@ -554,7 +554,7 @@ fn registration(request: &BrokerRegistrationRequest<'_>) -> Option<RegisterBroke
     })
 }
 
-/// One partition's result in the words of the protocol.
+/// Converts one partition's result into its entry in the `AlterPartition` response.
 pub fn partition_data(
     partition_index: i32,
     result: Result<AlteredPartition, AlterPartitionError>,
@@ -606,7 +606,7 @@ fn message(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     let mut writer = Writer::new();
     write(&mut writer);
     let bytes = writer.finish().ok().and_then(Segments::into_bytes);
-    // Nothing here is as long as a frame can be.
+    // Encoding cannot fail, because none of these responses reaches the maximum frame size.
     bytes.unwrap_or_default().into()
 }
 
@@ -617,7 +617,7 @@ fn unanswerable() -> Served {
     }
 }
 
-/// The body of an answer; one that is too long for a frame can't be given.
+/// Encodes an answer. One that exceeds the maximum frame size is replaced by `Unanswerable`.
 pub fn encode(answer: &Answer<'_>) -> Vec<u8> {
     let encoded = answer.encode().or_else(|_| Answer::Unanswerable.encode());
     encoded.unwrap_or_default()

@@ -36,7 +36,7 @@ pub(crate) fn apply(broker: &Broker, image: &MetadataImage) {
     broker.replicas.set_cordoned(cordoned);
 }
 
-/// Waits until the controller places replicas by the current setting. Returns false if that takes too long.
+/// Waits until the metadata list the directories that the setting cordons. Returns `false` on timeout.
 pub(crate) async fn is_recorded(broker: &Broker) -> bool {
     let mut versions = broker.metadata.versions();
     let is_pending = || {

@@ -1,6 +1,6 @@
-//! What the requests of one core share: its timers.
+//! The state that all requests on one data core share, which consists of their timers.
 //!
-//! One task sleeps for all of them, until their alarm. Once that has rung, a core without parked requests does not wake again.
+//! One task drives all of the core's timers by sleeping until their next alarm. If no timer is left then, it sleeps until one is set.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,12 +16,12 @@ use super::timer::{TimerId, Timers};
 #[derive(Debug)]
 pub struct Core {
     timers: RefCell<Timers>,
-    /// The alarm is now earlier than the one that the core sleeps for.
+    /// Wakes the timer task when the alarm has moved to an earlier time.
     sooner: Notify,
 }
 
 impl Core {
-    /// Starts the core's timers; inside the core's `LocalSet`.
+    /// Creates the state and spawns its timer task. It must be called inside the core's `LocalSet`.
     pub fn start() -> Rc<Self> {
         let core = Rc::new(Self {
             timers: RefCell::default(),
@@ -45,7 +45,7 @@ impl Core {
         }
     }
 
-    /// Wakes `waker` at `deadline`, until the timer is dropped.
+    /// Wakes `waker` at `deadline`, unless the returned timer is dropped first.
     pub fn timer(self: &Rc<Self>, deadline: MonoMillis, waker: Waker) -> Timer {
         let mut timers = self.timers.borrow_mut();
         let before = timers.alarm();

@@ -1,9 +1,10 @@
-//! From a frame to the handler of its API: a match, no logic.
+//! Routes each request to the handler of its API, or forwards it to the controller.
 //!
-//! A handler is `async fn handle<'r>(cx: &Context, request: XRequest<'r>) -> XResponse<'r>` in
-//! `handler/x.rs`; its version is `cx.version`. It holds back the start of the connection's later
-//! requests until it is done. Produce and Fetch decode and answer for themselves, because they wait
-//! without holding anything back and touch no more bytes than they must. What may take long is answered [aside](super::aside).
+//! A handler is `async fn handle<'r>(cx: &Context, request: XRequest<'r>) -> XResponse<'r>` in `handler/x.rs`, and finds the API
+//! version in `cx.version`. The connection's later requests usually do not start until the handler has finished.
+//!
+//! Produce and Fetch do their own decoding and encoding, because they must wait without blocking later requests, and must avoid
+//! copying records. Expensive requests run on [other threads](super::aside).
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -34,15 +35,15 @@ use super::metrics::RequestKind;
 use super::quota::{Meter, amount, is_unmetered};
 use super::reply::{CloseReason, Holding, Reply, Served, Service};
 
-/// What answers the requests of one connection.
+/// Serves the requests of one connection.
 #[derive(Debug)]
 pub struct Dispatcher {
     broker: Arc<Broker>,
     core: Rc<Core>,
     connection: Rc<ConnectionContext>,
-    /// The last request's, because the next one's is the same.
+    /// The client id of the last request. It is cached because it rarely changes.
     client_id: RefCell<Option<Rc<str>>>,
-    /// The counters of that client id, from its first answered request on.
+    /// The traffic counters of `client_id`, which are looked up when its first request finishes.
     traffic: RefCell<Option<Arc<CallerTraffic>>>,
 }
 
@@ -92,7 +93,7 @@ impl Service for Dispatcher {
             Some(ApiKey::Fetch) if self.connection.learned.is_follower.get() => {
                 RequestKind::FollowerFetch
             }
-            // The probes of other brokers are neither a client's requests nor its traffic.
+            // Other brokers use this request to check connectivity. Do not count it as client traffic.
             Some(ApiKey::ApiVersions)
                 if self.client_id.borrow().as_deref() == Some(crate::peers::CLIENT_ID) =>
             {
@@ -131,7 +132,7 @@ impl Service for Dispatcher {
     fn authenticated(&mut self, principal: Arc<str>) {
         let connection = Rc::make_mut(&mut self.connection);
         connection.principal = principal;
-        // The quotas that it knew were another user's.
+        // The cached quotas belong to the previous principal.
         connection.allowance = Arc::default();
         self.traffic.take();
     }
@@ -141,11 +142,11 @@ impl Service for Dispatcher {
     }
 }
 
-/// Bytes of a frame's size.
+/// The length of a frame's size prefix.
 pub(super) const SIZE_BYTES: usize = 4;
 
 impl Dispatcher {
-    /// The response to a request, both without their sizes; `None` if a client's connection would be closed.
+    /// Handles a request and returns its response. Neither has a size prefix. Returns `None` if the request produces no response.
     pub async fn answer(&self, frame: BytesMut) -> Option<Bytes> {
         match self.start(frame).settled().await {
             Reply::Ready(response) => Some(response.segments.into_bytes()?.slice(SIZE_BYTES..)),
@@ -157,7 +158,7 @@ impl Dispatcher {
         }
     }
 
-    /// The response to a request in its newest version that this node makes in the client's name.
+    /// Handles a request that this node makes on the client's behalf, in the API's newest version, and returns the response.
     pub async fn ask<R: Request>(&self, request: &R) -> Option<Bytes> {
         let header = RequestHeader {
             api: R::API,
@@ -170,7 +171,8 @@ impl Dispatcher {
         self.answer(frame.into()).await
     }
 
-    /// Why the quorum's listener does not answer a request. Unlike a client listener, it is open before the ACLs are up to date.
+    /// Returns the reason for which the quorum's listener rejects a request, if any. Unlike a client listener, that listener opens
+    /// before the ACLs are up to date.
     fn quorum_refusal(&self, api: ApiKey) -> Option<CloseReason> {
         if !is_on_quorum_listener(api) {
             return Some(CloseReason::OnlyForBrokers(api));
@@ -215,10 +217,10 @@ impl Dispatcher {
     }
 }
 
-/// To the controller, to another thread, or to the handler here.
+/// Forwards the request if only the controller can answer it, and otherwise handles it on this node.
 fn route(cx: Context, body: Body) -> Reply {
     if cx.api == ApiKey::Metadata && cx.broker.contact.is_outdated() && !cx.is_own_client() {
-        // The answer would keep the client here. An operator still has to see this broker's problems.
+        // Outdated metadata would keep the client on this broker. ottla's tools are exempt, so that operators can see its problems.
         Reply::Close(CloseReason::StaleMetadata)
     } else if is_for_controller(cx.api)
         && !cx.connection.is_forwarded
@@ -230,9 +232,9 @@ fn route(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Bytes of a request that names so many things that a core has no time for all of them at once.
+/// A request of this many bytes names too many resources to be handled on a data core.
 const LONG_REQUEST_SIZE: usize = 8 << 10;
-/// The same for `JoinGroup`, whose answer to the leader repeats such a request for each member of the group.
+/// The lower threshold for `JoinGroup`, because the response to the group's leader contains the request data of every member.
 const LONG_JOIN_SIZE: usize = 1 << 10;
 
 pub(super) fn here_or_aside(cx: Context, body: Body) -> Reply {
@@ -246,12 +248,12 @@ pub(super) fn here_or_aside(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Whether the answer may take longer than a core has for one request.
+/// Whether the request may take too long to be handled on a data core.
 fn is_long(cx: &Context, body: &Body) -> bool {
     match cx.api {
-        // They see to it themselves.
+        // These handlers limit their own time on the core.
         ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::StoreShareState => false,
-        // What these tell does not depend on how much they ask.
+        // Even a small request of these APIs can have a large response.
         ApiKey::DescribeConfigs
         | ApiKey::DescribeLogDirs
         | ApiKey::DescribeLogs
@@ -275,7 +277,7 @@ fn is_long(cx: &Context, body: &Body) -> bool {
         | ApiKey::DeleteAcls
         | ApiKey::ReadProducers
         | ApiKey::DescribeMirrors
-        // These match patterns, decompress, and share a lock with the page of metrics.
+        // These match patterns, decompress payloads, and share a lock with the metrics page.
         | ApiKey::GetTelemetrySubscriptions
         | ApiKey::PushTelemetry => true,
         _ if body.frame.len() >= LONG_REQUEST_SIZE => true,
@@ -325,7 +327,7 @@ pub fn is_for_controller(api: ApiKey) -> bool {
     )
 }
 
-/// Whether only the logins of the client listeners keep strangers out, so that an open quorum listener would be a way around them.
+/// Whether authentication on the client listeners is the only access control, which anonymous use of the quorum's listener would bypass.
 fn relies_on_logins(broker: &Broker) -> bool {
     if broker.security.access.has_authorizer() {
         return false;
@@ -338,7 +340,7 @@ fn relies_on_logins(broker: &Broker) -> bool {
             .iter()
             .all(ListenerSecurity::authenticates);
     }
-    // A separate controller knows only the brokers' protocols. It assumes that TLS listeners ask for certificates.
+    // A controller-only node knows just the brokers' security protocols. It assumes that TLS listeners require client certificates.
     let (image, plain) = (
         broker.metadata.image(),
         SecurityProtocol::Plaintext.wire_code(),
@@ -366,14 +368,14 @@ pub(crate) fn is_on_quorum_listener(api: ApiKey) -> bool {
         )
 }
 
-/// Whether this one request needs no controller, although its API does.
+/// Whether this node answers the request itself, although requests of its API are normally forwarded to the controller.
 fn is_answered_here(cx: &Context, body: &Body) -> bool {
     match cx.api {
         ApiKey::IncrementalAlterConfigs => {
             handler::incremental_alter_configs::is_about_loggers(cx, body)
         }
         ApiKey::UpdateFeatures => handler::update_features::is_refused_here(cx, body),
-        // A controller of an older release could not say why it can't be.
+        // If the feature level is too low, reject these here. A controller of an older release could not explain the failure.
         ApiKey::ElectReplica => handler::elect_replica::is_level_too_low(cx),
         ApiKey::RestoreTopic | ApiKey::PurgeTopic | ApiKey::DeferTxnMarker => {
             !cx.broker.metadata.load().supports(Feature::KeptTopics)
@@ -392,7 +394,7 @@ fn is_answered_here(cx: &Context, body: &Body) -> bool {
     }
 }
 
-/// Has the controller answer a request. This broker itself checks and confirms the settings that name its files.
+/// Passes a request to the controller. Settings that name this broker's files are checked here first, and confirmed here afterwards.
 async fn by_controller(cx: Context, body: Body) -> Reply {
     if let Some(refusal) = handler::own_paths::refusal(&cx, &body).await {
         return refusal;
@@ -402,8 +404,8 @@ async fn by_controller(cx: Context, body: Body) -> Reply {
     confirmation.await.unwrap_or(reply)
 }
 
-/// Passes the request on if the controller is elsewhere; without an answer from there, the handler here says why, and a
-/// body that is none closes the connection as it would there.
+/// Forwards the request, unless this node is the controller. If forwarding fails, the local handler builds the error response, or
+/// closes the connection if the body is malformed.
 pub(super) async fn ask_controller(mut cx: Context, body: Body) -> Reply {
     match cx.broker.forwarded(&cx.connection, &body.frame).await {
         Some(Ok(answer)) => return passed_back(&cx, &answer),
@@ -413,9 +415,9 @@ pub(super) async fn ask_controller(mut cx: Context, body: Body) -> Reply {
     here_or_aside(cx, body).settled().await
 }
 
-/// The answer of another node, whose header repeats the client's own number.
+/// Turns the controller's response to a forwarded request into the reply to the client.
 fn passed_back(cx: &Context, answer: &[u8]) -> Reply {
-    // The controller keeps the quota of mutations, and these answers begin with how long the client has to wait for it.
+    // The controller enforces the mutation quota. These responses start with the throttle time, which this connection must apply.
     if matches!(
         cx.api,
         ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions
@@ -436,7 +438,7 @@ fn passed_back(cx: &Context, answer: &[u8]) -> Reply {
 
 /// Decodes the request, lets the handler answer it, and encodes the answer.
 ///
-/// Bytes behind the message are ignored, as Kafka does: librdkafka's Metadata requests have some.
+/// Trailing bytes after the message are ignored, as in Kafka, because librdkafka's Metadata requests have some.
 macro_rules! handle {
     ($cx:ident, $body:ident, $module:ident :: $request:ident) => {
         handle!(held, $cx, $body, $module::$request)
@@ -586,7 +588,7 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             body,
             inspect_share_partitions::InspectSharePartitionsRequest
         ),
-        // Another broker sends the saves of many partitions over one connection.
+        // This must not block later requests, because another broker saves many partitions over one connection.
         ApiKey::StoreShareState => {
             handle!(waiting, cx, body, store_share_state::StoreShareStateRequest)
         }
@@ -632,7 +634,7 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest
         ),
         ApiKey::PushTelemetry => handle!(cx, body, push_telemetry::PushTelemetryRequest),
-        // Another broker sends the requests of many transactions over one connection.
+        // This must not block later requests, because another broker verifies many transactions over one connection.
         ApiKey::AddPartitionsToTxn
             if cx.version >= handler::add_partitions_to_txn::OF_BROKERS_SINCE =>
         {

@@ -1,5 +1,4 @@
-//! Our errors in the protocol's words: every variant is named, so a new one does not compile until it
-//! has a code.
+//! Maps internal errors to Kafka's error codes. The matches are exhaustive, so a new variant does not compile until it has a code.
 
 use ottla_coordinator::core::Unserved;
 use ottla_coordinator::group::error::GroupError;
@@ -57,7 +56,7 @@ impl ToErrorCode for GroupError {
             Self::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
             Self::InvalidRegularExpression(_) => ErrorCode::InvalidRegularExpression,
             Self::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
-            // Kafka answers UNKNOWN_SERVER_ERROR, which would hide that a setting is the cure.
+            // Kafka returns UNKNOWN_SERVER_ERROR, which would hide that raising a size limit fixes the problem.
             Self::TooLarge => ErrorCode::RecordListTooLarge,
             Self::GroupIdNotFound | Self::NotOfKind(_) | Self::NotUpgradable(_) => {
                 ErrorCode::GroupIdNotFound
@@ -67,7 +66,7 @@ impl ToErrorCode for GroupError {
             Self::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
             Self::ReadOnly | Self::NoRoomForGroup(_) => ErrorCode::PolicyViolation,
             Self::UnsupportedVersion(_) => ErrorCode::UnsupportedVersion,
-            // Producers send offsets again after this one, and they are verified again.
+            // After this error, the producer resends its offsets, and the broker verifies the transaction again.
             Self::Producer(ProducerError::NotVerified { .. }) => {
                 ErrorCode::CoordinatorLoadInProgress
             }
@@ -92,7 +91,7 @@ impl ToErrorCode for TxnError {
             Self::InvalidState => ErrorCode::InvalidTxnState,
             Self::Concurrent => ErrorCode::ConcurrentTransactions,
             Self::NoRoom => ErrorCode::PolicyViolation,
-            // Kafka has no code for it.
+            // Kafka has no specific code for this error.
             Self::TooLarge => ErrorCode::UnknownServerError,
         }
     }
@@ -105,7 +104,7 @@ impl ToErrorCode for RequestError {
             Self::Prepare(error) => error.code(),
             Self::Write(_) => ErrorCode::KafkaStorageError,
             Self::UsedSequence => ErrorCode::OutOfOrderSequenceNumber,
-            // Clients do not retry this one. A retry could come after the producer's next batch, which may start at any sequence.
+            // The code must not be retriable. A retry could arrive after the producer's next batch, which may start at any sequence.
             Self::TooManyProducers(_) => ErrorCode::PolicyViolation,
         }
     }
@@ -114,7 +113,7 @@ impl ToErrorCode for RequestError {
 impl ToErrorCode for PrepareError {
     fn code(&self) -> ErrorCode {
         match self {
-            // The log takes nothing just now, or never again on this broker: another may.
+            // This replica cannot accept writes, temporarily or permanently. The client retries, possibly at a new leader.
             Self::GroupFull
             | Self::Truncating
             | Self::DiskFull
@@ -177,7 +176,7 @@ impl ToErrorCode for ProducerError {
             Self::InvalidEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
-            // Producers send the batch again after this one, without looking for another leader.
+            // After this error, producers resend the batch without looking for another leader.
             Self::NotVerified { .. } => ErrorCode::NotEnoughReplicas,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         }

@@ -1,20 +1,20 @@
-//! Fetch sessions (KIP-227): what a client asked for last time, so that it need not repeat it.
+//! Fetch sessions (KIP-227). A session remembers the partitions of a consumer or follower, so that its fetches list only changes.
 //!
-//! - An incremental request is served only under the session's next epoch; the epoch moves by one and
-//!   wraps from the highest to 1, never to 0.
-//! - Naming a session in a full request closes it.
-//! - A session is its principal's: to others it does not exist. Its answers would name its topics.
-//! - One fetch of a session waits for records at a time, and none of a session that is gone: each holds all of its partitions.
-//!   A follower's further fetches wait in line behind it.
-//! - A session's partitions rotate: those that returned data go to the tail, so a small byte limit
-//!   starves none.
-//! - Sessions are bounded in number and in the memory that they take; to create none is always legal. One that grows
-//!   beyond its bounds is gone, and its client begins with a full request, as after an eviction.
+//! A *full* request lists all partitions and may create a session. *Incremental* requests then update it. The session watches its
+//! partitions between fetches, so that a fetch reads only those that have changed: see [`Partitions`].
+//!
+//! - An incremental request must carry the session's next epoch. The epoch increases by one, and wraps around to 1, never to 0.
+//! - A full request that names a session closes it.
+//! - Only the principal that created a session can use it, because its responses reveal its topics.
+//! - A waiting fetch holds all partitions of its session, so only one fetch per session waits for records, and none once the session
+//!   is closed. A follower's further fetches queue behind the waiting one.
+//! - Partitions that returned records move to the end of the order, so that a small byte limit starves no partition.
+//! - Sessions are limited in number and in memory, and the broker may always decline to create one. A session that outgrows the
+//!   limits is closed, and its client starts over with a full request, as after an eviction.
 //! - The sessions of clients count in the ledger of clients' state (decision 0053). Those of followers do not.
-//! - Partitions that nobody knows are kept like others, as in Kafka: the client hears of it when they come to be.
-//! - A session watches its partitions between fetches, and a fetch looks only at those that have changed: see [`Partitions`].
+//! - Unknown partitions stay in the session, as in Kafka, so the client is told when they are created.
 //!
-//! Time and the candidates for session ids come in with the call.
+//! The caller supplies the time, and the random numbers for session ids.
 
 mod last_fetch;
 mod line;
@@ -35,39 +35,39 @@ pub use line::Grant;
 use line::Line;
 pub use partitions::{Offsets, Partitions, Place, Viewpoint};
 
-/// How long a session must be idle, or old, before another may take its place.
+/// A session can be evicted for any new session once it has been idle this long, and for a larger one once it is this old.
 const EVICTION_AFTER: Duration = Duration::from_mins(2);
 
-/// A client's session that has been idle so long is closed. Its consumer has probably exited without closing it.
+/// A consumer's session is closed after being idle this long. The consumer has probably exited without closing it.
 const EXPIRY_AFTER: Duration = Duration::from_mins(10);
-/// What a refusal calls the limits of the cache.
+/// The description of the cache's limits in the problem that reports a refused session.
 const LIMIT_NAME: &str =
     "the size of its cache of fetch sessions (max.incremental.fetch.session.cache.slots)";
 
-/// What a session takes without its partitions, about.
+/// The approximate memory of a session, without its partitions.
 const SESSION_BYTES: usize = 1024;
-/// What a partition takes in a session, about, besides the name of its topic.
+/// The approximate memory of a partition in a session, without its topic's name.
 const PARTITION_BYTES: usize = 320;
-/// What one session may take in a small cluster: some 130 000 partitions.
+/// The memory limit of one session, enough for about 130 000 partitions. It is raised on a broker with more replicas.
 const SESSION_BYTES_MAX: usize = 40 << 20;
-/// What all sessions may take in a small cluster.
+/// The memory limit of all sessions together. It is raised on a broker with many replicas.
 const CACHE_BYTES_MAX: usize = 80 << 20;
-/// In a larger cluster, the sessions may hold each of the broker's replicas so many times.
+/// The cache always has enough memory for this many sessions that each contain all of the broker's replicas.
 const READERS_PER_REPLICA: usize = 4;
 
-/// The epoch of a full request that wants a session.
+/// The epoch of a full request that asks for a new session.
 const INITIAL_EPOCH: i32 = 0;
-/// The epoch of a full request that wants none, or closes the one it names.
+/// The epoch of a full request that does not ask for a new session.
 const FINAL_EPOCH: i32 = -1;
 
-/// A topic as its requests name it: by id from version 13, by name before.
+/// Identifies a topic in a fetch request: by id from version 13, and by name before that.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum TopicKey {
     Name(Arc<str>),
     Id(TopicId),
 }
 
-/// One partition as its requests name it.
+/// Identifies a partition in a fetch request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PartitionKey {
     pub topic: TopicKey,
@@ -75,7 +75,7 @@ pub struct PartitionKey {
 }
 
 impl PartitionKey {
-    /// What the topic's name takes in a session. It counts for each partition, because nobody else may hold it.
+    /// The memory of the topic's name. It is counted for every partition, because each may hold its own copy.
     fn name_bytes(&self) -> usize {
         match &self.topic {
             TopicKey::Name(name) => name.len(),
@@ -84,7 +84,7 @@ impl PartitionKey {
     }
 }
 
-/// What a client asks of one partition, as on the wire (-1: not given).
+/// The fetch parameters of one partition, as on the wire. The value -1 means that a field was not given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionAsk {
     pub fetch_offset: i64,
@@ -92,9 +92,10 @@ pub struct PartitionAsk {
     pub current_leader_epoch: i32,
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
-    /// The follower's number for a run of answers that continue each other, or 0. A new number begins again at the fetch offset.
+    /// The id of the follower's *stream*, a series of responses that each continue where the previous one ended, or 0 for none.
+    /// A new id restarts reading at `fetch_offset`.
     pub stream_id: i32,
-    /// How far that stream has been sent. The session sets this, never a request.
+    /// How far the leader has sent the stream. Only the session sets this, never a request.
     pub sent: Option<Sent>,
 }
 
@@ -106,7 +107,8 @@ pub struct Sent {
 }
 
 impl PartitionAsk {
-    /// What the reader would ask after the answers that are on their way. The log is read by this, but it acknowledges nothing.
+    /// The parameters that the follower would send after receiving all responses in flight. They determine where the log is read, but
+    /// must not count as the follower's acknowledgement.
     pub(crate) fn continued(&self) -> Self {
         self.sent.map_or(*self, |sent| Self {
             fetch_offset: sent.end,
@@ -128,29 +130,30 @@ pub struct SessionAsk {
     pub session_epoch: i32,
     pub uses_topic_ids: bool,
     pub is_follower: bool,
-    /// The principal, where there is an authorizer.
+    /// The client's principal, or `None` if no authorizer is configured.
     pub owner: Option<Arc<str>>,
     pub partitions: Vec<(PartitionKey, PartitionAsk)>,
     pub forgotten: Vec<PartitionKey>,
-    /// The window of a follower that may have several fetches in flight.
+    /// The flow-control window, if the sender is a follower that may have several fetches in flight.
     pub grant: Option<Grant>,
 }
 
 impl SessionAsk {
-    /// Whether the request names a session or wants one. Others need not wait for the cache's lock.
+    /// Whether the request uses, creates or closes a session. Other requests need not take the cache's lock.
     pub(crate) fn concerns_sessions(&self) -> bool {
         self.session_id != 0 || self.session_epoch != FINAL_EPOCH
     }
 }
 
-/// What of a partition's answer decides whether an incremental response names it, and whether the partition may rest.
+/// A summary of one partition's result. It decides whether an incremental response includes the partition, and whether later fetches
+/// can skip it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct PartitionAnswer {
     pub(crate) offsets: Offsets,
     pub(crate) has_records: bool,
     pub(crate) has_error: bool,
-    /// A diverging epoch or a preferred read replica.
+    /// Whether the result has a diverging epoch or a preferred read replica, which the response must include.
     pub(crate) must_be_named: bool,
     /// Whether the reader has everything that it may read.
     pub(crate) is_at_end: bool,
@@ -159,7 +162,7 @@ pub struct PartitionAnswer {
     pub(crate) sent: Option<Sent>,
 }
 
-/// Why an incremental request is refused; the answer names no partitions.
+/// Why an incremental request is rejected. The response then has no partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     #[error("no fetch session with this id")]
@@ -170,33 +173,33 @@ pub enum SessionError {
     TopicIdMode,
 }
 
-/// One reader's partitions, and which of its fetches may use them.
+/// The partitions of one consumer or follower, and the queue of its pending fetches.
 #[derive(Debug, Default)]
 pub struct Session {
-    /// The partitions.
+    /// The partitions that the session fetches.
     pub partitions: Partitions,
     line: Line,
     is_closed: bool,
 }
 
 impl Session {
-    /// Whether it was closed or evicted. Its last fetch is answered, but does not wait.
+    /// Whether the session was closed or evicted. Its last fetch is still answered, but without waiting for records.
     pub fn is_closed(&self) -> bool {
         self.is_closed
     }
 
-    /// Whether the fetch whose turn it is may wait for records.
+    /// Whether the fetch at the front of the queue may wait for records.
     pub fn may_wait(&self) -> bool {
         !self.is_closed() && !self.line.is_crowded()
     }
 
-    /// Ends the turn of a fetch whose answer has this many bytes of records.
+    /// Records that the current fetch was answered with `bytes` of records, and lets the next one proceed.
     pub fn end_turn(&mut self, bytes: u64) {
         self.line.advance(bytes);
     }
 }
 
-/// One fetch's access to its reader's partitions.
+/// The handle through which one fetch accesses its session.
 #[derive(Clone, Debug)]
 pub struct Visit {
     session: Arc<Mutex<Session>>,
@@ -204,12 +207,12 @@ pub struct Visit {
 }
 
 impl Visit {
-    /// For a full request of a reader of whom nothing is remembered.
+    /// Starts a full request with a new session, which is not in the cache.
     pub fn first(ask: &SessionAsk) -> Self {
         Self::replacing(Arc::default(), ask).0
     }
 
-    /// For a full request, with the size that the partitions then have.
+    /// Starts a full request by replacing the partitions of `session`. Also returns their new size in bytes.
     fn replacing(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
         let mut locked = session.lock();
         locked.partitions.replace(&ask.partitions);
@@ -218,7 +221,7 @@ impl Visit {
         (Self { session, number }, size)
     }
 
-    /// The session, unless a later fetch has taken this one's place.
+    /// Locks the session. Returns `None` if a later fetch has superseded this one.
     pub fn open(&self) -> Option<MutexGuard<'_, Session>> {
         Some(self.session.lock()).filter(|session| session.line.contains(self.number))
     }
@@ -228,7 +231,7 @@ impl Visit {
         self.session.lock().line.is_turn_of(self.number)
     }
 
-    /// Is ready with `true` when this fetch may read, and with `false` if it has to be refused.
+    /// Resolves to `true` when this fetch may read, or to `false` if it must be rejected.
     pub fn poll_turn(&self, waker: &Waker) -> Poll<bool> {
         let session = &mut *self.session.lock();
         session
@@ -240,11 +243,11 @@ impl Visit {
 /// How a request is to be served.
 #[derive(Debug)]
 pub enum Admission {
-    /// The partitions stand in the request; the answer names session 0.
+    /// The request lists all its partitions, and the response has session id 0.
     Sessionless,
-    /// As `Sessionless`, and a session may be created from the request's partitions.
+    /// The request lists all its partitions, and a session may be created from them.
     Full,
-    /// The partitions stand in the session that the request names.
+    /// The partitions come from the session that the request names.
     Incremental(Visit),
 }
 
@@ -259,7 +262,7 @@ struct Slot {
     is_follower: bool,
     partition_count: usize,
     size: usize,
-    /// A follower's session has none.
+    /// The session's entry in the ledger of clients' state. `None` for a follower's session.
     hold: Option<Hold>,
 }
 
@@ -276,7 +279,7 @@ impl Slot {
     }
 }
 
-/// What sessions may take.
+/// The limits on the number and memory of sessions.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     slot_count: usize,
@@ -294,7 +297,7 @@ pub struct SessionCache {
 }
 
 impl SessionCache {
-    /// A cache for so many sessions.
+    /// Creates a cache for at most `slot_count_max` sessions.
     pub fn new(slot_count_max: usize) -> Self {
         Self::with_limits(Limits {
             slot_count: slot_count_max,
@@ -312,7 +315,7 @@ impl SessionCache {
         }
     }
 
-    /// Lets the limits follow the number of the broker's replicas, so that followers have their sessions however many those are.
+    /// Scales the memory limits with the number of the broker's replicas, so that the followers' sessions always fit.
     pub(crate) fn fit(&mut self, replica_count: usize) {
         let all = replica_count * PARTITION_BYTES;
         self.limits.session_bytes = SESSION_BYTES_MAX.max(all);
@@ -323,10 +326,10 @@ impl SessionCache {
         self.slots.len()
     }
 
-    /// Decides how `ask` is served, and moves its session on.
+    /// Decides how `ask` is served. For an incremental request, it also updates the session's partitions and epoch.
     ///
     /// # Errors
-    /// The request does not continue a session that it may use.
+    /// The session is unknown, belongs to another principal, would grow too large, or does not match the request's epoch or topic naming.
     pub fn admit(&mut self, now: MonoMillis, ask: &SessionAsk) -> Result<Admission, SessionError> {
         let slot = self.slots.get_mut(&ask.session_id);
         let slot = slot.filter(|slot| slot.owner == ask.owner);
@@ -366,7 +369,7 @@ impl SessionCache {
         for key in &ask.forgotten {
             partitions.forget(key);
         }
-        // A request that is never served, as one over its quota, must not make the list grow.
+        // Deduplicate the awake list now, so that requests that are never served, such as those over their quota, cannot grow it.
         partitions.sort_awake();
         partitions.end_wait();
         self.size = self.size - slot.size + partitions.size();
@@ -385,9 +388,9 @@ impl SessionCache {
         }))
     }
 
-    /// Makes a session of the partitions of a full request that is being answered. Returns its id, or 0 for none.
+    /// Creates a session from the partitions of a full request. Returns its id, or 0 if no session was created.
     ///
-    /// `candidate` gives random numbers; a session's id is not to be guessed from another's.
+    /// `candidate` must return random numbers, so that one session's id cannot be guessed from another's.
     pub fn create(
         &mut self,
         now: MonoMillis,
@@ -398,7 +401,7 @@ impl SessionCache {
         self.create_for(None, now, ask, visit, candidate)
     }
 
-    /// Like [`SessionCache::create`], and the session counts for `holder`.
+    /// Like [`SessionCache::create`], but also charges the session's memory to `holder`.
     pub(crate) fn create_for(
         &mut self,
         holder: Option<&Holder>,
@@ -443,7 +446,7 @@ impl SessionCache {
         id
     }
 
-    /// Closes the sessions of clients that have long been idle.
+    /// Closes the consumers' sessions that have been idle for longer than `EXPIRY_AFTER`.
     pub(crate) fn expire(&mut self, now: MonoMillis) {
         let is_expired =
             |slot: &Slot| !slot.is_follower && now.since(slot.last_used) > EXPIRY_AFTER;
@@ -454,7 +457,7 @@ impl SessionCache {
         }
     }
 
-    /// Like [`SessionCache::make_room`], if the ledger admits the client's session. A refusal is reported.
+    /// Like [`SessionCache::make_room`], but first checks the client's limit in the ledger, and reports a full cache as a problem.
     fn make_room_for(&mut self, holder: &Holder, now: MonoMillis, new: &Slot) -> bool {
         if holder.admit(Kind::Sessions, new.held_size()).is_err() {
             return false;
@@ -466,7 +469,7 @@ impl SessionCache {
         has_room
     }
 
-    /// Evicts sessions that must go for `new` and may go; whether there is room.
+    /// Evicts sessions until `new` fits. Returns `false` if it cannot be made to fit.
     fn make_room(&mut self, now: MonoMillis, new: &Slot) -> bool {
         let (size, limits) = (new.size, self.limits);
         if size > limits.session_bytes || size > limits.cache_bytes {
@@ -491,7 +494,7 @@ impl SessionCache {
         }
     }
 
-    /// The session that is the first to go for `new`, if any may.
+    /// Chooses the session to evict for `new`, or returns `None` if no session may be evicted.
     fn victim(&self, now: MonoMillis, new: &Slot) -> Option<i32> {
         let idlest = self.slots.iter().min_by_key(|(_, slot)| slot.last_used);
         let idle = idlest.filter(|(_, slot)| now.since(slot.last_used) > EVICTION_AFTER);
@@ -508,7 +511,7 @@ impl SessionCache {
     }
 }
 
-/// Looks into a session. A holder that panicked has ended the process, so poison means nothing.
+/// The next session epoch. It wraps around to 1, because 0 and -1 mark full requests.
 fn epoch_after(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }

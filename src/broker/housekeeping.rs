@@ -13,20 +13,20 @@ use ottla_telemetry::holdings::Kind;
 
 use super::Broker;
 
-/// Partitions that are looked at before other work of the thread has its turn.
+/// The number of partitions that a round visits before it yields to the thread's other tasks.
 const TURN_COUNT: usize = 16;
 
-/// The longest wait for retention after a start, as in Kafka: a node that restarts often deletes what is due, too.
+/// The longest delay of the first retention check, as in Kafka. It ensures that a node that restarts often still deletes old data.
 const FIRST_RETENTION_MAX: Duration = Duration::from_secs(30);
-/// Leaves the partition to its producers between two slices of a chore.
+/// The pause between two slices of a long chore, during which producers can use the partition.
 const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
-/// How often the state of clients that have gone is looked for.
+/// How often idle fetch sessions and clients' metrics are checked for expiry.
 const CLIENT_EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) async fn run(broker: &Arc<Broker>) {
     let storage = &broker.config.storage;
-    // So a follower is let go after one and a half times the lag at the latest.
+    // With this interval, a lagging follower leaves the ISR after at most 1.5 times replica.lag.time.max.ms.
     let isr_check_interval = broker.config.replica.lag_max / 2;
     let retention_interval = storage.retention_check_interval;
     let first_retention = retention_interval.min(FIRST_RETENTION_MAX);

@@ -1,7 +1,7 @@
-//! Ends the keeping of deleted topics (decision 0032).
+//! Purges *kept* topics, which have been deleted but can still be restored (decision 0032).
 //!
-//! The controller's node purges the topics whose time has passed, and writes the markers that restored topics lack. Every broker
-//! asks for the oldest topics on a disk to be purged when that disk fills up.
+//! The controller's node purges a kept topic when its retention expires, and writes the transaction markers that restored topics lack.
+//! In addition, a broker whose disk is filling up asks the controller to purge the oldest kept topics on that disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 use crate::Broker;
 use crate::transactions::write_deferred;
 
-/// How often the time of kept topics is checked if the metadata do not change.
+/// How often kept topics are checked for expiry while the metadata do not change.
 const EXPIRY_STEP: Duration = Duration::from_secs(1);
 /// The pause before markers are sent again.
 const MARKER_STEP: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ const SPACE_STEP: Duration = Duration::from_secs(10);
 /// How long the controller may take to purge a topic.
 const TIMEOUT_MS: i32 = 5000;
 
-/// Runs until the node stops; inside a `LocalSet`.
+/// Runs until the node stops. It must run inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     tokio::join!(control(&broker), watch_disks(&broker));
 }
@@ -78,7 +78,7 @@ async fn watch_disks(broker: &Arc<Broker>) {
                 broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT.name,
             );
             let percent = percent.parse().unwrap_or(0);
-            // Directories can share a disk, so each round frees room for one of them.
+            // Directories can share a disk, so each round frees space for only one of them.
             let dirs = own.replicas.directories().iter();
             dirs.filter(|dir| own.replicas.answers(dir))
                 .map(|dir| (dir.clone(), in_the_way(&image, dir, percent)))
@@ -92,7 +92,7 @@ async fn watch_disks(broker: &Arc<Broker>) {
     }
 }
 
-/// The oldest kept topics in a directory that have to go so that `percent` of its disk is free.
+/// The oldest kept topics in `dir` that must be purged so that `percent` of its disk is free. Protected topics are left out.
 fn in_the_way(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc<Deletion>> {
     let mut lacking = dir.bytes_to_free(percent);
     let mut deletions: Vec<_> = image.deletions().iter().cloned().collect();
@@ -142,8 +142,8 @@ async fn purge(broker: &Broker, dir: &LogDir, deletion: &Deletion) {
     }
 }
 
-/// Asks the controller for a change, which `request` describes too. A broker of a cluster sends the request to its own listener, which
-/// forwards it. A single node has no login for its listener, and is the controller itself.
+/// Asks the controller for a change, given both as `change` and as `request`. In a cluster, the broker sends `request` to its own
+/// listener, which forwards it. A single node has no credentials for its listener, so it submits `change` to its own controller.
 pub(crate) async fn ask_controller<R: Request + Send + 'static>(
     broker: &Broker,
     change: AlterKeptTopics,

@@ -1,7 +1,7 @@
-//! What this node answers to its clients.
+//! The broker, which serves the Kafka requests of clients and of other nodes.
 //!
-//! A frame comes in from `net`, `dispatch` finds its handler, and a handler asks a replica or the
-//! controller. What a request waits for is bounded, and it waits on the core that it came to.
+//! `net` passes in a frame, `dispatch` finds its handler, and the handler calls a replica, a coordinator or the controller. A request
+//! that has to wait does so on the core that received it, and every wait is bounded.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -90,21 +90,21 @@ use workers::Workers;
 pub use error_code::ToErrorCode;
 pub use ottla_net::reply;
 
-/// Fetches that may wait at once.
+/// The most fetches that can wait in the purgatory at once.
 const PARKED_FETCHES_MAX: usize = 100_000;
 
-/// The handles that every request may need: one per node, shared by its cores.
+/// The state that all requests share. Each node has one instance, which all its cores use.
 #[derive(Debug)]
 pub struct Broker {
-    /// This node.
+    /// This node's id.
     pub id: BrokerId,
-    /// What it was told at start.
+    /// The configuration with which the node was started.
     pub config: NodeConfig,
-    /// Its settings that change while it runs.
+    /// The current values of the settings that can change at run time.
     pub live: watch::Sender<LiveConfig>,
-    /// What the cluster has agreed on.
+    /// The cluster's metadata.
     pub metadata: Publisher,
-    /// The way to the controller, for requests that change metadata.
+    /// Access to the controller, for requests that change metadata.
     pub admin: Admin,
     /// The partitions that this broker holds.
     pub replicas: Arc<Replicas>,
@@ -112,42 +112,42 @@ pub struct Broker {
     pub coordinators: Coordinators<GroupMachine>,
     /// The coordinators of the transactional ids whose partitions of `__transaction_state` this broker leads.
     pub transactions: Coordinators<TransactionMachine>,
-    /// The way to other brokers, once the node has one.
+    /// The connections to other brokers. The node sets this during startup.
     pub peers: OnceLock<Box<dyn Peers>>,
-    /// What followers that are not in sync get from here.
+    /// Limits the rate at which this broker sends records to followers that are not in sync.
     pub leader_throttle: Arc<Throttle>,
-    /// What this broker fetches for replicas that are not in sync.
+    /// Limits the rate at which this broker fetches records for its replicas that are not in sync.
     pub follower_throttle: Arc<Throttle>,
-    /// Where fetches wait.
+    /// Counts and limits the fetches that are waiting for records.
     pub purgatory: Arc<Purgatory>,
-    /// Whether the cores that serve clients still answer: see `vouch`.
+    /// Shows whether the data cores are still responsive. See `vouch`.
     pub pulses: Pulses,
-    /// Unused: see `contact`.
+    /// Unused, and kept only for compatibility. `contact` has replaced it.
     pub pauses: Pauses,
     /// Whether this broker can trust its leaderships.
     pub contact: Contact,
     /// The time that the clock has jumped over, which does not count towards the age of a backup.
     pub clock_jumps: watch::Sender<ottla_telemetry::clock::Jumps>,
-    /// Who may connect, and who may do what.
+    /// Authentication, authorization and the audit log.
     pub security: Arc<Security>,
     /// Counts and times of requests.
     pub metrics: Metrics,
     /// Requests and bytes by client.
     pub callers: Arc<Callers>,
-    /// Who computes rates and lag for `ottla top`.
+    /// The monitor, which computes rates and lag for `ottla top`.
     pub activity: OnceLock<Weak<dyn Activity>>,
-    /// Where requests about mirrors go, once the node runs them.
+    /// The channel to the task that runs mirrors. The node sets this during startup.
     pub mirrors: OnceLock<tokio::sync::mpsc::Sender<mirrors::Call>>,
-    /// Where repairs ask for the records of a mirror's source.
+    /// The channel through which repairs request records from a mirror's source.
     loans: OnceLock<tokio::sync::mpsc::Sender<repair::Loan>>,
-    /// The way to the records that only the object store has.
+    /// Access to the records that are only in the object store.
     pub remote: Arc<remote::Remote>,
     marker_holds: OnceLock<tokio::sync::mpsc::Sender<transactions::Hold>>,
-    /// The version of the metadata that this broker's replicas have taken in.
+    /// The latest metadata version that has been applied to this broker's replicas.
     pub applied: watch::Sender<ImageVersion>,
-    /// The registration of this process, once it has one.
+    /// This process's broker epoch, once it has registered.
     pub registration: watch::Sender<Option<BrokerEpoch>>,
-    /// What clients have used of their quotas.
+    /// The clients' usage of their quotas.
     pub quotas: Quotas,
     /// The metrics that clients push.
     pub client_metrics: ClientMetrics,
@@ -169,7 +169,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// The handles of a node whose replicas follow `metadata` once [`apply::run`] does.
+    /// Creates the broker. Its replicas do not follow `metadata` until [`apply::run`] is started.
     pub fn new(
         config: NodeConfig,
         metadata: Publisher,
@@ -240,12 +240,12 @@ impl Broker {
         }
     }
 
-    /// The incremental fetch sessions that are cached.
+    /// The number of cached fetch sessions.
     pub fn fetch_session_count(&self) -> usize {
         self.sessions.lock().len()
     }
 
-    /// Notes that the controller has answered a call that was sent at `sent`, on a node that sends no heartbeats as a broker.
+    /// Records that the controller has answered a call sent at `sent`. This is for nodes that send no broker heartbeats.
     pub fn heard_controller(&self, sent: ottla_storage::time::MonoMillis) {
         self.contact.heard(sent);
     }
@@ -255,7 +255,7 @@ impl Broker {
         self.contact.has_controller(ottla_telemetry::clock::mono())
     }
 
-    /// Notes that this broker is fenced in another node's metadata of this version. Others may then lead its partitions.
+    /// Records that another node sees this broker as fenced at metadata `version`. Other brokers may then lead its partitions.
     pub fn heard_of_fence(&self, version: ImageVersion) {
         let image = self.metadata.load();
         let registration = image.brokers().find(self.id);
@@ -281,8 +281,8 @@ impl Broker {
         })
     }
 
-    /// The epoch of this process's registration, once it has one. It may change: a controller that lost it gives
-    /// another one.
+    /// This process's broker epoch, once it has registered. It changes if the controller loses the registration and the broker
+    /// registers again.
     pub fn epoch(&self) -> Option<BrokerEpoch> {
         *self.registration.borrow()
     }
@@ -290,7 +290,7 @@ impl Broker {
 
 /// Applies `client.state.max.bytes`.
 fn limit_client_state(replicas: &Replicas, live: &LiveConfig) {
-    // A failover brings the state of other nodes, which is never refused.
+    // The default leaves headroom, because a failover moves other nodes' state here regardless of the limit.
     let derived = || ottla_platform::memory::usable_bytes() / 4;
     let limit = live.client_state_bytes_max.unwrap_or_else(derived);
     replicas.counters().holdings.set_limit(Pool::Memory, limit);

@@ -1,10 +1,12 @@
-//! How a broker lives in the cluster: registered, let in, and let go. Pure: `(now, event) -> effects`.
+//! The state machine of a broker's registration, heartbeats and controlled shutdown. Pure: `(now, event) -> effects`.
 //!
-//! - One call to the controller is in flight at a time; what becomes urgent meanwhile goes out when that one is over.
-//! - After a failure nothing is immediate: the next call waits, longer each time.
-//! - The broker asks to stay fenced until it can serve, and to be fenced while nobody can vouch for its data plane. It
-//!   is let go before it stops; but a controller that can't
-//!   be reached holds up no stop for longer than its patience.
+//! A broker registers, catches up with the metadata, prepares to serve, and is then unfenced by the controller. Before it stops, it
+//! asks for a controlled shutdown, so that the controller can move its leaderships.
+//!
+//! - One call to the controller is in flight at a time. An urgent heartbeat is sent as soon as that call has completed.
+//! - After a failure, the next call waits with exponential back-off, even if it is urgent.
+//! - The broker asks to stay fenced until it can serve, and asks to be fenced while its data plane is unresponsive.
+//! - A controlled shutdown has a timeout, so an unreachable controller cannot prevent the broker from stopping.
 
 use std::time::Duration;
 
@@ -16,43 +18,43 @@ mod full_disks;
 
 pub use driver::{End, Lifecycle, Registration};
 
-/// Between two heartbeats of a broker that waits for something that takes milliseconds.
+/// The heartbeat interval while the broker waits to catch up, to be unfenced or to shut down, which usually takes milliseconds.
 const SOON: Duration = Duration::from_millis(10);
-/// The pauses after failures.
+/// The pause after a first failure. It doubles with each further failure, up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// A broker that wants to stop and hears nothing of the controller for this long goes without its leave.
+/// If the controller does not answer for this long during a controlled shutdown, the broker stops without its permission.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// A broker that has only this part of its patience left asks to be fenced, so that its partitions get leaders before it exits.
+/// In the last `1 / LAST_PART` of the shutdown timeout, the broker asks to be fenced, so that its partitions get leaders before it exits.
 const LAST_PART: u32 = 10;
 
-/// Where a broker stands.
+/// The stage of a broker's lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// It registers, and catches up with its own registration.
+    /// The broker registers, and applies the metadata up to its own registration.
     Starting,
-    /// It makes itself ready to serve.
+    /// The broker prepares to serve, and is still fenced.
     Recovery,
-    /// It was let in.
+    /// The controller has unfenced the broker. A later fence does not change this state.
     Running,
-    /// It asked to be let go.
+    /// The broker has asked for a controlled shutdown.
     PendingControlledShutdown,
-    /// It may stop.
+    /// The broker may stop.
     ShuttingDown,
 }
 
-/// What the controller says to a heartbeat.
+/// The controller's answer to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
     /// Whether the broker has applied its own registration.
     pub is_caught_up: bool,
-    /// Whether it is fenced.
+    /// Whether the broker is fenced.
     pub is_fenced: bool,
-    /// Whether it may stop.
+    /// Whether the broker may stop.
     pub should_shut_down: bool,
 }
 
-/// What happens to a broker.
+/// An input of the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// Time has passed.
@@ -61,68 +63,68 @@ pub enum Event {
     Registered(BrokerEpoch),
     /// The controller has answered a heartbeat.
     Beaten(Standing),
-    /// The controller does not know the registration that a heartbeat named.
+    /// The controller does not recognize the heartbeat's broker epoch, so the broker must register again.
     Stale,
-    /// A call has no answer, or one that says: try again.
+    /// A call got no answer, or a retriable error.
     Failed,
-    /// Clients are served. Logs that were not closed in order may still wait for their scans.
+    /// The broker is ready to serve clients. Logs that were not closed cleanly may still be waiting for recovery.
     Ready,
-    /// Whether the data plane answers, looked at from time to time.
+    /// The result of a periodic health check: `true` if the data plane responds and the metadata are not stale.
     Vouched(bool),
-    /// The controller should know at once what the next heartbeat says: a directory is lost.
+    /// A heartbeat should be sent at once, for example because a data directory has failed.
     Urgent,
-    /// The node stops; it may ask to be let go for so long.
+    /// The node is shutting down.
     Stop {
-        /// Zero if no other broker could take over what this one leads.
+        /// The timeout of the controlled shutdown. It is zero if no other broker could take over this broker's leaderships.
         patience: Duration,
     },
 }
 
-/// What to do.
+/// An action for the driver to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Register this process.
     Register,
     /// Send a heartbeat.
     Beat {
-        /// Ask to be fenced, or to stay so.
+        /// Ask to be fenced, or to stay fenced.
         wants_fence: bool,
-        /// Ask to be let go.
+        /// Ask for a controlled shutdown.
         wants_shut_down: bool,
     },
-    /// The state is another one.
+    /// Publish the new state.
     Entered(State),
 }
 
-/// The call to the controller.
+/// Whether a call to the controller is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Call {
-    /// None is out.
+    /// No call is in flight.
     Idle,
-    /// One is out.
+    /// A call is in flight.
     Out,
-    /// One is out, and the next follows at once.
+    /// A call is in flight, and the next one must be sent as soon as it is answered.
     Chased,
 }
 
-/// The life of one broker process.
+/// The lifecycle state machine of one broker process.
 #[derive(Debug)]
 pub struct Life {
     state: State,
     interval: Duration,
     is_registered: bool,
     is_ready: bool,
-    /// Whether cores and data directories answer, as last looked at.
+    /// Whether the last health check passed.
     is_sound: bool,
     call: Call,
     failures: u32,
     /// When the next call is due.
     next: MonoMillis,
-    /// When the broker stops asking to be let go.
+    /// The deadline of the controlled shutdown.
     give_up: Option<MonoMillis>,
-    /// When it stops waiting for its handovers.
+    /// When the broker stops waiting for its handovers, and asks to be fenced instead.
     abandon: Option<MonoMillis>,
-    /// The last answer of the controller, or the wish to stop.
+    /// The time of the controller's last answer, or of the start of the shutdown if that is later.
     heard: MonoMillis,
 }
 
@@ -144,12 +146,12 @@ impl Life {
         }
     }
 
-    /// Where it stands.
+    /// The current state.
     pub const fn state(&self) -> State {
         self.state
     }
 
-    /// When a [`Event::Tick`] has something to do; `None` while a call is out or all is over.
+    /// When the next [`Event::Tick`] is due, or `None` if nothing is scheduled.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
         if self.state == State::ShuttingDown {
             return None;
@@ -159,7 +161,7 @@ impl Life {
         call.into_iter().chain(patience).min()
     }
 
-    /// Takes an event and says what to do.
+    /// Handles an event, and appends the resulting actions to `effects`.
     pub fn handle(&mut self, now: MonoMillis, event: Event, effects: &mut Vec<Effect>) {
         match event {
             Event::Tick => {}
@@ -200,7 +202,7 @@ impl Life {
         self.act(now, effects);
     }
 
-    /// Returns whether the next call was waited for.
+    /// Records that the call in flight was answered. Returns whether an urgent call is waiting.
     fn answered(&mut self, now: MonoMillis) -> bool {
         self.failures = 0;
         self.heard = now;
@@ -220,11 +222,11 @@ impl Life {
         }
     }
 
-    /// Between this answer and the next heartbeat, if nothing is urgent.
+    /// The delay between this answer and the next heartbeat, if nothing is urgent.
     fn pause(&self, standing: Standing) -> Duration {
         let waits = match self.state {
             State::Starting | State::PendingControlledShutdown => true,
-            // A broker that could serve is let in at once, also after its session was lost.
+            // A fenced broker that can serve should be unfenced quickly, including after its session has expired.
             State::Recovery | State::Running => self.can_serve() && standing.is_fenced,
             State::ShuttingDown => false,
         };

@@ -11,7 +11,7 @@ use ottla_raft::{Member, Metrics, NodeId};
 
 /// A node that is not a broker counts as running for this long after its last answer to the leader.
 pub(crate) const RUNNING_FOR: Duration = Duration::from_secs(3);
-/// Below this number of voters, a node that has joined gets a vote too.
+/// While the quorum has fewer voters than this, a node that joined the cluster later becomes a voter too.
 const VOTERS_MIN: usize = 3;
 
 /// The voters, and then the observers.
@@ -21,12 +21,12 @@ pub(crate) fn all(quorum: &Metrics) -> impl Iterator<Item = (BrokerId, &Member)>
         .filter_map(|(node, member)| Some((BrokerId::from_wire(node.0.try_into().ok()?)?, member)))
 }
 
-/// A broker is the quorum's node of the same number.
+/// Converts a broker id to its Raft node id, which is the same number.
 pub fn node_id(id: BrokerId) -> NodeId {
     NodeId(id.get().unsigned_abs().into())
 }
 
-/// The host and the port of a member's quorum listener. A node that is alone has none.
+/// The host and port of a member's quorum listener. A standalone node has none.
 pub(crate) fn endpoint(member: &Member) -> Option<(String, u16)> {
     let (host, port) = member.address.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))

@@ -18,10 +18,10 @@ use tokio::runtime::{Handle, RuntimeMetrics};
 use super::reply::Served;
 
 const SHARD_COUNT: usize = 64;
-/// A stall makes thousands of requests slow at once.
+/// The rate limit for logging slow requests. One stall can make thousands of requests slow at once.
 const SLOW_LINES_PER_SECOND: u32 = 10;
 
-/// An API, with the fetches of followers apart from those of consumers.
+/// The category in which a request is counted. It is the API, except that followers' fetches are separate from consumers'.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RequestKind {
     Api(ApiKey),
@@ -29,7 +29,7 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    /// As in Kafka's metrics.
+    /// The name that Kafka's metrics use for this kind.
     pub fn name(self) -> &'static str {
         match self {
             Self::Api(ApiKey::Fetch) => "FetchConsumer",
@@ -38,7 +38,7 @@ impl RequestKind {
         }
     }
 
-    /// Whether the client asks for the wait: for records, or for the other members of its group.
+    /// Whether the request waits by design, for records or for the other members of a group. That wait does not make it slow.
     fn is_long_poll(self) -> bool {
         matches!(
             self,
@@ -54,7 +54,7 @@ impl RequestKind {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RequestStats {
     pub total: Histogram,
-    /// Queue, local, remote, send.
+    /// The queue, local, remote and send times, in that order.
     pub parts: [Histogram; 4],
     pub request_bytes: u64,
     pub response_bytes: u64,
@@ -73,7 +73,7 @@ impl RequestStats {
     }
 }
 
-/// What was counted since the start.
+/// The request statistics since the node started.
 #[derive(Clone, Debug, Default)]
 pub struct Requests {
     pub finished: BTreeMap<RequestKind, RequestStats>,
@@ -81,7 +81,7 @@ pub struct Requests {
     pub errors: BTreeMap<(ApiKey, ErrorCode), u64>,
 }
 
-/// On a cache line of its own.
+/// One shard of the counters, aligned so that it shares no cache line with another.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Shard(Mutex<Requests>);
@@ -93,7 +93,7 @@ pub struct Metrics {
     cores: Mutex<Vec<RuntimeMetrics>>,
     /// `request.slow.ms`.
     slow_ms: AtomicU64,
-    /// A second of uptime, and the slow requests in it.
+    /// The current second of uptime, and the number of slow requests in that second.
     slow_lines: Mutex<(u64, u32)>,
 }
 

@@ -1,4 +1,4 @@
-//! How the handlers reach the part of the node that runs mirrors. That part needs a Kafka client, so it lies above this crate.
+//! Passes requests from the handlers to the task that runs mirrors. That task needs a Kafka client, so it lives in the top crate.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -22,26 +22,26 @@ pub enum Asked {
         name: Option<String>,
         scope: i8,
     },
-    /// A mirror of this cluster asks for the inventory.
+    /// A mirror that copies from this cluster asks for the cluster's inventory.
     Inventory {
         /// The image to describe.
         image: Arc<MetadataImage>,
-        /// Those of its topics that the caller may not describe.
+        /// The topics in `image` that the caller may not describe.
         hidden_topics: BTreeSet<TopicId>,
         /// Why the caller does not get the users' credentials.
         export_refusal: Option<String>,
     },
-    /// The principal that may read the users' credentials asks for them.
+    /// An authorized principal asks for the users' credentials.
     Users,
 }
 
-/// An authorized request, and where its JSON or the reason for its refusal goes.
+/// An authorized request, with the channel for its result, which is JSON or an error message.
 pub struct Call {
     pub asked: Asked,
     pub answer: oneshot::Sender<Result<Vec<u8>, String>>,
 }
 
-/// The code, the message and the JSON of the response to a request that needs `operation` on the cluster.
+/// Authorizes `operation` on the cluster and passes the request to the mirror task. Returns the response's error code, message and JSON.
 pub(crate) async fn ask(
     cx: &Context,
     operation: Operation,

@@ -1,4 +1,4 @@
-//! From what a request names to the replica that answers for it.
+//! Finds the local replica for a topic and partition in a request, or the error that the client should get.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -21,26 +21,26 @@ use super::context::Context;
 use super::purgatory::WakeCell;
 use crate::ToErrorCode as _;
 
-/// How long a request waits for this broker to catch up with what its clients know already.
+/// How long a request waits for this broker's replicas to apply metadata that clients may already have seen.
 const APPLY_PATIENCE: Duration = Duration::from_secs(1);
 /// How long a request waits for a log to be opened.
 const OPEN_PATIENCE: Duration = Duration::from_secs(20);
 
-/// A topic as a request names it.
+/// A topic's name or id, as given in a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Named<'a> {
     Name(&'a str),
     Id(Uuid),
 }
 
-/// Why no replica here answers for a partition.
+/// Why this broker cannot serve a partition.
 #[derive(Clone, Debug)]
 pub(crate) enum Missing {
-    /// No such topic, or it has no such partition.
+    /// The topic or partition does not exist, or the client is not authorized for it.
     Unknown(ErrorCode),
-    /// Another broker may.
+    /// This broker is not the leader.
     Elsewhere,
-    /// This broker does, but has not got that far yet.
+    /// The metadata name this broker as the leader, but its replica has not applied that change yet.
     NotApplied,
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn find_leader(
     Ok(replica)
 }
 
-/// A replica of a partition that another broker leads.
+/// This broker's replica of a partition that another broker leads.
 pub(crate) fn find_follower(
     broker: &Broker,
     topic: &TopicImage,
@@ -116,8 +116,8 @@ pub(crate) fn find_follower(
     replica.filter(|_| follows && image.replicas.contains(&broker.id))
 }
 
-/// The replica in sync that stands in a consumer's rack (KIP-392), if that is not the leader. All in sync have what consumers
-/// may read, so any of them will do.
+/// Finds an in-sync follower in the consumer's rack (KIP-392), unless the leader is in that rack. Any in-sync replica will do,
+/// because each has all records that consumers may read.
 pub(crate) fn find_nearby(
     cx: &Context,
     image: &MetadataImage,
@@ -139,9 +139,9 @@ pub(crate) fn find_nearby(
     partition.isr.iter().copied().find(is_nearby)
 }
 
-/// One moment of a partition that this broker leads; waits until its log is open.
+/// Returns a snapshot of a partition that this broker leads, after waiting for its log to open.
 ///
-/// `current_epoch` is the leader epoch that the client believes in, -1 if it does not say.
+/// `current_epoch` is the leader epoch that the client sent, or -1 for none.
 pub(crate) async fn find_led(
     cx: &Context,
     named: Named<'_>,
@@ -164,7 +164,7 @@ pub(crate) async fn find_led_replica(
     let image = cx.broker.metadata.image();
     let known = find_topic(&image, named).and_then(|topic| find_partition(topic, partition));
     let (_, known) = known.map_err(|missing| missing.error_code())?;
-    // As in Kafka, every replica compares the epochs before it says that it does not lead.
+    // As in Kafka, a replica checks the client's leader epoch before it answers NOT_LEADER_OR_FOLLOWER.
     if replica.is_err() && known.has_replica(cx.broker.id) {
         check_epoch(known.leader_epoch, current_epoch)?;
     }
@@ -174,7 +174,7 @@ pub(crate) async fn find_led_replica(
     Ok((replica, led))
 }
 
-/// One moment of a partition that this broker follows; waits until its log is open. `None` if the broker is not a follower.
+/// Returns a snapshot of a partition that this broker follows, after waiting for its log to open. `None` if it is not a follower.
 pub(crate) async fn find_followed(
     cx: &Context,
     named: Named<'_>,
@@ -197,7 +197,7 @@ pub(crate) async fn find_followed(
     Ok(Some((replica, followed)))
 }
 
-/// The replica that leads a partition, once this broker has caught up with what clients may know.
+/// Like `find_leader`, but waits briefly if the replica has not applied its leadership yet.
 pub(crate) async fn find_leader_now(
     broker: &Broker,
     named: Named<'_>,
@@ -215,7 +215,7 @@ pub(crate) async fn find_leader_now(
     found.map_err(|missing| missing.error_code())
 }
 
-/// Refuses a client whose leader epoch is not the one that this broker knows (-1: it did not say).
+/// Rejects a client whose leader epoch differs from the one that this broker knows. An epoch of -1 is not checked.
 pub(crate) fn check_epoch(known: LeaderEpoch, claimed: i32) -> Result<(), ErrorCode> {
     match LeaderEpoch::from_wire(claimed) {
         Some(claimed) if claimed < known => Err(ErrorCode::FencedLeaderEpoch),
@@ -224,10 +224,9 @@ pub(crate) fn check_epoch(known: LeaderEpoch, claimed: i32) -> Result<(), ErrorC
     }
 }
 
-/// The replica's view once its log is open and it leads in `leader_epoch` or a later one, or why it can't be.
+/// Waits until the replica's log is open and the replica leads in `leader_epoch` or a later epoch, and returns its view.
 ///
-/// This broker may have led before, and another one since: what its view shows of the earlier leader epoch may lie behind
-/// what the other one has told.
+/// A view from an earlier epoch must not be used. Another broker may have led in between, and reported higher offsets to clients.
 pub(crate) async fn open_view(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -243,7 +242,7 @@ pub(crate) async fn open_view(
     await_view(cx, replica, pick).await
 }
 
-/// Has the replica's log opened, and waits until `pick` finds an answer in its view.
+/// Asks the replica to open its log, and waits until `pick` returns a result for its view.
 async fn await_view<T>(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -275,7 +274,7 @@ async fn await_view<T>(
     .await
 }
 
-/// Waits until this broker has applied what its clients may know already. Whether it has.
+/// Waits until the metadata of `version` have been applied to this broker's replicas. Returns `false` on timeout.
 pub(crate) async fn catch_up(broker: &Broker, version: ImageVersion) -> bool {
     let mut applied = broker.applied.subscribe();
     let reached = applied.wait_for(|applied| *applied >= version);
@@ -285,12 +284,12 @@ pub(crate) async fn catch_up(broker: &Broker, version: ImageVersion) -> bool {
     )
 }
 
-/// Whether everything that `image` says has been applied here.
+/// Whether `image` has been applied to this broker's replicas.
 pub(crate) fn is_caught_up(broker: &Broker, image: &MetadataImage) -> bool {
     *broker.applied.borrow() >= image.version()
 }
 
-/// Who leads a partition, for a client that asked the wrong broker: broker and epoch, or -1.
+/// The leader and leader epoch of a partition, for a client that asked the wrong broker. `None` if there is no leader.
 pub(crate) fn leader_hint(
     image: &MetadataImage,
     topic: TopicId,
@@ -301,12 +300,12 @@ pub(crate) fn leader_hint(
     Some((partition.leader?, partition.leader_epoch.get()))
 }
 
-/// Whether clients are sent to a broker: what stands in the registration of a fenced one may lead nowhere.
+/// Whether a broker is advertised to clients. A fenced broker is not, because its registered address may be unreachable.
 pub(crate) fn is_shown(broker: &BrokerImage) -> bool {
     !broker.is_fenced
 }
 
-/// How the client's listener reaches a broker that is shown: host, port and rack.
+/// The host, port and rack of an unfenced broker, on the listener that the client uses.
 pub(crate) fn endpoint(
     cx: &Context,
     image: &MetadataImage,

@@ -1,4 +1,4 @@
-//! Public items of earlier releases, whose work [`contact`](crate::contact) now does.
+//! Public items that remain only for compatibility with earlier releases. [`contact`](crate::contact) has replaced them.
 
 use ottla_storage::time::MonoMillis;
 

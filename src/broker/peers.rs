@@ -1,4 +1,4 @@
-//! Requests of this broker to another one, over the listener that brokers share.
+//! Sends Kafka requests to other brokers over the inter-broker listener.
 
 use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_wire::frame::encode_request;
@@ -17,7 +17,7 @@ pub(crate) const CLIENT_ID: &str = ottla_net::peers::BROKER_CLIENT_ID;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Connection {
     Shared,
-    /// For a request that may take long: see [`Peers::call_alone`].
+    /// A connection of its own, for a request that may take long. See [`Peers::call_alone`].
     Exclusive,
 }
 
@@ -34,8 +34,8 @@ impl Broker {
             .is_ok()
     }
 
-    /// Asks another broker in the newest version of an API, and returns what `read` makes of its response. Gives up as soon as
-    /// `is_right` says of the metadata that it is the wrong broker: one that hangs holds nothing up beyond its failover.
+    /// Sends a request to another broker in the API's newest version, and passes the response to `read`. It fails as soon as
+    /// `is_right` returns `false` for the current metadata, so that a hung broker blocks the caller only until its failover.
     pub(crate) async fn ask_peer<R: Request + Send + 'static, T>(
         &self,
         to: BrokerId,
@@ -47,7 +47,7 @@ impl Broker {
             .await
     }
 
-    /// The same, with a choice of the connection.
+    /// Like `ask_peer`, but the caller chooses the connection.
     pub(crate) async fn ask_peer_over<R: Request + Send + 'static, T>(
         &self,
         connection: Connection,

@@ -1,7 +1,7 @@
-//! Finds the problems that follow from a node's state. A task that fails reports into the same list by itself.
+//! Derives problems from a node's state, in a pass called the *survey*. Failing tasks add their own problems to the same list.
 //!
-//! A survey runs before each reading of the list, so that a cure shows at once. It also runs at intervals, so that the age of a
-//! problem is known although nobody has asked.
+//! A survey runs whenever the list is read, so that a fixed problem disappears at once. It also runs periodically, so that the age
+//! of a problem is accurate even if nobody reads the list.
 
 mod cleanup;
 mod cluster;
@@ -20,13 +20,13 @@ use crate::{Broker, registry, share};
 
 const SURVEY_EVERY: Duration = Duration::from_secs(5);
 
-/// The reporters of the survey.
+/// The state that is kept between surveys.
 #[derive(Debug)]
 pub(crate) struct Survey {
     of_state: Reporter,
-    /// These findings may need a walk over all partitions or settings, so they are kept until their basis changes.
+    /// Reports the problems that follow from the metadata. Finding them is expensive, so it is repeated only when `basis` changes.
     of_metadata: Reporter,
-    /// The version of the metadata, and whether this node was the controller.
+    /// The metadata version at the last survey, and whether this node was the controller then.
     basis: Option<(ImageVersion, bool)>,
 }
 

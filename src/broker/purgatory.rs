@@ -1,10 +1,9 @@
-//! Where requests wait: for the high watermark, or for records to come.
+//! Supports requests that are *parked*, which means that they wait for new records or for the high watermark.
 //!
-//! - Bounded: a fetch that finds no place is answered at once with what there is. A produce always
-//!   waits, and is bounded by the requests in flight of its connection.
-//! - A request waits on the core that it came to; whoever ends the wait wakes that core's task, which
-//!   on the same core costs no more than a push to its run queue.
-//! - Nobody parks once the node stops, and who is parked then is woken.
+//! - The number of parked fetches is limited. Beyond the limit, a fetch is answered at once with the available records. A produce
+//!   request can always wait, because each connection already limits its requests in flight.
+//! - A request waits on the core that received it. Waking it from the same core costs only a push to the run queue.
+//! - When the node shuts down, all parked fetches are woken, and no more are parked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,7 +19,7 @@ use tokio::sync::futures::OwnedNotified;
 pub(crate) struct WakeCell(Mutex<Option<Waker>>);
 
 impl WakeCell {
-    /// Remembers whom to wake. Look at the condition again afterwards.
+    /// Registers the waker. Check the awaited condition again afterwards, so that no wake-up is missed.
     pub(crate) fn set(&self, waker: &Waker) {
         let mut cell = self.0.lock();
         if !cell.as_ref().is_some_and(|known| known.will_wake(waker)) {
@@ -42,7 +41,7 @@ impl Watch for WakeCell {
     }
 }
 
-/// The places for fetches that wait.
+/// Counts and limits the parked fetches.
 #[derive(Debug)]
 pub struct Purgatory {
     parked: AtomicUsize,
@@ -52,7 +51,7 @@ pub struct Purgatory {
 }
 
 impl Purgatory {
-    /// A purgatory with so many places.
+    /// Creates a purgatory for at most `place_count` fetches.
     pub fn new(place_count: usize) -> Arc<Self> {
         Arc::new(Self {
             parked: AtomicUsize::new(0),
@@ -62,7 +61,7 @@ impl Purgatory {
         })
     }
 
-    /// Wakes everyone who is parked, and parks nobody any more.
+    /// Wakes all parked fetches, and prevents new ones from parking.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.closing.notify_waiters();
@@ -81,7 +80,7 @@ impl Purgatory {
         }
     }
 
-    /// Takes a place, if there is one.
+    /// Reserves a place for a fetch. Returns `None` if the purgatory is full or closed.
     pub(crate) fn park(self: &Arc<Self>) -> Option<Place> {
         let closing = Box::pin(self.closing.clone().notified_owned());
         let place = Place {
@@ -90,17 +89,17 @@ impl Purgatory {
         };
         let before = self.parked.fetch_add(1, Ordering::AcqRel);
         let is_free = before < self.place_count && !self.is_closed();
-        // Dropping the place gives it back.
+        // On failure, dropping `place` undoes the increment.
         is_free.then_some(place)
     }
 
-    /// How many are parked.
+    /// The number of parked fetches.
     pub fn parked(&self) -> usize {
         self.parked.load(Ordering::Acquire)
     }
 }
 
-/// A place in the purgatory.
+/// A parked fetch's place in the purgatory. Dropping it frees the place.
 #[derive(Debug)]
 pub(crate) struct Place {
     purgatory: Arc<Purgatory>,

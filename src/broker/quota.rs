@@ -1,8 +1,8 @@
-//! Client quotas on this broker (KIP-13, 55, 124, 599): which one applies to a request, and how long its client has to wait.
+//! Enforces client quotas on this broker (KIP-13, 55, 124, 599). Each quota is a token bucket, and a client in debt is throttled.
 //!
-//! - A request is served first and charged for; its answer says how long the client must wait, and for that time the connection starts
-//!   nothing (KIP-219).
-//! - All connections of an entity draw on one bucket. A default gives each user or client id a bucket of its own.
+//! - A request is served even if it exceeds the quota. Its response carries the throttle time, during which the connection starts no
+//!   further request (KIP-219).
+//! - All connections of a quota entity share one bucket. A default quota gives each user or client id its own bucket.
 //! - Nodes have no quotas, and followers' fetches are not charged.
 
 use std::collections::HashMap;
@@ -25,21 +25,21 @@ use super::context::{ConnectionContext, Context};
 
 pub use ottla_net::Bucket;
 
-/// Buckets that are kept before those without a connection and without a debt are forgotten.
+/// From this number of buckets on, those that have neither a connection nor a debt are removed.
 const SWEEP_FROM: usize = 1_024;
-/// Clients choose their ids: beyond this, debts are forgotten too.
+/// From this number of buckets on, unused ones are removed even if they have a debt, because clients can invent any number of ids.
 const BUCKETS_MAX: usize = 100_000;
-/// Timers and answers count milliseconds. Less stays in the bucket as a debt.
+/// The shortest throttle time, because timers and responses count whole milliseconds. A smaller debt stays in the bucket.
 const THROTTLE_MIN: Duration = Duration::from_millis(1);
 
-/// The buckets of one broker.
+/// The token buckets of one broker.
 #[derive(Debug)]
 pub struct Quotas {
     windows: QuotaWindows,
     /// Buckets are found by a keyed hash of their names, which can be 32 KiB long.
     names: RandomState,
     buckets: Mutex<Buckets>,
-    /// Milliseconds that clients were told to wait.
+    /// The total time for which clients have been throttled, in milliseconds.
     pub throttled_ms: Counter,
 }
 
@@ -49,7 +49,7 @@ struct Buckets {
     sweep_at: usize,
 }
 
-/// A quota that applies.
+/// A quota that applies to a client, with its bucket.
 #[derive(Clone, Debug)]
 struct Limit {
     key: QuotaKey,
@@ -57,15 +57,15 @@ struct Limit {
     bucket: Arc<Mutex<Bucket>>,
 }
 
-/// What one connection knows of its quotas.
+/// One connection's cached quotas and its current throttle.
 #[derive(Debug, Default)]
 pub struct Allowance {
     found: Mutex<Found>,
-    /// Until when it is throttled, in microseconds of uptime; 0 if it is not.
+    /// The end of the throttle in microseconds of uptime, or 0 if the connection is not throttled.
     until: AtomicU64,
 }
 
-/// The quotas of the last client id, as of one state of the metadata.
+/// The quotas of the connection's last client id. They are valid while `digest` matches the quotas in the metadata.
 #[derive(Debug, Default)]
 struct Found {
     digest: u64,
@@ -132,7 +132,8 @@ impl Buckets {
     }
 }
 
-/// The most specific entity with a quota for `key`, in Kafka's order: the user's own before the default of users before client ids alone.
+/// Finds the most specific entity with a quota for `key`. As in Kafka, a named user comes first, then the default user, and then
+/// entities with only a client id.
 fn applicable(
     quotas: &QuotasImage,
     key: QuotaKey,
@@ -172,7 +173,7 @@ impl Allowance {
         Some(wait).filter(|wait| !wait.is_zero())
     }
 
-    /// Makes it wait at least so long from now.
+    /// Throttles the connection for at least `wait` from now.
     pub(super) fn throttle(&self, wait: Duration) {
         if wait >= THROTTLE_MIN {
             let until = u64::try_from((clock::uptime() + wait).as_micros()).unwrap_or(u64::MAX);
@@ -212,7 +213,7 @@ impl Meter<'_> {
         found.limits.iter().find(|limit| limit.key == key).cloned()
     }
 
-    /// Uses `amount` of a quota, if the client has one. Returns how long it should wait.
+    /// Takes `amount` from the client's quota, if it has one. Returns the resulting throttle time, without applying it.
     pub(super) fn record(self, key: QuotaKey, amount: f64) -> Duration {
         let take = |limit: Limit| {
             limit
@@ -223,7 +224,7 @@ impl Meter<'_> {
         self.limit(key).map_or(Duration::ZERO, take)
     }
 
-    /// The same, and makes it wait.
+    /// Like `record`, but also throttles the connection.
     pub(super) fn charge(self, key: QuotaKey, amount: f64) -> Duration {
         let wait = self.record(key, amount);
         if !wait.is_zero() {
@@ -256,12 +257,12 @@ impl Context {
             .charge(QuotaKey::ConsumerByteRate, amount(bytes));
     }
 
-    /// Whether the client's consumers have fetched more than their quota; if so, this connection has to wait.
+    /// Whether the client has exceeded its fetch quota. If so, this also throttles the connection.
     pub(super) fn is_fetch_quota_overdrawn(&self) -> bool {
         self.meter().charge(QuotaKey::ConsumerByteRate, 0.0) >= THROTTLE_MIN
     }
 
-    /// What one fetch response of this client should hold at most, so that the wait after it is about one window.
+    /// The size limit for this client's fetch responses, chosen so that one response throttles it for at most about one quota window.
     pub(super) fn fetch_quota(&self) -> Option<u64> {
         let bytes = self.meter().limit(QuotaKey::ConsumerByteRate)?.rate
             * self.broker.quotas.windows.first.as_secs_f64();
@@ -273,7 +274,8 @@ impl Context {
         Some(bytes as u64)
     }
 
-    /// For a request that creates or deletes partitions. From version `strict_since` on, clients understand `THROTTLING_QUOTA_EXCEEDED`.
+    /// Starts metering a request that creates or deletes partitions. `strict_since` is the first API version whose clients understand
+    /// `THROTTLING_QUOTA_EXCEEDED`.
     pub(super) fn mutations(&self, strict_since: i16) -> Mutations<'_> {
         let limit = self.meter().limit(QuotaKey::ControllerMutationRate);
         let saved = limit.map(|limit| limit.bucket.lock().balance(clock::uptime()) * limit.rate);
@@ -285,16 +287,16 @@ impl Context {
     }
 }
 
-/// The partitions that one request may create or delete.
+/// Tracks how many partitions one request may still create or delete.
 pub(super) struct Mutations<'a> {
     cx: &'a Context,
-    /// `None` if nothing is refused: there is no quota, or the client is made to wait instead.
+    /// The remaining budget. `None` if nothing is rejected, because there is no quota or because an old client is throttled instead.
     left: Option<f64>,
     has_refused: bool,
 }
 
 impl Mutations<'_> {
-    /// Whether a topic's change may go ahead. One of any size may while nothing is owed.
+    /// Whether a change of `partitions` partitions may proceed. A change of any size is admitted while the budget is not negative.
     pub(super) fn admit(&mut self, partitions: u64) -> bool {
         let Some(left) = &mut self.left else {
             return true;

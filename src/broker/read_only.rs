@@ -1,6 +1,7 @@
 //! X7: clients cannot change a standby, or a cluster that was made read-only (decision 0052).
 //!
-//! The controller checks the settings of topics itself, because some of them stay local. The registry has its own message.
+//! Two checks are elsewhere. The controller checks topic settings, because a standby may still change some of them. The schema
+//! registry rejects changes with its own message.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::mirror::ReadOnly;
@@ -9,23 +10,25 @@ use ottla_wire::api::ApiKey;
 
 use crate::context::Context;
 
-/// Why the request may not change anything. Call it after the request was authorized, so that a stranger learns nothing.
+/// Returns the reason if the cluster is read-only for this request. Call it after authorization, so that an unauthorized client
+/// learns nothing about the cluster's state.
 pub(crate) fn refusal(cx: &Context) -> Option<ReadOnly> {
     refusal_in(cx, &cx.broker.metadata.load())
 }
 
-/// The same for a handler that already holds the image.
+/// Like `refusal`, for a handler that already holds the image.
 pub(crate) fn refusal_in(cx: &Context, image: &MetadataImage) -> Option<ReadOnly> {
     let reason = image.read_only()?;
     let copies_users = image.mirrors().site().user_export.is_some();
     (!cx.is_own_work() && refuses(&reason, cx.api, copies_users)).then_some(reason)
 }
 
-/// Transactions can still end. The coordinators themselves refuse joins and remove the members of groups.
+/// Whether a read-only cluster rejects requests of `api`. Open transactions can still end. Joining a group is not listed here,
+/// because the coordinators themselves reject joins and remove the members.
 const fn refuses(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     let is_standby = matches!(reason, ReadOnly::Standby(_));
     match api {
-        // This is how an operator has a standby copy a topic again.
+        // An operator deletes a topic on a standby to make the mirror copy it again.
         ApiKey::DeleteTopics => !is_standby,
         ApiKey::AlterUserScramCredentials => !is_standby || copies_users,
         ApiKey::Produce
@@ -48,7 +51,7 @@ const fn refuses(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     }
 }
 
-/// Like [`refusal`], for a change of a group's settings. The same requests also change settings that stay local.
+/// Like [`refusal`], for a change of a group's settings. Those APIs cannot be rejected as a whole, because they also change local settings.
 pub(crate) fn refuses_group_settings(cx: &Context) -> bool {
     !cx.is_own_work() && cx.broker.metadata.load().read_only().is_some()
 }

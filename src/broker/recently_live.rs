@@ -1,8 +1,8 @@
-//! Brokers that are live, or died a moment ago: `Metadata` goes on listing them beside the partitions that they held.
+//! Tracks the brokers that are live or have just been fenced, so that `Metadata` can list a dead broker for a few more seconds.
 //!
-//! librdkafka loses a second if the old leader vanishes from the very answer that names the new one. Dead brokers are listed only
-//! for librdkafka, in requests that name topics: other clients keep the list for minutes, and an admin call that
-//! asks every broker would fail.
+//! librdkafka stalls for a second if the old leader disappears from the same response that names the new leader. Dead brokers are
+//! listed only for librdkafka, and only in requests that name topics. Other clients cache the list for minutes, and their admin calls
+//! to all brokers would fail.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -15,7 +15,8 @@ use ottla_storage::time::MonoMillis;
 /// How long a dead broker stays listed. librdkafka asks for metadata within a second of losing a leader.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// Until when each broker may be listed. Live ones are in it too, because requests see an image before its delta comes here.
+/// The time until which each broker may be listed. Live brokers are included, because a request can see a fence in the image before
+/// `apply` has processed it.
 #[derive(Debug, Default)]
 pub(crate) struct RecentlyLive(Mutex<BTreeMap<BrokerId, MonoMillis>>);
 
@@ -23,7 +24,7 @@ impl RecentlyLive {
     pub(crate) fn apply(&self, now: MonoMillis, delta: &MetadataDelta) {
         let mut listed = self.lock();
         for (id, change) in &delta.brokers {
-            // One that stops in good order hands its partitions over while it is still listed.
+            // A broker in a controlled shutdown needs no grace period, because it hands its partitions over while it is still listed.
             match change
                 .new
                 .as_ref()

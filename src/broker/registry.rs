@@ -1,4 +1,4 @@
-//! The broker's part of the schema registry: it authorizes a call, takes it to the leader of `_schemas`, and records it in the audit log.
+//! The broker's part of the schema registry. It authorizes each call, routes it to the leader of `_schemas`, and audits changes.
 //!
 //! Calls arrive over HTTP or in a `CallRegistry` request. The registry's thread starts only on a broker that needs it.
 
@@ -30,7 +30,7 @@ use crate::apply::topic_config;
 use crate::authorize::{Operation, Resource};
 use crate::context::Context;
 
-/// Says whether a mirror with these options copies a topic.
+/// A function that returns whether a mirror with the given options copies the named topic.
 pub type Selects = fn(&MirrorOptions, &str) -> bool;
 
 /// A request of the REST API.
@@ -49,13 +49,13 @@ impl RestRequest {
     }
 }
 
-/// Who makes a call.
+/// The client that makes a call.
 #[derive(Clone, Debug)]
 pub struct Origin {
     pub principal: Arc<str>,
     pub address: SocketAddr,
     pub listener: Arc<str>,
-    /// False if `schema.registry.anonymous` lets this client only read.
+    /// `false` if `schema.registry.anonymous` restricts this client to reading.
     pub may_change: bool,
 }
 
@@ -75,7 +75,7 @@ impl Origin {
     }
 }
 
-/// What a broker holds for the registry.
+/// A broker's state for the schema registry.
 #[derive(Debug)]
 pub(crate) struct Schemas {
     machine: Coordinators<RegistryMachine>,
@@ -121,7 +121,7 @@ pub(crate) fn metadata_changed(broker: &Broker, image: &Arc<MetadataImage>) {
         batch_bytes_max: config.map_or(0, |it| it.batch_size_max.min(it.segment_size) as usize),
     };
     let schemas = &broker.schemas;
-    // The machine needs no list of deleted topics, and that list would grow while its thread is not running.
+    // Pass an empty delta. The registry does not need the deleted topics, and they would pile up while its thread is not running.
     schemas
         .machine
         .metadata_changed(&MetadataDelta::default(), image, settings);
@@ -129,7 +129,7 @@ pub(crate) fn metadata_changed(broker: &Broker, image: &Arc<MetadataImage>) {
         && check_enabled(broker, image).is_ok()
         && !schemas.machine.led(image).is_empty()
     {
-        // The next call tries again, and reports a failure to its client.
+        // If this fails, the next registry call tries again and reports the error to its client.
         drop(schemas.start());
     }
 }
@@ -172,13 +172,13 @@ impl Broker {
             .map(|it| it.work.clone())
     }
 
-    /// Refuses the calls that wait, and ends the registry's thread.
+    /// Rejects the pending calls, and stops the registry's thread.
     pub fn stop_registry(&self) {
         self.schemas.machine.stop();
     }
 }
 
-/// Answers a client's call. A change is carried through and recorded even if the client leaves.
+/// Answers a client's call. A change is completed and audited even if the client disconnects.
 pub(crate) async fn answer(cx: Context, origin: Origin, request: RestRequest) -> Reply {
     let call = match request.parse() {
         Ok(call) => call,
@@ -197,7 +197,7 @@ pub(crate) async fn answer(cx: Context, origin: Origin, request: RestRequest) ->
         .unwrap_or_else(|_| Code::Unconfirmed.because("The broker is stopping.").into())
 }
 
-/// Answers a call that another broker has authorized and passed on.
+/// Answers a call that another broker has authorized and forwarded.
 pub(crate) async fn answer_forwarded(
     broker: &Broker,
     origin: &Origin,
@@ -230,7 +230,7 @@ fn check_enabled(broker: &Broker, image: &MetadataImage) -> Result<(), Refusal> 
     Ok(())
 }
 
-/// Whether the topic `name` must not be created automatically, because the registry would take it for another registry's.
+/// Whether only the registry may create the topic `name`. It would mistake an auto-created `_schemas` for an external registry's topic.
 pub(crate) fn creates_itself(broker: &Broker, image: &MetadataImage, name: &str) -> bool {
     name == TOPIC && check_enabled(broker, image).is_ok()
 }
@@ -304,7 +304,7 @@ fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusa
             "the cluster in order to choose an id",
         )?;
     }
-    // An outside registry has access rules of its own, which these calls must not go around.
+    // If _schemas belongs to an external registry, these calls must not bypass that registry's own access rules.
     let image = broker.metadata.load();
     if image.topics().by_name(TOPIC).is_some() && !image.is_registry_topic(TOPIC) {
         require(
@@ -324,7 +324,7 @@ async fn record(cx: &Context, origin: &Origin, call: &Call, request: &RestReques
         || Resource::Cluster.to_string(),
         |it| format!("Subject:{it}"),
     );
-    // The answer to a registration begins with the version and the id.
+    // Keep only the start of the response. For a registration, that is the version and the id.
     let outcome = reply
         .body
         .split(",\"guid\":")

@@ -1,7 +1,7 @@
 //! A1: a broker applies its own authorizer before it forwards a request, because the controller's settings may lack one.
 //!
-//! The handlers own the rules. So the broker *rehearses* the request: it runs the handler as if there were no controller, and forwards
-//! only what that run has not denied.
+//! Only the handlers know which permissions a request needs. So the broker *rehearses* the request: it runs the handler as if there
+//! were no controller, which changes nothing, and then forwards only the items that were not denied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -35,7 +35,7 @@ impl Context {
         self.connection.learned.rehearsal.is_some()
     }
 
-    /// Keeps a request from being forwarded as it is, because this broker has not authorized all of it.
+    /// Records a denial during a rehearsal, so that the request is not forwarded unchanged.
     pub(crate) fn note_unauthorized(&self) {
         if let Some(has_denied) = &self.connection.learned.rehearsal {
             has_denied.store(true, Ordering::Relaxed);
@@ -74,7 +74,7 @@ pub(crate) async fn ask_if_authorized(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Whether an item has passed the rehearsal. The quota of mutations is the controller's to apply.
+/// Whether an item with this error code has passed the rehearsal. A quota error passes, because only the controller enforces that quota.
 fn has_passed(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -82,8 +82,8 @@ fn has_passed(code: ErrorCode) -> bool {
     )
 }
 
-/// Forwards the items of a request that were not denied, and puts their results into the rehearsed response. Only five APIs
-/// authorize each item by itself.
+/// Forwards the items that were not denied, and merges their results into the rehearsal's response. Only five APIs authorize their
+/// items separately. For all others, the rehearsal's response is final.
 async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option<Reply> {
     macro_rules! narrow {
         ($request:ident . $items:ident, $results:ident, |$it:ident| $key:expr $(, $redact:path)?) => {
@@ -149,7 +149,7 @@ async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option
             })
         }
         ApiKey::DeleteTopics => {
-            // A request has a name or an id, and a result may have both.
+            // A request identifies a topic by its name or its id, but a result may have both.
             let keys = |name: Option<&str>, id: uuid::Uuid| {
                 let keys = [
                     name.map(|name| key(0, &name)),
@@ -173,7 +173,7 @@ async fn ask_for_the_rest(cx: &Context, body: &Body, rehearsed: Reply) -> Option
     })
 }
 
-/// The same request with another message.
+/// Builds a request with the header of `body` and the message that `encode` writes.
 fn with_message(body: &Body, encode: &dyn Fn(&mut Writer)) -> Option<Body> {
     let mut writer = Writer::new();
     writer.raw(body.frame.get(..body.start)?);
@@ -184,7 +184,7 @@ fn with_message(body: &Body, encode: &dyn Fn(&mut Writer)) -> Option<Body> {
     })
 }
 
-/// A response without its size and its header.
+/// The body of a response, without its size prefix and header.
 fn message_of(cx: &Context, reply: Reply) -> Option<Bytes> {
     let Reply::Ready(response) = reply else {
         return None;

@@ -1,5 +1,5 @@
-//! Answers a Kafka request of a user of the HTTP listener, by the handlers and rules that hold for a connection of that user. No data core
-//! is involved.
+//! Serves a Kafka request that was relayed to this broker, such as one of a user of the HTTP listener. The same handlers and ACLs
+//! apply as if that user had connected directly. The request runs on the threads for long requests, never on a data core.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -27,7 +27,7 @@ use super::handler::produce;
 use super::quota::Meter;
 use super::reply::{Reply, Response, Served, Service as _};
 
-/// The response to the request in a call, without its size. Empty if there is none: a client's connection would be closed.
+/// Serves an encoded `RelayCall`, and returns the response without its size prefix. The result is empty if there is no response.
 pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
     let own = broker.clone();
     let work = move |core| async move {
@@ -58,7 +58,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
     broker.aside.run(work).await.flatten().unwrap_or_default()
 }
 
-/// Reports the request as a connection would, so that it counts in the metrics and against `request_percentage`.
+/// Handles a produce request and times it as a connection would, so that it counts in the metrics and against `request_percentage`.
 async fn metered_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
     let began = clock::uptime();
     let mut local = Duration::ZERO;
@@ -83,8 +83,8 @@ async fn metered_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
     reply
 }
 
-/// There is no connection that could be made to wait, so a Produce is refused while its user is over quota. The response tells the caller
-/// that nothing was written, and how long to wait.
+/// Returns an error response for a produce request whose user is over quota, because there is no connection to throttle. The response
+/// tells the caller that nothing was written, and how long to wait.
 fn refusal_over_quota(
     broker: &Broker,
     connection: &ConnectionContext,
@@ -118,7 +118,7 @@ fn refusal_over_quota(
     encoded.ok().map(Response::from)
 }
 
-/// Reads the ranges of files that a response names.
+/// Copies a response, including its file ranges, into one buffer without the size prefix.
 fn in_memory(response: &Response) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(usize::try_from(response.segments.len).ok()?);
     for piece in &response.segments.pieces {

@@ -1,6 +1,7 @@
-//! How the handlers reach tiered records, and the part of the node that talks to the object store (decision 0039).
+//! Connects the handlers to the tiering thread, which makes all requests to the object store (decision 0039).
 //!
-//! A data core only looks into the cache. What it misses is downloaded on another thread, whether or not the reader still waits.
+//! A data core reads tiered records only from the local cache. After a miss, the tiering thread downloads the chunk, even if the
+//! reader has stopped waiting.
 
 pub mod cache;
 mod lookup;
@@ -28,37 +29,38 @@ use crate::Broker;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
-/// Where the answer to a [`Call`] goes. An error is a sentence for the operator.
+/// The channel for the result of a [`Call`]. An error is a message for the operator.
 pub type Answer<T> = oneshot::Sender<Result<T, String>>;
 
-/// What a handler asks of the thread that talks to the store.
+/// A request to the tiering thread.
 pub enum Call {
-    /// `DescribeRemote`. Like the next two, it is answered with JSON.
+    /// A `DescribeRemote` request. The answer is JSON.
     Describe(Answer<Vec<u8>>),
-    /// `ManageRemote`, with its action.
+    /// A `ManageRemote` request, with its action. The answer is JSON.
     Manage(String, Answer<Vec<u8>>),
-    /// `CoordinateRemote`, with its step.
+    /// A `CoordinateRemote` request, with its step. The answer is JSON.
     Coordinate(Vec<u8>, Answer<Vec<u8>>),
-    /// Records that a partition starts at this offset.
+    /// Records a new log start offset for a tiered partition.
     StartAt(ReplicaKey, LeaderEpoch, Offset, Answer<()>),
-    /// Finds the first chunk, from an offset on, that reaches a timestamp. The answer is its first offset and its highest timestamp.
+    /// Given `(offset, timestamp)`, finds the first chunk from that offset on that has a record at or after that timestamp. The answer is
+    /// the chunk's first offset and highest timestamp.
     Locate(ReplicaKey, (i64, i64), Answer<Option<(Offset, i64)>>),
-    /// Looks in the backups for the first records of a hole. Unless the flag says that an operator asks, a search that has found
-    /// nothing is not repeated.
+    /// Searches the backups for the first records of a hole. An unsuccessful search is repeated only if the flag is set, which means
+    /// that an operator has asked for it.
     Lend(ReplicaKey, Range<Offset>, bool, Answer<Option<Lent>>),
-    /// Uploads what is due in a partition, and applies its local retention.
+    /// Uploads a partition's records that are due, and applies its local retention.
     Upload(ReplicaKey, Answer<()>),
 }
 
-/// What the data cores share with that thread.
+/// The state that the data cores share with the tiering thread.
 #[derive(Debug)]
 pub struct Remote {
     metadata: Publisher,
     pub calls: OnceLock<mpsc::Sender<Call>>,
     cache: Mutex<Cache>,
-    /// Tells the thread that readers want chunks.
+    /// Wakes the tiering thread when readers have requested chunks.
     pub wanted: Notify,
-    /// The offsets of the remote logs whose objects this broker knows to be missing or damaged.
+    /// For each remote log, the offsets whose objects this broker has found to be missing or damaged.
     pub lost: ArcSwap<BTreeMap<ReplicaKey, Vec<Range<Offset>>>>,
 }
 
@@ -77,7 +79,7 @@ impl Remote {
         self.cache.lock()
     }
 
-    /// The partition's remote log. Ask after taking the view of the local log: on a leader, the two then leave no gap.
+    /// The partition's remote log. Call this after taking the view of the local log, so that on a leader there is no gap between the two.
     pub fn log(&self, key: ReplicaKey) -> Option<RemoteLog> {
         self.metadata
             .load()
@@ -99,7 +101,7 @@ impl Remote {
             .visible_start(key.topic, key.partition, local)
     }
 
-    /// A log that consists of the chunk with `offset`. If that is not cached, this returns `None` and has it downloaded.
+    /// A view of the chunk that contains `offset`. If the chunk is not cached, this requests its download and returns `None`.
     pub(crate) fn view_at(&self, key: ReplicaKey, offset: Offset) -> Option<Arc<LogView>> {
         let log = self
             .log(key)
@@ -127,7 +129,7 @@ impl Remote {
         self.cache().arrivals()
     }
 
-    /// Is ready if a download has ended since `seen`.
+    /// Resolves once a download has ended since `arrivals` returned `seen`.
     pub(crate) fn poll_arrival(&self, seen: u64, waker: &Waker) -> Poll<()> {
         self.cache().poll_arrival(seen, waker)
     }
@@ -166,7 +168,7 @@ impl Remote {
     }
 }
 
-/// Passes a request on if the client has `operation` on the cluster, and returns the fields of the response.
+/// Authorizes `operation` on the cluster and passes the call to the tiering thread. Returns the response's error code, message and JSON.
 pub(crate) async fn serve(
     cx: &Context,
     operation: Operation,
@@ -186,7 +188,7 @@ pub(crate) async fn serve(
 }
 
 impl Broker {
-    /// The first records that a backup has in a hole, and the offset at which they begin.
+    /// Finds the first records within `offsets` that a backup has, and returns them with their start offset.
     pub(crate) async fn lent_by_backup(
         &self,
         key: ReplicaKey,
@@ -223,7 +225,7 @@ impl Broker {
             .map_err(|(_, reason)| reason)
     }
 
-    /// Has a broker, which may be this one, take a step of a backup or report its state.
+    /// Asks a broker, which may be this one, to perform a step of a backup or to report its state.
     ///
     /// # Errors
     /// Why the broker has not answered, or why the step has failed.

@@ -1,9 +1,9 @@
-//! Fills the holes in this broker's logs with batches from the other replicas, and names the offsets that none of them has.
+//! Fills the holes in this broker's logs with batches from the other replicas, and reports the offsets that none of them has as lost.
 //!
 //! - The task sleeps while no replica is damaged.
 //! - A replica is tried again, with a growing pause, for as long as it is damaged. This includes offsets that count as lost,
 //!   because an operator may restore a copy.
-//! - Only [`skip`] gives offsets up, and only on request.
+//! - Lost offsets are given up only by [`skip`], at an operator's request.
 
 mod attempt;
 pub(crate) mod lending;
@@ -30,7 +30,7 @@ use super::Broker;
 pub use source::Loan;
 use turns::Turns;
 
-/// The number of replicas that are repaired at the same time. Each holds one piece in memory.
+/// The most replicas that are repaired at once. Each repair holds one response of batches in memory.
 const ATTEMPTS_MAX: usize = 4;
 
 /// A replica of this broker that is suspect, has holes or has a conflict.
@@ -42,7 +42,7 @@ pub struct Troubled {
     pub topic: Arc<str>,
     /// `None` while the log is closed, for example to be salvaged.
     pub condition: Option<Condition>,
-    /// The offsets in its holes that no other replica has, in ascending order.
+    /// The offsets in the replica's holes that no other replica has, in ascending order.
     pub lost: Vec<Range<Offset>>,
 }
 
@@ -74,7 +74,7 @@ impl Losses {
 }
 
 impl Broker {
-    /// The replicas of this broker that have trouble. The cost does not depend on the number of healthy ones.
+    /// This broker's replicas that are suspect, have holes or have a conflict. The cost does not depend on the number of healthy ones.
     pub fn troubled_replicas(&self) -> Vec<Troubled> {
         let troubled = |replica: Arc<Replica>| {
             let (key, condition) = (replica.key(), replica.condition());
@@ -104,7 +104,7 @@ impl Broker {
         ranges::divided(holes, &self.lost(key))
     }
 
-    /// The offsets that no other replica has. If there is neither another replica nor a mirror's source, that is all of them.
+    /// The offsets that cannot be repaired. Without another replica or a mirror's source, these are all offsets beyond the remote log.
     fn lost(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
         if donors(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
             && !self.has_source(key)
@@ -119,7 +119,7 @@ impl Broker {
     }
 }
 
-/// The other replicas of a partition: the leader, then those in sync, then the rest. `None` if the partition is not `me`'s.
+/// The other replicas of a partition, in the order to ask them: the leader, the ISR, then the rest. `None` if `me` is not a replica.
 fn donors(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<BrokerId>> {
     let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
     let mut others = partition.replicas.clone();
@@ -128,7 +128,7 @@ fn donors(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<Br
     Some(others)
 }
 
-/// Repairs replicas until it is dropped. It needs a `LocalSet`, and must not run on a data core.
+/// Repairs replicas until the future is dropped. It needs a `LocalSet`, and must not run on a data core.
 pub async fn run(broker: Arc<Broker>) {
     let (mut turns, mut attempts) = (Turns::default(), JoinSet::new());
     refresh(&broker, &mut turns);
@@ -161,7 +161,7 @@ pub async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Brings the turns and the losses into line with the replicas that are damaged now.
+/// Updates the repair schedule and the known losses to match the replicas that are damaged now.
 fn refresh(broker: &Broker, turns: &mut Turns) {
     let damaged = broker.replicas.damaged().into_iter().map(|replica| {
         let holes = replica.condition().map(|it| it.holes);

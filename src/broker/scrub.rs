@@ -1,8 +1,8 @@
 //! The scrubber reads every log of this broker in the background, so that damage is found while other replicas are still intact.
 //!
 //! - A *scheduled* pass starts once per `log.scrub.interval.ms`, and continues after a restart. A *requested* pass starts at once,
-//!   runs ahead of the scheduled one, and ends with the process.
-//! - The scrubber only reads. The log reports damage to its replica, and the repair follows from there.
+//!   takes priority over the scheduled one, and does not survive a restart.
+//! - The scrubber only reads. The log itself reports any damage to its replica, which starts the repair.
 
 mod driver;
 mod progress;
@@ -21,7 +21,7 @@ use super::Broker;
 
 pub use driver::run;
 
-/// The pass that is running, or else the last one.
+/// The progress of the running pass, or the result of the last pass if none is running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pass {
     /// Whether the pass has logs left to read.
@@ -30,11 +30,11 @@ pub struct Pass {
     pub logs_total: u32,
     /// The logs that the pass has finished with, including the damaged and the unread ones.
     pub logs_done: u32,
-    /// The logs in which it met damage.
+    /// The logs in which the pass found damage.
     pub logs_damaged: u32,
-    /// The logs that it could not read completely, for example because they were offline.
+    /// The logs that the pass could not read completely, for example because they were offline.
     pub logs_unread: u32,
-    /// The bytes that it has verified.
+    /// The bytes that the pass has verified.
     pub bytes_done: u64,
     /// When a pass of this kind last finished.
     pub finished: Option<WallMillis>,
@@ -77,7 +77,7 @@ impl Scrubber {
         self.extend(|request| request.is_for_all = true);
     }
 
-    /// Does the same for some logs.
+    /// Like `request_all`, for the logs in `keys` only.
     pub(crate) fn request(&self, keys: Vec<ReplicaKey>) {
         self.extend(|request| request.keys.extend(keys));
     }
@@ -98,7 +98,7 @@ impl Scrubber {
 }
 
 impl Pass {
-    /// The start of the pass that follows this one.
+    /// The initial state of the next pass.
     fn next(&self) -> Self {
         Self {
             is_running: true,

@@ -1,6 +1,7 @@
-//! What the leader of a partition does for share groups (decision 0041).
+//! The partition leader's side of share groups (decision 0041).
 //!
-//! A [`lender`] holds the window of one group in one partition, and its [`driver`] saves it. A [`session`] connects a member with
+//! For each group and partition, the leader keeps a *window*, which records which member holds which record. A [`lender`] owns one
+//! window, and its [`driver`] task saves the window's *progress* with the group's coordinator. A [`session`] connects a member with
 //! the lenders of its partitions. A lender exists only while a session uses it or it has work left.
 //!
 //! Locks are taken in this order: the sessions, one session, the lenders, one lender, an inbox. None is held during I/O.
@@ -43,12 +44,12 @@ use crate::partitions::{self, Missing, Named};
 use crate::read_only;
 use lender::Lender;
 
-/// How long a request waits for its saves. franz-go closes its connection 5 seconds after the wait of a fetch has ended.
+/// How long a request waits for its changes to be saved. It must stay below the 5 seconds that franz-go allows beyond a fetch's wait.
 const SAVE_PATIENCE: Duration = Duration::from_secs(4);
-/// The length of a UUID in its longest form.
+/// The longest member id, which is the length of a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
-/// A partition as a request names it. It may not exist.
+/// A topic id and a partition index from a request. The partition may not exist.
 pub(crate) type Key = (Uuid, i32);
 
 /// The share sessions and the lenders of a broker.
@@ -56,7 +57,7 @@ pub(crate) type Key = (Uuid, i32);
 pub(crate) struct Shares {
     sessions: Arc<session::Sessions>,
     lenders: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<Lender>>>,
-    /// The serial number of the last claim.
+    /// The serial number of the last `Claim` with which a lender on this broker loaded its progress.
     claims: AtomicI64,
     warned: Mutex<warnings::Recent>,
     downloads: Mutex<downloads::Waits>,
@@ -83,7 +84,7 @@ impl Refusal {
         }
     }
 
-    /// The same, with the code's standard message if it has no other.
+    /// Adds the error code's standard message if there is no message yet.
     pub(crate) fn worded(self) -> Self {
         let Self { code, message } = self;
         Self {
@@ -109,9 +110,10 @@ impl From<ErrorCode> for Refusal {
     }
 }
 
-/// Checks that the cluster has share groups, and that the client may do this to the group.
+/// Checks that the cluster supports share groups, that the client may perform `operation` on the group, and that the cluster is
+/// not read-only for this request.
 pub(crate) fn admit(cx: &Context, operation: Operation, group: &str) -> Result<GroupId, Refusal> {
-    // A new cluster has no level, and no coordinators either, until its first nodes have registered.
+    // A new cluster has no feature level until its first nodes have registered. It passes this check, but has no coordinators yet.
     let level = cx.broker.metadata.load().feature_level();
     if Feature::ShareGroups.needs_upgrade_from(level) {
         let message = Feature::ShareGroups.refusal().to_string();
@@ -126,7 +128,7 @@ pub(crate) fn admit(cx: &Context, operation: Operation, group: &str) -> Result<G
     Ok(group.into())
 }
 
-/// Like [`admit`], for a request of a member.
+/// Like [`admit`], for a member's request. It also validates the group id and the member id.
 pub(crate) fn admit_member(
     cx: &Context,
     group: Option<&str>,
@@ -147,7 +149,7 @@ pub(crate) fn admit_member(
     ))
 }
 
-/// Until when a request waits for the saves that it has caused.
+/// The deadline for a request that starts to wait now for its changes to be saved.
 pub(crate) fn save_deadline() -> MonoMillis {
     clock::mono().saturating_add(SAVE_PATIENCE)
 }
@@ -160,7 +162,7 @@ fn rules(broker: &Broker, group: &GroupId) -> ShareRules {
         .rules(broker.metadata.load().group_overrides(group.as_str()))
 }
 
-/// The replica that leads a partition here, if the client may read it.
+/// This broker's replica of a partition, if it is the leader and the client may read the topic.
 fn find_readable(cx: &Context, (topic, index): Key) -> Result<Arc<Replica>, Missing> {
     let image = cx.broker.metadata.load();
     let topic = find_allowed_topic(cx, &image, Operation::Read, Named::Id(topic))?;

@@ -1,19 +1,19 @@
-//! The timers of one core: the deadlines of its parked requests, and the one alarm that the core sleeps for.
+//! The timers for the deadlines of one core's waiting requests. The core sleeps until a single *alarm*, and then fires all due timers.
 //!
-//! - A timer fires at its tick or later, never earlier; a tick is 4 ms.
-//! - The alarm is never later than the first timer. Cancelling a timer leaves the alarm as it is: most requests are answered
-//!   long before their deadlines, and moving the alarm for each of them would cost more than one needless ring.
-//! - The timers belong to one core and hold no clock: time comes in with each call.
+//! - Deadlines are rounded up to ticks of 4 ms, so a timer never fires early.
+//! - The alarm is never later than the first timer. Cancelling a timer does not move the alarm. Most requests are answered long before
+//!   their deadlines, and moving the alarm for each of them would cost more than one needless wake-up.
+//! - The timers do not read a clock. The caller passes in the time.
 
 use std::collections::BTreeMap;
 use std::task::Waker;
 
 use ottla_storage::time::MonoMillis;
 
-/// Width of a tick: what a long poll may overshoot its wait by. Timers of the same tick share a wake-up.
+/// The length of a tick, and so the most by which a deadline is rounded up. Timers in the same tick share a wake-up.
 const TICK_MILLIS: u64 = 4;
 
-/// Names one timer until it has fired or was cancelled.
+/// Identifies a timer until it fires or is cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimerId {
     due: MonoMillis,
@@ -29,7 +29,7 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// When to advance next. This may be early, but never late.
+    /// When to call `advance` next. This may be before the first timer is due, but never after.
     pub(crate) fn alarm(&self) -> Option<MonoMillis> {
         self.alarm
     }
@@ -48,12 +48,12 @@ impl Timers {
         id
     }
 
-    /// Forgets a timer; does nothing if it has fired.
+    /// Cancels a timer. It does nothing if the timer has already fired.
     pub(crate) fn cancel(&mut self, id: TimerId) {
         self.waiting.remove(&id);
     }
 
-    /// Wakes what is due at `now`, and sets the alarm for the first timer that is left.
+    /// Fires the timers that are due at `now`, and sets the alarm for the earliest remaining one.
     pub(crate) fn advance(&mut self, now: MonoMillis) {
         while let Some(first) = self.waiting.first_entry()
             && first.key().due <= now
@@ -121,7 +121,7 @@ mod tests {
         }
     }
 
-    /// The core woke at the deadline of every request that had long been answered: several times for each record.
+    /// Regression: the core woke at the deadline of every request, even if it had long been answered. That was several times per record.
     #[test]
     fn requests_that_are_answered_in_time_ring_the_alarm_once_in_a_wait() {
         let mut timers = Timers::default();

@@ -1,4 +1,4 @@
-//! A broker's part in transactions: the way to its coordinators, verification before a first write, and markers.
+//! The broker's part in transactions: it calls the coordinators, verifies a transaction's first write to a partition, and writes markers.
 
 mod deferred;
 mod hold;
@@ -22,13 +22,13 @@ use ottla_metadata::{MetadataImage, PartitionIndex, TRANSACTION_TOPIC};
 
 use super::Broker;
 
-/// Whether every broker of the cluster knows transactions.
+/// Whether the cluster's feature level supports transactions.
 pub(crate) fn are_enabled(image: &MetadataImage) -> bool {
     image.supports(Feature::Transactions)
 }
 
-/// Whether a partition that this broker leads has too few replicas in sync to commit anything. What would wait for that is refused
-/// at once: the requests of other transactions or groups share its connection.
+/// Whether this broker leads the partition with too few in-sync replicas to commit anything. Callers then fail at once instead of
+/// waiting, because the requests of other transactions or groups share the same connection.
 pub(crate) fn lacks_replicas(broker: &Broker, topic: &str, partition: PartitionIndex) -> bool {
     let image = broker.metadata.load();
     let Some(topic) = image.topics().by_name(topic) else {
@@ -44,12 +44,12 @@ pub(crate) fn lacks_replicas(broker: &Broker, topic: &str, partition: PartitionI
     })
 }
 
-/// Asks the coordinator of a transactional id, if that is this broker. The caller has seen to it that the client may.
+/// Submits an operation to this broker's coordinator for the transactional id. The caller must have authorized the client.
 pub(crate) async fn ask(broker: &Broker, id: &str, operation: Operation) -> Response {
     ask_for(None, broker, id, operation).await
 }
 
-/// The same for the id's producer, which then holds the id in the ledger of clients' state.
+/// Like `ask`, but also charges the transactional id to `caller` in the ledger of clients' state.
 pub(crate) async fn ask_for(
     caller: Option<Caller>,
     broker: &Broker,
@@ -84,7 +84,7 @@ pub(crate) async fn ask_for(
             "could not get producer ids from the controller, so the producer has to retry; see \
              `ottla quorum status`"
         );
-        // Producers know this one as "ask again here".
+        // After this error, producers retry at the same coordinator.
         Unserved::LoadInProgress
     })?;
     operation.supply(spare);

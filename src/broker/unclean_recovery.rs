@@ -1,7 +1,7 @@
 //! Asks the replicas of partitions without a leader to describe their logs, and passes the answers to the controller.
 //!
-//! This runs only on the controller's node. [`Inquiry`] decides whom to ask and when an election is due. Each broker has at most one
-//! question outstanding, so a broker that hangs does not delay the answers of the others.
+//! This runs only on the controller's node. [`Inquiry`] decides which brokers to ask, and when an election is due. Brokers are asked in
+//! parallel, with at most one request in flight to each, so a hung broker does not delay the answers of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,11 +27,11 @@ use crate::Broker;
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// How often waiting partitions are examined when no answer arrives.
 const WAIT_STEP: Duration = Duration::from_millis(200);
-/// A search for due elections looks at all waiting partitions. After one that found nothing, the next pauses this long for each.
+/// A search for due elections scans all waiting partitions. After one that finds nothing, the next is delayed by this much per partition.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(10);
 /// How often a node checks whether it has become the controller, if no change of the metadata wakes it.
 const LEADERSHIP_STEP: Duration = Duration::from_secs(2);
-/// How long an operator's election waits for answers. It is shorter than the time for which a node waits on a forwarded request.
+/// How long an operator's election waits for the replicas' answers. It must be shorter than the timeout of a forwarded request.
 const OPERATOR_WAIT: Duration = Duration::from_secs(20);
 
 type Reports = Vec<(PartitionKey, LogReport)>;
@@ -55,7 +55,7 @@ pub async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Holds the unclean elections of an operator's request that lacked the replicas' answers, and updates their results.
+/// Completes an operator's unclean elections that failed with `NotAnswered`. It asks the replicas, and updates the results in `outcome`.
 pub(crate) async fn complete(
     broker: &Arc<Broker>,
     outcome: &mut [TopicElections],
@@ -94,7 +94,7 @@ pub(crate) async fn complete(
     Ok(())
 }
 
-/// An inquiry and its outstanding questions.
+/// An `Inquiry` and its requests in flight.
 struct Recovery {
     broker: Arc<Broker>,
     settings: Settings,
@@ -125,7 +125,7 @@ impl Recovery {
         self.answers = JoinSet::new();
     }
 
-    /// Takes in the latest image, and returns whether any partition is waiting.
+    /// Updates the inquiry from the latest image, and returns whether any partition is waiting for an election.
     fn follow(&mut self) -> bool {
         let image = self.broker.metadata.image();
         self.inquiry.follow(&self.settings, &image);
@@ -175,7 +175,7 @@ impl Recovery {
     }
 }
 
-/// Asks one broker, which may be this one. If the answer is incomplete, it pauses so that the next question does not follow at once.
+/// Asks one broker, which may be this one, to describe its logs. After an incomplete answer it pauses, which delays the retry.
 async fn ask(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> Reports {
     let topics = keys
         .chunk_by(|one, next| one.0 == next.0)

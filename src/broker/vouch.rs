@@ -1,12 +1,12 @@
-//! What a heartbeat vouches for: every core answers, and some data directory does (decision 0014). A process that only its
-//! heartbeats keep in the cluster would hold leaderships that it can't serve.
+//! A watchdog for the data plane. A broker asks to be fenced unless every data core and at least one data directory respond
+//! (decision 0014). Otherwise its heartbeats would keep leaderships that it cannot serve.
 //!
-//! - A directory that hangs while others answer costs its own replicas only: the controller is told that they are lost, and
-//!   where they are once its calls come back.
-//! - A core is asked from time to time, and answers as soon as it comes to it; how long it takes is its age. Nothing
-//!   but the question wakes an idle core.
-//! - After a pause of the whole process every age is too high: the cores are asked anew, and nothing is judged until the next
-//!   look.
+//! - If one directory hangs while others respond, only its replicas go offline. They are reported to the controller as lost, and are
+//!   reported in their directory again once its I/O calls return.
+//! - The watchdog pings each core periodically, and a core counts as stalled if a ping stays unanswered for too long. The core needs
+//!   no timer for this.
+//! - After a pause of the whole process, everything would appear stalled. The watchdog then pings the cores again, and keeps its last
+//!   result until the next check.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,24 +21,24 @@ use tokio::sync::Notify;
 
 use super::Broker;
 
-/// Looks in the time after which something counts as stalled.
+/// The number of checks within the time after which a core or a directory counts as stalled.
 const LOOKS: u32 = 4;
-/// No question is open.
+/// The value of `Pulse::asked` when no ping is pending.
 const NONE: u64 = u64::MAX;
 
-/// The pulse of one core.
+/// The state through which the watchdog pings one core.
 #[derive(Debug)]
 pub struct Pulse {
-    /// When the oldest question was asked that is not answered, in milliseconds.
+    /// When the pending ping was sent, in monotonic milliseconds.
     asked: AtomicU64,
     question: Notify,
 }
 
-/// The pulses of the cores that serve clients.
+/// One `Pulse` for each data core.
 #[derive(Debug, Default)]
 pub struct Pulses(Mutex<Vec<Arc<Pulse>>>);
 
-/// Looks at the data plane, time and again.
+/// The watchdog, which periodically checks the data cores and the data directories.
 #[derive(Debug)]
 pub(super) struct Watchman {
     stall: Duration,
@@ -48,7 +48,7 @@ pub(super) struct Watchman {
 }
 
 impl Pulse {
-    /// Answers questions; runs on the core for as long as that does.
+    /// Answers pings forever. It must run on the core that is being watched.
     pub async fn beat(self: Arc<Self>) {
         loop {
             self.asked.store(NONE, Ordering::Release);
@@ -56,7 +56,7 @@ impl Pulse {
         }
     }
 
-    /// How old the question is that waits for an answer; asks one if none does.
+    /// Returns the age of the pending ping. If none is pending, sends one and returns zero.
     fn ask(&self, now: MonoMillis) -> Duration {
         let asked = self.asked.load(Ordering::Acquire);
         if asked == NONE {
@@ -67,7 +67,7 @@ impl Pulse {
         now.since(MonoMillis::from_millis(asked))
     }
 
-    /// Asks as if nothing had been asked before.
+    /// Sends a new ping, which replaces any pending one.
     fn ask_anew(&self, now: MonoMillis) {
         self.asked.store(now.as_millis(), Ordering::Release);
         self.question.notify_one();
@@ -75,7 +75,7 @@ impl Pulse {
 }
 
 impl Pulses {
-    /// A pulse for a core that begins.
+    /// Registers a new core, which must then run `Pulse::beat`.
     pub fn add(&self) -> Arc<Pulse> {
         let pulse = Arc::new(Pulse {
             asked: AtomicU64::new(NONE),
@@ -91,7 +91,7 @@ impl Pulses {
 }
 
 impl Watchman {
-    /// One that begins by trusting everything.
+    /// Creates a watchdog that considers the data plane healthy until a check fails.
     pub(super) fn new(now: MonoMillis, broker: &Broker) -> Self {
         Self {
             stall: broker.config.storage.stall,
@@ -101,12 +101,12 @@ impl Watchman {
         }
     }
 
-    /// How often to look.
+    /// How often `look` must be called.
     pub(super) fn interval(&self) -> Duration {
         (self.stall / LOOKS).max(Duration::from_millis(1))
     }
 
-    /// Whether the data plane can be vouched for. A directory that hangs for too long is taken offline.
+    /// Returns whether the data plane is healthy. A directory that has hung for too long is taken offline.
     pub(super) fn look(&mut self, now: MonoMillis, broker: &Broker) -> bool {
         let pause = now.since(std::mem::replace(&mut self.looked, now));
         if pause >= self.stall / 2 {
@@ -146,7 +146,7 @@ impl Watchman {
         ages.max().filter(|age| *age >= self.stall)
     }
 
-    /// Whether any directory answers. Those that do not are given up for now, or for good.
+    /// Returns whether any directory responds. A hung directory goes offline temporarily after `stall`, and permanently after `failure`.
     fn look_at_directories(&self, broker: &Broker) -> bool {
         let mut hanging = BTreeMap::new();
         let mut is_any_answering = false;
@@ -175,7 +175,7 @@ impl Watchman {
     }
 }
 
-/// A directory hangs, or does not any more.
+/// Logs that a directory hangs or, if `age` is `None`, that it responds again.
 fn tell_of(dir: &LogDir, age: Option<&Duration>) {
     let path = dir.path().display();
     if let Some(age) = age {

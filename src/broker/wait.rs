@@ -1,7 +1,7 @@
-//! A request whose parts are decided by several partitions, each in its own time.
+//! Collects the results of a request that has one *part* for each of several partitions, which complete independently.
 //!
-//! The parts are counted in before they are submitted, so nobody sees "all decided" too early; an
-//! answer that comes after the request has given up finds nothing to change.
+//! Each part is counted before it is submitted, so the request never appears complete too early. A result that arrives after the
+//! request has timed out is ignored.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -16,10 +16,10 @@ use ottla_telemetry::holdings::Holder;
 use super::context::Context;
 use super::purgatory::WakeCell;
 
-/// How one part ended.
+/// The result of one part.
 pub(crate) type Outcome = Result<Done, RequestError>;
 
-/// What the parts of a request have come to.
+/// The results of a request's parts, and the waker of the task that waits for them.
 #[derive(Debug)]
 pub(crate) struct Wait {
     state: Mutex<State>,
@@ -34,12 +34,12 @@ struct State {
 }
 
 impl Wait {
-    /// No part is asked yet.
+    /// Creates slots for `part_count` results. Only the parts that are then passed to `ask` are awaited.
     pub(crate) fn new(part_count: usize) -> Arc<Self> {
         Self::of_client(part_count, None)
     }
 
-    /// For a request whose new producer ids count for `holder`.
+    /// Like `new`, but the state of any new producer ids in the request is charged to `holder`.
     pub(crate) fn of_client(part_count: usize, holder: Option<Holder>) -> Arc<Self> {
         let outcomes = (0..part_count).map(|_| None).collect();
         let state = Mutex::new(State {
@@ -53,7 +53,7 @@ impl Wait {
         })
     }
 
-    /// Counts one more part to wait for, and returns what its partition reports to.
+    /// Adds a part to wait for, and returns the handle through which its partition reports the result.
     pub(crate) fn ask(self: &Arc<Self>, part: usize) -> AskedBy {
         self.state.lock().undecided += 1;
         AskedBy {
@@ -66,12 +66,12 @@ impl Wait {
         self.state.lock().undecided == 0
     }
 
-    /// The outcomes; a part that was asked and is not decided has timed out.
+    /// Takes the results. `None` means that a part has timed out, or was never submitted.
     pub(crate) fn take(&self) -> Vec<Option<Outcome>> {
         std::mem::take(&mut self.state.lock().outcomes)
     }
 
-    /// Waits until all parts are decided, or `deadline`. `replica` finds a part's partition.
+    /// Waits until all parts have a result, or until `deadline`. `replica` maps the index of a part to its replica.
     pub(crate) async fn until<'r>(
         &self,
         cx: &Context,
@@ -90,7 +90,7 @@ impl Wait {
                 .filter(|(_, outcome)| outcome.is_none());
             open.map(|(part, _)| part).collect()
         };
-        // The partitions have the same deadline, so this settles them, unless a disk holds them up.
+        // The replicas have the same deadline, so a tick makes them time out the remaining parts, unless a disk blocks them.
         open.into_iter()
             .filter_map(replica)
             .for_each(|replica| replica.tick());
@@ -146,7 +146,7 @@ impl Asker for Wait {
     }
 }
 
-/// The outcome of a part that was asked.
+/// The result of a submitted part, where a missing result counts as a timeout.
 pub(crate) fn outcome_or_timeout(outcome: Option<Outcome>) -> Outcome {
     outcome.unwrap_or(Err(RequestError::Refused(Refusal::TimedOut)))
 }

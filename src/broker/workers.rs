@@ -1,10 +1,12 @@
-//! Threads for work that may take longer than a core has for one request, such as looking at what a few bytes decompress to.
+//! Thread pools for CPU work that may take too long for a data core, such as validating a highly compressed batch.
 //!
-//! - Nobody knows beforehand how long such work is. The core tries, and gives up after [`CORE_WORK`]; a thread for short
-//!   work begins again and gives up as well; threads for long work go on to the end. So what is short waits for little.
-//! - Threads are few, so is what their work holds in memory. The lines are as long as there are connections: each has one
-//!   request in them at most, because later ones are not started before it is done.
-//! - Work whose asker is gone is not begun.
+//! The cost of such work is not known in advance, so it is tried with growing budgets. The core gives up after [`CORE_WORK`]. A thread
+//! for short work then starts over with a larger budget, and finally a thread for long work runs it without a limit. Short work
+//! therefore never queues behind long work.
+//!
+//! - There are few threads, which limits the memory that the work uses.
+//! - A connection has at most one request in the queues, because its later requests wait for that one.
+//! - A job is skipped if its caller has stopped waiting.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, MutexGuard};
@@ -14,22 +16,22 @@ use std::time::Duration;
 use ottla_platform::sync::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-/// What a core does itself: less than a millisecond, in the unit of [`ottla_storage::validate::check`].
+/// The budget for work on a data core, in the unit of [`ottla_storage::validate::check`]. It takes less than a millisecond.
 pub(crate) const CORE_WORK: usize = 1 << 19;
-/// What goes on short: some ten milliseconds.
+/// The budget on a thread for short work. It takes some tens of milliseconds.
 const SHORT_WORK: usize = 16 << 20;
-/// Threads of each kind.
+/// The most threads in each pool.
 const SHORT_COUNT: usize = 2;
 const LONG_COUNT: usize = 4;
-/// How much the threads for long work leave to others (nice(2)).
+/// The nice value of the threads for long work, which gives other threads priority over them.
 const LONG_NICENESS: i32 = 5;
 
-/// A thread that has had no job for so long exits, which frees its stack and its descriptors.
+/// A thread that has been idle for this long exits, which frees its stack and its descriptors.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The threads of a broker. They start when there is work, and exit when there has been none for a while.
+/// A broker's two thread pools. Their threads start on demand, and exit after being idle for a while.
 #[derive(Debug)]
 pub(super) struct Workers {
     short: Line,
@@ -46,7 +48,7 @@ impl Default for Workers {
 }
 
 impl Workers {
-    /// Gives `attempt` more and more work that it may do, until it comes to an end.
+    /// Runs `attempt` with the budget for short work and, if it returns `None`, again with an unlimited budget.
     pub(crate) async fn finish<T: Send + 'static>(
         &self,
         mut attempt: impl FnMut(usize) -> Option<T> + Send + 'static,
@@ -69,7 +71,7 @@ impl Workers {
     }
 }
 
-/// Jobs in the order of their arrival, and the threads that do them.
+/// A thread pool that runs jobs in arrival order.
 #[derive(Debug)]
 pub(crate) struct Line {
     name: &'static str,
@@ -121,7 +123,7 @@ impl Line {
                 Err(error) => {
                     tracing::warn!(%error, "could not start a thread for {}", self.name);
                     if state.thread_count == 0 {
-                        // Late is better than never.
+                        // No thread exists to run the jobs, so run them here, although that blocks the caller.
                         let jobs = std::mem::take(&mut state.jobs);
                         drop(state);
                         for job in jobs {
@@ -210,7 +212,7 @@ mod tests {
         assert_eq!(done, [SHORT_WORK, usize::MAX]);
     }
 
-    /// Whatever long work there is, short work does not wait for it.
+    /// Short work runs even while all threads for long work are busy.
     #[test]
     fn long_work_does_not_hold_short_work() {
         let workers = Arc::new(Workers::default());
@@ -246,7 +248,7 @@ mod tests {
             begin.store(true, Ordering::Release);
             Some(())
         }));
-        // Both threads are busy meanwhile.
+        // Keep both threads for short work busy, so that the job stays queued.
         let (release, released) = sync_channel::<()>(0);
         let released = Arc::new(Mutex::new(released));
         for _ in 0..SHORT_COUNT {

@@ -1,4 +1,4 @@
-//! Requests with which applications manage their own state, and with which operators change somebody else's.
+//! Audits the requests that applications use for their own state, but with which an operator can also change an application's state.
 //!
 //! Applications send them all the time, so only some are recorded. The protocol does not mark an operator's request, which leaves
 //! the client id as the only sign. The abort of an open transaction is recorded whatever the client id is.
@@ -19,7 +19,7 @@ use super::targets::{Target, or_whole, target};
 use crate::context::{Body, Context};
 use crate::transactions;
 
-/// How the default client id of Kafka's admin client begins. Kafka's scripts use it.
+/// The prefix of the default client id of Kafka's admin client, which Kafka's scripts use.
 const ADMIN_CLIENT: &str = "adminclient-";
 
 pub(super) enum Intervention {
@@ -27,20 +27,21 @@ pub(super) enum Intervention {
     Takeover { id: String, was_open: bool },
     /// `OffsetCommit` from outside the group.
     Reset,
-    /// `LeaveGroup` in the name of members.
+    /// `LeaveGroup` from a tool that removes members from a group.
     Removal,
     /// `DescribeMirrors` asks for the users' credentials.
     Export,
 }
 
-/// Mirrors use the command line's client too, and copy offsets every few seconds.
+/// Whether the request comes from an operator's tool. Mirrors are excluded: they use the command line's client id too, and copy
+/// offsets every few seconds.
 fn is_tool(cx: &Context) -> bool {
     let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT);
     (cx.is_own_client() || cx.client_id.as_deref().is_some_and(is_admin)) && !cx.is_own_work()
 }
 
 impl Intervention {
-    /// Returns what the request may be. [`Self::confirm`] decides whether it is recorded.
+    /// Classifies a request that may be an intervention. [`Self::confirm`] then decides whether it is recorded.
     pub(super) fn of(cx: &Context, body: &Body) -> Option<Self> {
         match cx.api {
             ApiKey::InitProducerId => {
@@ -65,7 +66,7 @@ impl Intervention {
         }
     }
 
-    /// Returns `false` for the ordinary start of a producer. It must run before the request is handled.
+    /// Whether the request must be recorded. The ordinary start of a producer is not. Call this before the request is handled.
     pub(super) async fn confirm(&mut self, cx: &Context) -> bool {
         let Self::Takeover { id, was_open } = self else {
             return true;
@@ -127,7 +128,7 @@ fn group(name: &str) -> String {
     format!("Group:{}", shortened(name))
 }
 
-/// The handler answers the topics and partitions in the order of the request.
+/// Returns a target for each committed partition. It relies on the response listing the partitions in the order of the request.
 fn reset(
     image: &MetadataImage,
     asked: &OffsetCommitRequest<'_>,

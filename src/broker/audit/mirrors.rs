@@ -1,4 +1,4 @@
-//! Names the changes that a mirror makes. Its request holds only the new state, so the changes follow from the metadata before it.
+//! Lists a mirror's changes for the audit log. `UpdateMirror` holds only the new state, so it is compared with the earlier metadata.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::mirror::MirrorChange;

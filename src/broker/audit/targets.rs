@@ -1,4 +1,4 @@
-//! Which requests are administrative, and what each was about: read from the request and its response.
+//! Defines which APIs are administrative, and extracts the affected resources and their outcomes from each request and its response.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +18,14 @@ use ottla_wire::reader::{DecodeError, Reader};
 use crate::handler::acl_fields;
 use crate::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 
-/// One thing that a request was about, and what became of it.
+/// One resource that a request affected, with its outcome. It becomes one line of the audit log.
 pub(super) struct Target {
     pub(super) name: String,
     pub(super) detail: Option<String>,
     pub(super) error: ErrorCode,
 }
 
-/// Takes the bodies of the request and of the response, and their version.
+/// Extracts the targets from the body of a request, the body of its response, and their API version.
 pub(super) type Read =
     fn(&mut Reader<'_>, &mut Reader<'_>, i16) -> Result<Vec<Target>, DecodeError>;
 
@@ -47,7 +47,7 @@ fn voter(id: i32, directory: ottla_wire::Uuid, error: ErrorCode) -> Target {
     )
 }
 
-/// Marks what was only checked.
+/// Prefixes each target's detail with "validate only" if the request was a dry run.
 fn checked(validate_only: bool, mut targets: Vec<Target>) -> Vec<Target> {
     for target in targets.iter_mut().filter(|_| validate_only) {
         target.detail = Some(
@@ -59,7 +59,7 @@ fn checked(validate_only: bool, mut targets: Vec<Target>) -> Vec<Target> {
     targets
 }
 
-/// A function of the decoded request and response.
+/// Builds a `Read` function that decodes the request and the response, and then evaluates `$targets`.
 macro_rules! read {
     ($module:ident :: $request:ident, $response:ident, |$asked:pat_param, $told:ident| $targets:expr) => {
         |request, response, version| {
@@ -70,7 +70,7 @@ macro_rules! read {
     };
 }
 
-/// `None` for an API that changes nothing but records, offsets and memberships.
+/// Returns the function that extracts the targets of `api`, or `None` if the API is not administrative.
 pub(super) fn reader(api: ApiKey) -> Option<Read> {
     Some(match api {
         ApiKey::CreateTopics => read!(
@@ -504,7 +504,7 @@ fn partition(name: &str, index: i32, error: ErrorCode) -> Target {
     target(topic(name), format!("partition {index}"), error)
 }
 
-/// A request that was refused as a whole, or was about nothing, has one line.
+/// Returns `parts`, or a single target named `whole` if there are none, so that a rejected or empty request still gets a line.
 pub(super) fn or_whole(parts: Vec<Target>, whole: String, error: ErrorCode) -> Vec<Target> {
     if parts.is_empty() {
         vec![target(whole, None, error)]

@@ -5,7 +5,7 @@ use ottla_telemetry::holdings::{Hold, Kind, Size};
 use super::instances::Account;
 use super::series::Series;
 
-/// What a refusal calls [`super::instances::SIZE_MAX`].
+/// The description of [`super::instances::SIZE_MAX`] in the problem that reports dropped metrics.
 const LIMIT_NAME: &str = "its fixed limit of 32 MiB for the metrics that clients push";
 
 impl Account for Hold {

@@ -1,7 +1,7 @@
-//! The client instances that a node knows, and Kafka's rules for when each may ask and push. Pure.
+//! The client instances that a node knows, and Kafka's rules for how often each may request its subscription and push metrics. Pure.
 //!
-//! - There are at most [`COUNT_MAX`] of them, and their series count for at most [`SIZE_MAX`] bytes.
-//! - An instance has only series that a subscription asks of it now.
+//! - There are at most [`COUNT_MAX`] instances, and their series use at most [`SIZE_MAX`] bytes in total.
+//! - An instance keeps only the series that a current subscription requests from it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,46 +14,46 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use super::series::{Point, Series};
 use super::terms::{Client, Key, Subscriptions, Terms};
 
-/// As in Kafka.
+/// The most instances that a node tracks. Kafka has the same limit.
 pub(super) const COUNT_MAX: usize = 16_384;
 pub(super) const SIZE_MAX: usize = 32 << 20;
-/// One instance's share of that, at most.
+/// The most bytes that the series of one instance may use.
 pub(super) const INSTANCE_SIZE_MAX: usize = 2 << 20;
-/// How long an instance is kept after its last request: time for a scrape to see its last values. While its connection is open, it is
-/// also kept for three intervals.
+/// How long an instance is kept after its last request, so that a scrape can still see its last values. While its connection is
+/// open, it is kept for at least three push intervals.
 const KEPT: Duration = Duration::from_mins(1);
-/// How often requests look for what has expired.
+/// The shortest time between two sweeps that requests trigger.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
-/// Clients count whole milliseconds on another clock: one that waits for its interval may seem early by this much.
+/// How early a request may arrive. Clients count whole milliseconds on their own clocks, so a punctual client can appear early.
 const TOLERANCE: Duration = Duration::from_millis(5);
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The push before this one said that it was the last.
+    /// The client's previous push had the `terminating` flag.
     Terminated,
-    /// The interval has not passed.
+    /// The push interval has not elapsed since the client's last request.
     TooEarly,
-    /// The client's terms have changed.
+    /// The push has an outdated subscription id.
     UnknownSubscription,
     UnknownCompression,
-    /// More than `telemetry.max.bytes`, compressed or decompressed.
+    /// The payload exceeds `telemetry.max.bytes`, before or after decompression.
     TooLarge,
-    /// The payload is not OTLP in the compression that it names.
+    /// The payload cannot be decompressed, or is not valid OTLP.
     Unreadable,
 }
 
-/// What a client pushes.
+/// The contents of a `PushTelemetry` request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Push<'a> {
     pub(crate) subscription_id: i32,
     pub(crate) is_terminating: bool,
-    /// `None` for a codec that does not exist.
+    /// `None` if the request names an unknown codec.
     pub(crate) compression: Option<Compression>,
     pub(crate) payload: &'a [u8],
 }
 
-/// Counts the series of one instance for its client, until it is dropped.
+/// Charges the memory of one instance's series to its client. Dropping the account releases the charge.
 pub(super) trait Account: std::fmt::Debug + Send {
     /// Whether the client may have `growth` more bytes of series.
     fn admits(&self, growth: usize) -> bool;
@@ -67,42 +67,42 @@ pub(super) trait Account: std::fmt::Debug + Send {
 #[derive(Debug, Default)]
 pub(super) struct Instances {
     by_key: BTreeMap<Key, Instance>,
-    /// Of all series.
+    /// The total size of all series, in bytes.
     size: usize,
     swept_at: MonoMillis,
 }
 
 #[derive(Debug)]
 struct Instance {
-    /// As it was at its first request.
+    /// The client's details at the time of its first request.
     client: Arc<Client>,
-    /// That of its last request.
+    /// The connection that carried the client's last request.
     connection: Weak<()>,
     seen_at: MonoMillis,
     terms: Arc<Terms>,
-    /// Of the subscriptions that the terms were made of.
+    /// The version of the subscriptions from which `terms` was computed.
     version: ImageVersion,
     pace: Pace,
     is_terminating: bool,
     series: Arc<Series>,
     pushed_at: WallMillis,
-    /// From its first push on.
+    /// `None` until the first push.
     account: Option<Box<dyn Account>>,
 }
 
-/// What decides whether a request comes too early.
+/// The state that decides whether a request comes too early.
 #[derive(Debug, Default)]
 struct Pace {
-    /// The last request that came in time.
+    /// The time of the last request that was not too early.
     last_at: Option<MonoMillis>,
-    /// Whether that was a push. Clients send their first push at a random time.
+    /// Whether the request at `last_at` was a push. A first push is never too early, because clients send it after a random delay.
     has_pushed: bool,
-    /// After some refusals a client asks for its terms at once.
+    /// Set after an error to which clients react by requesting their subscription again at once.
     may_ask_again: bool,
 }
 
 impl Pace {
-    /// Whether the request is in time; if so, the next interval begins.
+    /// Returns `false` if the request is too early. Otherwise starts the next interval.
     fn take_turn(&mut self, now: MonoMillis, interval: Duration, is_push: bool) -> bool {
         let is_due = self
             .last_at
@@ -132,7 +132,7 @@ impl Instances {
         }
     }
 
-    /// Whether a push is taken, as far as that can be told without reading its payload.
+    /// Makes the checks on a push that do not require decoding its payload, and returns the client's terms.
     pub(super) fn admit(
         &mut self,
         now: MonoMillis,
@@ -163,8 +163,8 @@ impl Instances {
         admitted
     }
 
-    /// Keeps the points of a push that was admitted; how many of them had no room. A client that may have no more series
-    /// goes on with those that it has.
+    /// Stores the points of an admitted push, and returns how many were dropped for lack of room. A client that has reached its
+    /// limit can still update its existing series.
     pub(super) fn store(
         &mut self,
         now: WallMillis,
@@ -175,7 +175,7 @@ impl Instances {
         let Some(instance) = self.by_key.get_mut(key) else {
             return 0;
         };
-        // Its terms may have changed while the payload was read.
+        // The instance's terms may have changed while the payload was decoded.
         points.retain(|point| instance.terms.wants(&point.id.name));
         let pushed_count = points.len();
         let new = points.iter().filter(|it| !instance.series.contains(&it.id));
@@ -197,7 +197,7 @@ impl Instances {
         refused_count + dropped_count
     }
 
-    /// Those that have series, with the time of their last push.
+    /// The instances that have series, each with the time of its last push.
     pub(super) fn pushed(
         &mut self,
         now: MonoMillis,
@@ -210,7 +210,7 @@ impl Instances {
             .collect()
     }
 
-    /// The instance of a client that has sent a request, with the terms of now.
+    /// Finds or creates the instance of a client that has sent a request, and brings its terms up to date.
     fn seen(
         &mut self,
         now: MonoMillis,
@@ -241,7 +241,7 @@ impl Instances {
         instance
     }
 
-    /// Forgets the instance that has been silent longest, among those without series if there are any.
+    /// Evicts the least recently seen instance, preferring instances without series.
     fn evict(&mut self) {
         let all = self.by_key.iter();
         let least = all.min_by_key(|(_, one)| (one.series.size() > 0, one.seen_at));
@@ -251,7 +251,7 @@ impl Instances {
         }
     }
 
-    /// Forgets instances that have expired, and series that nobody wants any more.
+    /// Drops expired instances, and the series that no subscription requests any more.
     pub(super) fn sweep(&mut self, now: MonoMillis, subscriptions: &Subscriptions) {
         self.swept_at = now;
         self.by_key.retain(|_, instance| {
@@ -275,7 +275,7 @@ impl Instance {
         }
     }
 
-    /// Takes changed subscriptions over; the bytes of series that go with that.
+    /// Recomputes the terms if the subscriptions have changed. Returns the bytes freed by dropping series that are no longer requested.
     fn follow(&mut self, subscriptions: &Subscriptions) -> usize {
         if self.version == subscriptions.version {
             return 0;

@@ -1,7 +1,7 @@
-//! The payload of a push: `MetricsData` of the OpenTelemetry protocol, version 1, with the fields that are read here. Pure.
+//! Decodes the payload of a push, which is a `MetricsData` message of OTLP version 1. Only the needed fields are declared. Pure.
 //!
 //! - Gauges and sums are read. Histograms and summaries, which neither the Java client nor librdkafka sends, are skipped.
-//! - No message holds one of its own kind, and the payload is bounded: so is what it decodes to.
+//! - No message type is recursive and the payload's size is limited, so the decoded size is limited too.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use super::instances::{Push, Refusal};
 use super::series::{COUNT_MAX, Point, SeriesId};
 use super::terms::Terms;
 
-/// Of a metric's name, and of an attribute's name or value. A topic's name fits.
+/// The most bytes in a metric's name, or in an attribute's name or value. The longest topic name fits.
 pub(super) const TEXT_SIZE_MAX: usize = 256;
 pub(super) const ATTRIBUTE_COUNT_MAX: usize = 16;
 /// `AGGREGATION_TEMPORALITY_DELTA`.
 pub(super) const DELTA: i32 = 1;
 
-/// The points of a push that the terms ask for, and how many more were beyond a limit.
+/// Decodes a push. Returns the points that `terms` requests, and the number of points dropped for exceeding a limit.
 pub(super) fn points(
     push: &Push<'_>,
     size_max: usize,
@@ -71,7 +71,7 @@ pub(super) fn points(
     Ok((points, dropped_count))
 }
 
-/// `None` if it is beyond a limit: cut short, it could be taken for another series.
+/// Returns `None` if the name or the attributes exceed a limit. They are not truncated, because that could merge two series.
 fn series_id(name: &str, attributes: Vec<KeyValue>) -> Option<SeriesId> {
     if name.len() > TEXT_SIZE_MAX || attributes.len() > ATTRIBUTE_COUNT_MAX {
         return None;

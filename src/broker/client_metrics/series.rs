@@ -1,6 +1,6 @@
 //! The series of one client instance: the values of its last push, and the sums of its deltas. Pure.
 //!
-//! - They are bounded in number and in bytes. A series counts for what it takes in memory or on a page, roughly.
+//! - The series are limited in number and in bytes. A series' size estimates its cost in memory or on the metrics page.
 //! - Every value is finite.
 
 use std::collections::BTreeMap;
@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::clients::PushedMetric;
 
-/// A Java consumer has about seven for each of its partitions.
+/// The most series of one instance. A Java consumer has about seven for each of its partitions.
 pub(super) const COUNT_MAX: usize = 4_000;
-/// What a series, and each of its labels, takes besides its texts.
+/// The estimated bytes of a series or a label, not counting its strings.
 const OVERHEAD_SIZE: usize = 96;
 
-/// What tells series apart.
+/// The name and labels that identify a series.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SeriesId {
     pub(super) name: String,
-    /// By name, none twice.
+    /// Sorted by name, without duplicates.
     pub(super) labels: Vec<(String, String)>,
 }
 
@@ -34,7 +34,7 @@ impl SeriesId {
 pub(super) struct Point {
     pub(super) id: SeriesId,
     pub(super) value: f64,
-    /// Whether it is what was added since the last push.
+    /// Whether `value` is an increment since the last push, rather than an absolute value.
     pub(super) is_delta: bool,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Point {
 struct Sample {
     value: f64,
     is_sum: bool,
-    /// What the series counts for.
+    /// The bytes that this series counts towards the limits.
     size: usize,
 }
 
@@ -65,9 +65,10 @@ impl Series {
         self.samples.contains_key(id)
     }
 
-    /// The series after a push, within `room` bytes, and how many points were dropped. Each series counts for `client_size` more.
+    /// Applies a push. Returns the new series, limited to `room` bytes, and the number of dropped points. `client_size` is added to
+    /// the size of each series.
     ///
-    /// A gauge that the push lacks is gone. A sum stays while there is room: a client may leave out a delta of 0.
+    /// A gauge that is missing from the push is removed. A missing sum stays if there is room, because a client may omit a delta of 0.
     pub(super) fn after(&self, points: Vec<Point>, client_size: usize, room: usize) -> (Self, u64) {
         let (mut next, mut dropped_count) = (Self::default(), 0);
         for point in points {
@@ -81,7 +82,7 @@ impl Series {
                 is_sum: point.is_delta,
                 size: client_size + point.id.size(),
             };
-            // An average of no samples is NaN.
+            // Clients send NaN for an average over no samples.
             if sample.value.is_finite() && !next.put(point.id, sample, room) {
                 dropped_count += 1;
             }
@@ -94,7 +95,7 @@ impl Series {
         (next, dropped_count)
     }
 
-    /// Those whose names are wanted.
+    /// Returns a copy with only the series whose name satisfies `is_wanted`.
     pub(super) fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Self {
         let mut kept = Self::default();
         for (id, sample) in self.samples.iter().filter(|(id, _)| is_wanted(&id.name)) {
@@ -112,7 +113,7 @@ impl Series {
         metrics.collect()
     }
 
-    /// Whether there was room.
+    /// Inserts or updates a series. Returns `false` if there is no room for a new one.
     fn put(&mut self, id: SeriesId, sample: Sample, room: usize) -> bool {
         if !self.samples.contains_key(&id) {
             if self.samples.len() >= COUNT_MAX || self.size + sample.size > room {

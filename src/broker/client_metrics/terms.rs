@@ -1,5 +1,6 @@
-//! What the subscriptions together ask of one client. Every node comes to the same terms, so a client can change nodes without asking again.
-//! Pure.
+//! Combines the subscriptions that match a client into its *terms*: which metrics it must push, and how often. Pure.
+//!
+//! Every node computes the same terms, so a client can switch nodes without requesting them again.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -8,18 +9,18 @@ use std::time::Duration;
 use ottla_config::subscription::{INTERVAL_MS_DEFAULT, Selector, Subscription};
 use ottla_metadata::ImageVersion;
 
-/// Among prefixes: every metric.
+/// The prefix that matches every metric.
 const ALL: &str = "*";
 
 /// The subscriptions of the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    /// Of the image in which one of them last changed.
+    /// The version of the image in which a subscription last changed.
     pub(super) version: ImageVersion,
     pub(super) all: Vec<Subscription>,
 }
 
-/// Who asks or pushes.
+/// The sender of a telemetry request.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     pub(crate) instance_id: String,
@@ -30,11 +31,11 @@ pub(crate) struct Client {
     pub(crate) software_version: String,
     pub(crate) address: String,
     pub(crate) port: String,
-    /// Dangles once the connection has ended.
+    /// Can no longer be upgraded once the connection has closed.
     pub(crate) connection: Weak<()>,
 }
 
-/// Instance id and principal. An instance id is no secret: who names another's must not get at that one's series.
+/// The instance id and the principal. Instance ids are not secret, so the id alone must not give access to another user's series.
 pub(super) type Key = (String, Arc<str>);
 
 impl Client {
@@ -42,7 +43,7 @@ impl Client {
         (self.instance_id.clone(), self.principal.clone())
     }
 
-    /// Bytes of the texts that are shown with each of its series.
+    /// The bytes of the client's identifying strings, which are shown with each of its series.
     pub(super) fn size(&self) -> usize {
         let id = self.id.as_deref().unwrap_or_default();
         let software = self.software_name.len() + self.software_version.len();
@@ -61,12 +62,12 @@ impl Client {
     }
 }
 
-/// What a client is to push.
+/// The metrics that a client must push, and their interval.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Terms {
-    /// The subscription id: it changes with the two other fields.
+    /// The subscription id, a hash of the instance id and the two other fields.
     pub(crate) id: i32,
-    /// Prefixes of names, or `*` alone.
+    /// Prefixes of metric names, or only `*` for all metrics.
     pub(crate) metrics: Vec<String>,
     pub(crate) interval_ms: u32,
 }

@@ -1,4 +1,4 @@
-//! The rules of asking and pushing on a clock that the test moves, and what becomes of payloads.
+//! Tests of the timing and limits of telemetry requests, on a simulated clock, and of the decoding of payloads.
 
 use ottla_metadata::ImageVersion;
 use ottla_storage::batch::{Compression, CompressionLevels};
@@ -12,7 +12,7 @@ use super::*;
 
 const PAYLOAD_SIZE_MAX: usize = 1 << 20;
 
-/// Metrics, interval and match of a subscription.
+/// The settings `metrics`, `interval.ms` and `match` of a subscription.
 type Configs<'a> = [&'a str; 3];
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl World {
         };
     }
 
-    /// Its client id is its instance id.
+    /// A client that uses `id` as both its instance id and its client id.
     fn client(&self, id: &str) -> Client {
         Client {
             instance_id: id.to_owned(),
@@ -83,7 +83,7 @@ impl World {
         self.admit(self.client(id), push)
     }
 
-    /// Pushes points; how many were dropped.
+    /// Pushes points, and returns how many were dropped.
     fn store(&mut self, id: &str, points: Vec<Point>) -> u64 {
         self.push(id, &self.proper(id)).unwrap();
         let key = self.client(id).key();
@@ -93,7 +93,7 @@ impl World {
             .store(WallMillis::ZERO, &key, points, account)
     }
 
-    /// `instance name=value` of every series.
+    /// Formats every series as `instance name=value`.
     fn shown(&mut self) -> Vec<String> {
         let now = MonoMillis::from_millis(self.now_ms);
         let mut shown = Vec::new();
@@ -271,7 +271,7 @@ fn a_full_cache_forgets_first_who_has_no_series() {
 #[test]
 fn the_bytes_of_an_instance_and_of_all_are_bounded_and_come_back() {
     let mut world = World::with(&[["*", "1000", ""]]);
-    // Two of these fit one instance.
+    // An instance has room for two series of this size.
     let size = instances::INSTANCE_SIZE_MAX / 2 - 1000;
     let points = || {
         ["a", "b", "c"]
@@ -286,7 +286,7 @@ fn the_bytes_of_an_instance_and_of_all_are_bounded_and_come_back() {
     assert_eq!(world.store("late", points()), 1);
 }
 
-/// The instances of one application took all 32 MiB, and the metrics of all others were dropped without a word.
+/// Regression: one application used all 32 MiB, and the metrics of all other clients were dropped silently.
 #[test]
 fn one_client_may_use_all_bytes_and_a_refusal_names_it() {
     let mut world = World::with(&[["*", "1000", ""]]);
@@ -342,7 +342,7 @@ fn sums_that_are_not_pushed_any_more_make_room() {
     assert!(lines(&new).iter().all(|line| line.starts_with("new")));
 }
 
-/// A payload of delta sums of 7, each by its name and attributes.
+/// Encodes a payload with one delta sum of value 7 for each name and its attributes.
 fn payload(metrics: &[(&str, &[(&str, &str)])]) -> Vec<u8> {
     let attribute = |&(key, value): &(&str, &str)| otlp::KeyValue {
         key: key.to_owned(),

@@ -1,26 +1,27 @@
 //! Decides whether other nodes have shown that this broker's metadata are out of date. Pure.
 //!
-//! Only their answers count, so a broker that hears nobody goes on serving (decision 0016).
+//! Only answers from other nodes count as evidence, so a broker that reaches no other node keeps serving (decision 0016).
 
 use std::time::Duration;
 
 use ottla_metadata::ImageVersion;
 use ottla_storage::time::MonoMillis;
 
-/// Both must pass. After an election, the first answer can overtake the new leader's entries.
+/// The metadata must be stuck for this long, and for `ANSWERS` heartbeats, to count as stale. A single answer proves nothing, because
+/// after an election it can arrive before the new leader's entries.
 const PATIENCE: Duration = Duration::from_secs(4);
 const ANSWERS: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Staleness {
     applied: ImageVersion,
-    /// The newest metadata in which another node has seen this broker fenced.
+    /// The newest metadata version in which another node has seen this broker fenced.
     fenced_in: ImageVersion,
-    /// No call of another node arrives, so no change of the metadata would arrive either.
+    /// Whether calls from other nodes fail to reach this node, in which case metadata changes cannot reach it either.
     is_deaf: bool,
-    /// The version at which the metadata stand still, since when, and for how many answers.
+    /// The version at which the metadata are stuck, the time since when, and the number of heartbeat answers since then.
     stuck: Option<(ImageVersion, MonoMillis, u32)>,
-    /// Once they have stood still for too long, the version that they must reach.
+    /// While the metadata are stale, the version that they must reach to count as current again.
     awaited: Option<ImageVersion>,
 }
 
@@ -45,14 +46,14 @@ impl Staleness {
         self.is_deaf = is_deaf;
     }
 
-    /// Takes a controller's answer to a heartbeat.
+    /// Compares this broker's metadata version with the one in the controller's answer to a heartbeat.
     pub(super) fn compare(
         &mut self,
         now: MonoMillis,
         own: ImageVersion,
         controllers: ImageVersion,
     ) {
-        // A node that is ahead of the controller has a fork of the metadata.
+        // Disregard a fence at a version beyond the controller's. The node that reported it has a fork of the metadata.
         self.fenced_in = self.fenced_in.min(controllers);
         let is_behind = own < controllers;
         let before = self.stuck.filter(|(version, ..)| *version == own);

@@ -1,8 +1,7 @@
-//! What a connection remembers of its last fetch, for clients that have no session.
+//! Caches a connection's last fetch, for clients that do not use fetch sessions.
 //!
-//! Such a client, like librdkafka, names all its partitions in every request. Those that it asks for as before can rest all the same,
-//! if the connection keeps them. The memory for that is bounded for all connections together; a fetch that gets none is served
-//! like a first one.
+//! Such a client, for example librdkafka, lists all its partitions in every request. With the cache, the broker can still skip the
+//! partitions that have not changed. All connections share one memory limit, and a fetch that does not fit is served without the cache.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -12,9 +11,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{PARTITION_BYTES, Session, SessionAsk, Visit};
 
-/// What all connections may keep together.
+/// The memory limit for all connections together.
 const BYTES_MAX: usize = 64 << 20;
-/// What one of them may keep: some 50 000 partitions.
+/// The memory limit for one connection, enough for about 50 000 partitions.
 const SHARE_MAX: usize = BYTES_MAX / 4;
 
 /// The memory that the connections of a node have left for their last fetches.
@@ -31,7 +30,7 @@ impl Default for Room {
 #[derive(Debug, Default)]
 pub(crate) struct LastFetch(RefCell<Option<(Arc<Mutex<Session>>, OwnedSemaphorePermit)>>);
 
-/// A connection's context is copied for the threads that answer its long requests, and those are never fetches.
+/// A clone is empty. A connection's context is cloned only for requests other than fetches, which do not need the cache.
 impl Clone for LastFetch {
     fn clone(&self) -> Self {
         Self::default()
@@ -39,10 +38,10 @@ impl Clone for LastFetch {
 }
 
 impl LastFetch {
-    /// Takes in a full request. If the last fetch is still being served, this one starts from nothing.
+    /// Starts a full request from the cached partitions. If the previous fetch is still using them, it starts with an empty set.
     pub(crate) fn visit(&self, room: &Room, ask: &SessionAsk) -> Visit {
         let mut last = self.0.borrow_mut();
-        // Partitions keep the memory that they had at their largest, so a client that has shrunk starts from nothing, too.
+        // `Partitions` never frees memory, so also discard the cache if the client now fetches far fewer partitions.
         let fitting = (ask.partitions.len() * PARTITION_BYTES).saturating_mul(4);
         let unused = last.take().filter(|(session, share)| {
             Arc::strong_count(session) == 1 && share.num_permits() <= fitting
@@ -58,7 +57,7 @@ impl LastFetch {
         visit
     }
 
-    /// Gives the partitions up, because they have become those of a session.
+    /// Removes the partitions of `visit` from this cache, because a fetch session now owns them.
     pub(crate) fn forget(&self, visit: &Visit) {
         let mut last = self.0.borrow_mut();
         last.take_if(|(session, _)| Arc::ptr_eq(session, &visit.session));

@@ -1,4 +1,4 @@
-//! The fetches of one session that wait for their answers, and the window that limits those answers (decision 0013). Pure.
+//! The queue of one session's pending fetches, and the flow-control window that limits their responses (decision 0013). Pure.
 //!
 //! A follower's fetches are answered in the order of their arrival, and each answer continues where the previous one ended. A fetch
 //! without a [`Grant`], such as a consumer's, takes the place of all earlier ones.
@@ -6,21 +6,21 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Poll, Waker};
 
-/// The most fetches in flight that a follower can claim. This limits the answers that a line remembers.
+/// The most fetches in flight that a follower can claim. This limits the length of `Line::unconfirmed`.
 const IN_FLIGHT_MAX: u64 = 128;
 
-/// What a follower allows its leader to send ahead of the acknowledgements.
+/// The flow-control window: how much a follower allows its leader to send without an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
     /// How many fetches may wait at the leader. If there are more, the oldest one is answered without waiting for records.
     pub fetch_count: u32,
-    /// The leader begins no answer while this many bytes of records are on their way.
+    /// The leader starts no further response while this many bytes of records are in flight.
     pub bytes: u32,
     /// How many earlier fetches were still unanswered when the follower sent this one.
     pub in_flight: u32,
 }
 
-/// Fetches are numbered in the order of their arrival.
+/// The queue of pending fetches, which are numbered in arrival order.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     /// The oldest fetch that may still be answered.
@@ -66,7 +66,7 @@ impl Line {
                 .is_none_or(|it| bytes < u64::from(it.bytes.max(1)))
     }
 
-    /// Is ready with `true` when it is the turn of this fetch, and with `false` if that turn will never come.
+    /// Resolves to `true` when this fetch may read, or to `false` if it was superseded or its session was closed before its turn.
     pub(super) fn poll_turn(&mut self, number: u64, is_closed: bool, waker: &Waker) -> Poll<bool> {
         let is_turn = self.is_turn_of(number);
         if is_turn || is_closed || !self.contains(number) {
@@ -76,13 +76,13 @@ impl Line {
         Poll::Pending
     }
 
-    /// Whether more fetches wait than the follower wants.
+    /// Whether more fetches are pending than the follower's grant allows.
     pub(super) fn is_crowded(&self) -> bool {
         self.grant
             .is_some_and(|it| self.front + u64::from(it.fetch_count) <= self.latest)
     }
 
-    /// The fetch at the front was answered with this many bytes of records.
+    /// Records that the fetch at the front was answered with `bytes` of records, and wakes the next one.
     pub(super) fn advance(&mut self, bytes: u64) {
         if self.grant.is_some() {
             self.unconfirmed.push_back((self.front, bytes));

@@ -1,15 +1,16 @@
-//! The partitions of one reader, and which of them a fetch has to look at.
+//! Tracks which of a reader's partitions a fetch has to read. A *reader* is a consumer or a follower.
 //!
-//! A partition is *awake* or it *rests*. A fetch looks only at those that are awake, so a resting one costs it nothing. A partition
-//! rests only if another look would find the same as the last one:
+//! A partition is either *awake* or *resting*. A fetch reads only the awake ones, so a resting partition costs nothing. A partition
+//! may rest only if reading it again would give the same result, which requires two things:
 //!
-//! - The reader has everything that it may read, and there is no error to tell.
-//! - The replica has been watched since before that fetch began, and has not changed since then. So what a follower's fetch
-//!   reported at its beginning still holds, too.
-//! - It wakes when its replica changes, when the client asks something else of it, or when the [`Viewpoint`] changes. A change of
-//!   the partition's metadata reaches its replica, which then publishes a view.
+//! - The reader has all records that it may read, and there is no error to report.
+//! - The replica has been watched since before the last fetch began, and has not changed since. So the progress that a follower
+//!   reported at the start of that fetch is still valid too.
 //!
-//! A partition stays awake until an answer lets it rest, so a fetch that is dropped or superseded loses nothing.
+//! A partition wakes when its replica changes, when the reader changes its fetch parameters, or when the [`Viewpoint`] changes. A change
+//! of the partition's metadata also wakes it, because the replica then publishes a new view.
+//!
+//! Only a response puts a partition to rest, so no change is lost if a fetch is dropped or superseded.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -24,35 +25,35 @@ use ottla_replica::{Replica, Watching};
 use super::{PARTITION_BYTES, PartitionAnswer, PartitionAsk, PartitionKey};
 use crate::handler::fetch::Follower;
 
-/// How many changes the writers note for a reader that does not come back: so many, and so many more for each of its partitions.
-/// By then the notes have cost about as much as watching all partitions again would.
+/// Writers stop recording changes for an absent reader after `PATIENCE` changes, plus `PATIENCE_PER_PARTITION` for each of its
+/// partitions. By then, recording them has cost about as much as watching all partitions again would.
 const PATIENCE: usize = 256;
 const PATIENCE_PER_PARTITION: usize = 16;
 
-/// Everything besides a partition's replica that the answer about it depends on.
+/// The inputs, other than the replica, on which a partition's result depends. If they change, all partitions wake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Viewpoint {
     /// The version of the brokers' registrations and of the ACLs.
     pub rules: ImageVersion,
-    /// The broker that fetches as a replica, if it may.
+    /// The follower that fetches, if the client is authorized to fetch as one.
     pub follower: Option<Follower>,
-    /// Whether the client asks as a follower and may not.
+    /// Whether the client claims to be a follower without being authorized.
     pub is_refused: bool,
-    /// Whether it is a consumer that waits for transactions to end.
+    /// Whether the client is a `read_committed` consumer.
     pub is_read_committed: bool,
-    /// Whether it is a consumer that may read from a replica that does not lead.
+    /// Whether the client is a consumer that may fetch from a follower.
     pub reads_anywhere: bool,
-    /// The consumer's rack, or nothing.
+    /// The consumer's rack, or an empty string.
     pub rack: String,
-    /// The listener and the client's address. A session may go on over another connection.
+    /// The listener and the client's address. They can change, because a session may continue over another connection.
     pub origin: Option<(Arc<str>, IpAddr)>,
 }
 
-/// Where a partition is kept. It stays the same until the partition is forgotten.
+/// A partition's index in `Partitions`. It stays the same until the partition is removed from the session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place(usize);
 
-/// The offsets that the client was last told, in the wire's terms.
+/// The offsets of a partition in a fetch response, as on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offsets {
     /// The high watermark, or -1.
@@ -74,11 +75,12 @@ impl Offsets {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Resting,
-    /// It is awake, and may rest after the answer to this fetch.
+    /// The partition is awake, and may rest after the response to the current fetch.
     Awake,
-    /// It has changed since this fetch began, so the next one has to look at it again.
+    /// The partition has changed since the current fetch began, so the next fetch must read it again.
     Stirred,
-    /// Its stream has ended in an error or a divergence. Repeating that would use up the fetches that wait in line.
+    /// The partition's stream has ended with an error or a divergence. It is skipped until the follower starts a new stream, because
+    /// repeating that result would use up the queued fetches.
     Suspended,
 }
 
@@ -87,7 +89,7 @@ struct Entry {
     key: PartitionKey,
     ask: PartitionAsk,
     told: Offsets,
-    /// Partitions are served in the order of their turns.
+    /// The partition's position in the serving order. Lower values are served first.
     turn: u64,
     state: State,
     /// The partition that followed this one in the last full request. It saves a hash lookup in the next one.
@@ -96,7 +98,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// Lets a suspended partition be stirred again, and returns whether it was suspended.
+    /// Ends a suspension, so that the partition can wake again. Returns whether it was suspended.
     fn resume(&mut self) -> bool {
         let was_suspended = self.state == State::Suspended;
         if was_suspended {
@@ -112,7 +114,7 @@ pub struct Partitions {
     entries: Vec<Option<Entry>>,
     places: HashMap<PartitionKey, Place>,
     free: Vec<Place>,
-    /// Every partition that is awake. Until the next fetch begins, it may name some twice, and some that rest or are forgotten.
+    /// All awake partitions. Until `sort_awake` runs, the list may also contain duplicates, and resting or removed partitions.
     awake: Vec<Place>,
     /// The partitions of the last full request, in its order.
     named: Vec<Place>,
@@ -146,7 +148,7 @@ impl Partitions {
         self.places.len()
     }
 
-    /// The memory that they take, about. A place that has become free still counts.
+    /// The approximate memory of the partitions, in bytes. The slots of removed partitions still count.
     pub(crate) fn size(&self) -> usize {
         self.entries.len() * PARTITION_BYTES + self.name_bytes
     }
@@ -160,8 +162,8 @@ impl Partitions {
         count.saturating_sub(self.free.len()) * PARTITION_BYTES + names
     }
 
-    /// Takes in a partition that an incremental request names. The answer names it too, because the client may have had no use for
-    /// the last one. Within a stream, the request only acknowledges records.
+    /// Adds or updates a partition from an incremental request. The response will include it, because the client may have discarded
+    /// the previous result. The exception is a request that continues a stream, which only acknowledges records.
     pub(super) fn set(&mut self, key: &PartitionKey, ask: PartitionAsk) {
         let place = self.place_for(key, ask);
         if let Some(entry) = self.entry(place) {
@@ -186,7 +188,7 @@ impl Partitions {
         }
     }
 
-    /// Takes in a full request, whose partitions replace all others. One that it asks for as before goes on resting.
+    /// Replaces all partitions with those of a full request. A resting partition whose parameters are unchanged keeps resting.
     pub(super) fn replace(&mut self, asks: &[(PartitionKey, PartitionAsk)]) {
         let first_turn = self.next_turn;
         self.named.clear();
@@ -208,7 +210,7 @@ impl Partitions {
             };
             let was_suspended = entry.resume();
             let is_other = std::mem::replace(&mut entry.ask, *ask) != *ask || was_suspended;
-            // As in Kafka, a partition that is named twice keeps its first position and its last request.
+            // As in Kafka, a partition that is listed twice keeps its first position and its last parameters.
             if is_new || entry.turn < first_turn {
                 entry.turn = turn;
                 self.named.push(place);
@@ -253,9 +255,9 @@ impl Partitions {
         place
     }
 
-    /// Begins a fetch. Load the metadata for [`Partitions::find`] only after this, so that they are no older than the news.
+    /// Begins a fetch. Load the metadata for [`Partitions::find`] afterwards, so that they are no older than the changes collected here.
     pub fn begin(&mut self) {
-        // An earlier fetch that waits would miss the news that this one takes.
+        // Wake an earlier fetch that is still waiting, because it would miss the changes that this fetch collects.
         self.end_wait();
         self.begun_count += 1;
         self.gather();
@@ -268,12 +270,12 @@ impl Partitions {
         }
     }
 
-    /// How many fetches have begun. What a fetch has found is out of date when this number changes.
+    /// How many fetches have begun. A result of `find` is out of date once this number changes.
     pub(crate) fn begun_count(&self) -> u64 {
         self.begun_count
     }
 
-    /// Takes in the news. Returns whether the fetch has to [`Partitions::find`] its partitions again, because others have woken.
+    /// Wakes the partitions whose replicas have changed. Returns whether any woke, in which case call [`Partitions::find`] again.
     pub fn gather(&mut self) -> bool {
         let before = self.awake.len();
         let Ok(changed) = self.news.take(self.patience()) else {
@@ -286,8 +288,8 @@ impl Partitions {
         self.awake.len() > before
     }
 
-    /// Finds the partitions that are awake, in the order of service. `find` says what the fetch needs to know of one, and
-    /// `replica` picks the replica from that, which is watched from then on. Look at the views only after this.
+    /// Calls `find` for each awake partition in serving order, and returns the results. `replica` extracts the replica from a result,
+    /// and that replica is watched from then on. Read the replicas' views only after this call, so that no change is missed.
     pub fn find<T>(
         &mut self,
         viewpoint: &Viewpoint,
@@ -321,7 +323,7 @@ impl Partitions {
         found
     }
 
-    /// Is ready once `bytes` more have come for this reader since the news were taken, or something else has happened.
+    /// Resolves once `bytes` of new records have arrived for this reader since the last `gather`, or another change needs a response.
     pub fn poll_news(&self, bytes: u64, waker: &Waker) -> Poll<()> {
         self.news.poll_weight(bytes.max(1), waker)
     }
@@ -330,7 +332,7 @@ impl Partitions {
         self.news.interrupt();
     }
 
-    /// Remembers what the client is told of a partition that was found. Returns whether an incremental response names it.
+    /// Records the result that the client gets for a partition. Returns whether an incremental response must include the partition.
     pub fn learn(&mut self, place: Place, answer: &PartitionAnswer) -> bool {
         let turn = self.next_turn;
         self.next_turn += 1;
@@ -341,7 +343,7 @@ impl Partitions {
         let has_moved = before.high_watermark != answer.offsets.high_watermark
             || before.log_start_offset != answer.offsets.log_start_offset;
         if answer.has_error {
-            // The recovery is then named too, even if nothing else has changed by then.
+            // This makes a later response include the partition once the error clears, even if its offsets are unchanged.
             entry.told = Offsets::NONE;
         }
         if answer.has_records {
@@ -358,7 +360,7 @@ impl Partitions {
         has_more_to_tell || has_moved
     }
 
-    /// The partitions of the last full request, in its order, with what the client was last told of each.
+    /// The partitions of the last full request, in the request's order, each with the offsets last sent to the client.
     pub(crate) fn named(&self) -> impl Iterator<Item = (Place, &PartitionKey, Offsets)> {
         self.named.iter().filter_map(|place| {
             let entry = self.entries.get(place.0)?.as_ref()?;
@@ -408,7 +410,7 @@ impl Partitions {
         self.viewpoint = viewpoint.clone();
     }
 
-    /// Leaves exactly the partitions that are awake in their list, in the order of their turns.
+    /// Removes duplicates and partitions that are not awake from `awake`, and sorts the list in serving order.
     pub(super) fn sort_awake(&mut self) {
         let entries = &self.entries;
         let turn = |place: &Place| {

@@ -1,4 +1,4 @@
-//! Fetch sessions (KIP-227): epochs, modes, what an answer names, eviction.
+//! Tests of fetch sessions (KIP-227): epochs, topic ids, the contents of incremental responses, and eviction.
 
 use std::task::Waker;
 
@@ -115,7 +115,7 @@ fn order(visit: &Visit) -> Vec<i32> {
     awake(visit).into_iter().map(|(_, at, _)| at).collect()
 }
 
-/// Whether the answer names the partition.
+/// Records a partition's result, and returns whether the response includes the partition.
 fn learn(visit: &Visit, partition: i32, answer: &PartitionAnswer) -> bool {
     let found = awake(visit).into_iter().find(|(_, at, _)| *at == partition);
     found.is_some_and(|(place, ..)| visit.open().unwrap().partitions.learn(place, answer))
@@ -167,7 +167,7 @@ fn a_full_request_closes_the_session_that_it_names() {
     }
 }
 
-/// Its answers would name its topics, and whoever moved its epoch or closed it would disturb its client.
+/// Otherwise another principal could learn the session's topics, or disrupt its client by advancing the epoch or closing it.
 #[test]
 fn a_session_does_not_exist_for_another_principal() {
     let (mut cache, id) = with_session(&[0]);
@@ -183,7 +183,7 @@ fn a_session_does_not_exist_for_another_principal() {
     admitted(cache.admit(at(1), &ask(id, 1, &[])));
 }
 
-/// KIP-516: by name it would go on with a topic that was made anew.
+/// KIP-516: a session that switched from ids to names could continue with a recreated topic of the same name.
 #[test]
 fn a_session_keeps_to_one_way_of_naming_topics() {
     let (mut cache, id) = with_session(&[0]);
@@ -254,7 +254,7 @@ fn only_what_changed_is_named() {
     assert!(!learn(&session, 0, &started));
 }
 
-/// A follower drops an answer that comes while its log is busy, and would not hear of that high watermark again.
+/// A follower discards a response that arrives while its log is busy, so the leader must send the high watermark again.
 #[test]
 fn a_partition_that_the_request_names_is_named_in_the_answer() {
     let (mut cache, id) = with_session(&[0, 1]);
@@ -312,8 +312,8 @@ impl std::task::Wake for Woken {
     }
 }
 
-/// Each fetch that waits holds all partitions of its session, and comes in a few bytes: a client that sent the next one
-/// before the answer, or closed the session, held them as often as it liked.
+/// Regression: a waiting fetch holds all partitions of its session, although its request is tiny. A client could multiply that memory
+/// by sending more fetches without waiting for responses, or by closing the session.
 #[test]
 fn one_fetch_of_a_session_waits() {
     let woken = Arc::new(Woken::default());
@@ -384,7 +384,7 @@ fn without_slots_no_session_is_created() {
     assert_eq!(create(&mut cache, at(0), &ask(0, 0, &[0]), ids()), 0);
 }
 
-/// A cache for `session` partitions in one session and `cache` in all.
+/// A cache with room for `session` partitions per session, and `cache` partitions in total.
 fn small(session: usize, cache: usize) -> SessionCache {
     SessionCache::with_limits(Limits {
         slot_count: 3,
@@ -393,8 +393,7 @@ fn small(session: usize, cache: usize) -> SessionCache {
     })
 }
 
-/// A thousand sessions were allowed, of any number of partitions that need not even exist: one client could take all
-/// of the memory.
+/// Regression: only the number of sessions was limited. One client could exhaust the memory with huge sessions of nonexistent partitions.
 #[test]
 fn a_session_that_would_be_too_large_is_not_created() {
     let mut cache = small(2, 9);
@@ -453,7 +452,7 @@ fn all_sessions_share_their_room() {
     assert!(after_two_minutes > 0, "an idle one yields");
 }
 
-/// A session that had been large kept its memory and counted as small.
+/// Regression: a session that had shrunk kept its memory, but was counted as small.
 #[test]
 fn a_session_counts_with_the_memory_that_it_keeps() {
     let mut cache = small(9, 4);
@@ -473,7 +472,7 @@ fn a_broker_with_very_many_replicas_has_room_for_its_followers() {
 }
 
 proptest! {
-    /// Whatever is asked, the cache keeps to its limit and knows its size.
+    /// After any sequence of requests, the cache is within its limits, and its recorded size is correct.
     #[test]
     fn any_history_keeps_the_cache_bounded_and_whole(
         steps in prop::collection::vec(
@@ -520,7 +519,7 @@ fn create_all(cache: &mut SessionCache, holder: &Holder, now: MonoMillis) -> usi
     (0..1000).take_while(create).count()
 }
 
-/// A client that leaked consumers took every slot, and nothing told the operator.
+/// Regression: a client that leaked consumers took every slot, and no problem was reported to the operator.
 #[test]
 fn one_client_may_use_every_slot_and_a_refusal_names_it() {
     let ledger = Arc::<ottla_telemetry::holdings::Holdings>::default();

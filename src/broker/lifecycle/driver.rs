@@ -1,4 +1,4 @@
-//! Runs a broker's life: its calls to the controller, its clock, and what the rest of the node hears of it. Not pure.
+//! Drives the lifecycle state machine: it calls the controller, runs the timers and health checks, and publishes the state. Not pure.
 
 use std::io::ErrorKind;
 use std::pin::Pin;
@@ -30,45 +30,45 @@ use crate::controller_channel::{ControllerChannel, Unanswered};
 use crate::partitions;
 use crate::vouch::Watchman;
 
-/// How long a call looks for the controller and waits for it.
+/// The timeout of one call, including the time to find the controller.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
-/// Events that may wait: each kind comes once or twice in the life of a broker.
+/// The capacity of the event queue. The node sends each kind of event only once or twice.
 const EVENTS_MAX: usize = 16;
 
-/// What is told of this process when it registers: see [`RegisterBroker`].
+/// The data that this process sends when it registers. See [`RegisterBroker`].
 #[derive(Clone, Debug)]
 pub struct Registration {
-    /// The cluster's id as clients see it.
+    /// The cluster id in the data directories, which must match the controller's.
     pub cluster_id: Arc<str>,
-    /// What the controller stores: addresses, directories, versions.
+    /// The broker's addresses, directories and supported feature levels, which the controller stores.
     pub command: RegisterBroker,
 }
 
-/// The handle of a running life.
+/// The handle of the task that drives a broker's lifecycle.
 #[derive(Debug)]
 pub struct Lifecycle {
     events: mpsc::Sender<Event>,
     state: watch::Receiver<State>,
 }
 
-/// Why the process must end.
+/// Why the process must exit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It can't go on.
+    /// An unrecoverable error, with its message for the operator.
     Fatal(String),
-    /// Somebody has taken this broker out of the cluster.
+    /// An operator has removed this broker from the cluster.
     Decommissioned,
 }
 
-/// Told once.
+/// A callback that is invoked at most once, when the process must exit.
 type OnEnd = Box<dyn Fn(End) + Send>;
 
 type Call = Pin<Box<dyn Future<Output = Called> + Send>>;
 
-/// How a call ended.
+/// The outcome of a call to the controller, or another input for the driver.
 enum Called {
     Event(Event),
-    /// The controller has answered a heartbeat, and had metadata of this version.
+    /// The controller's answer to a heartbeat, and its metadata version.
     Beaten(Standing, ImageVersion),
     End(End),
 }
@@ -80,7 +80,7 @@ struct Driver {
     life: Life,
     watchman: Watchman,
     full_disks: FullDisks,
-    /// Whether the log last said that the metadata are stale.
+    /// Whether the metadata were stale at the last check, so that only changes are logged.
     was_stale: bool,
     has_warned_of_handovers: bool,
     looks: Interval,
@@ -91,7 +91,7 @@ struct Driver {
 }
 
 impl Lifecycle {
-    /// Begins a broker's life on `runtime`; it ends when it is over, or with the runtime.
+    /// Spawns the lifecycle task on `runtime`. The task runs until the broker may stop or must exit.
     pub fn start(
         runtime: &Handle,
         broker: Arc<Broker>,
@@ -133,23 +133,23 @@ impl Lifecycle {
         }
     }
 
-    /// Clients are served.
+    /// Reports that the broker is ready to serve clients.
     pub fn ready(&self) {
         self.tell(Event::Ready);
     }
 
-    /// The node stops; it may ask to be let go for as long as `patience`.
+    /// Starts a controlled shutdown, which may take at most `patience`.
     pub fn stop(&self, patience: Duration) {
         self.tell(Event::Stop { patience });
     }
 
-    /// Where the broker stands.
+    /// Subscribes to the broker's state.
     pub fn state(&self) -> watch::Receiver<State> {
         self.state.clone()
     }
 
     fn tell(&self, event: Event) {
-        // Full or over: the life has its reasons to go on already, or none any more.
+        // A failure is harmless: either the task has finished, or its queue is already full of such events.
         let _ = self.events.try_send(event);
     }
 }
@@ -180,7 +180,7 @@ impl Driver {
         }
     }
 
-    /// Waits for what comes first.
+    /// Waits for the next input: the result of a call, an event from the node, a change of a directory, or a timer.
     async fn next(&mut self) -> Called {
         let wait = self.life.next_deadline().map(|at| at.since(clock::mono()));
         let due = async {
@@ -202,7 +202,7 @@ impl Driver {
             }
             event = self.events.recv() => match event {
                 Some(event) => Called::Event(event),
-                // The node ends without a word.
+                // The node has dropped the handle, so stop without a controlled shutdown.
                 None => Called::Event(Event::Stop { patience: Duration::ZERO }),
             },
             () = self.broker.replicas.directory_lost() => self.directory_lost(),
@@ -228,14 +228,14 @@ impl Driver {
     }
 
     fn compare_metadata(&self, controllers: ImageVersion) {
-        // A broker that starts may need a long time for a snapshot, and is fenced until then anyway.
+        // Skip this during startup. Loading a snapshot can take long, and the broker is fenced until then anyway.
         if self.life.state() >= State::Running {
             let own = self.broker.metadata.load().version();
             self.broker.contact.compare(clock::mono(), own, controllers);
         }
     }
 
-    /// Logs a change, and returns whether the metadata are stale now.
+    /// Returns whether the metadata are stale, and logs when that changes.
     fn log_staleness(&mut self) -> bool {
         let is_stale = self.broker.contact.is_stale();
         if is_stale && !self.was_stale {
@@ -249,9 +249,11 @@ impl Driver {
         is_stale
     }
 
-    /// The controller hears of it at once. A broker that has nothing left to serve from ends: it would be given
-    /// leaderships that it can't take up. So does one whose part of the quorum hangs for good: nothing else would tell, and
-    /// as the quorum's leader it would decide nothing and let nobody else.
+    /// Handles the failure of a data directory, normally by reporting it to the controller at once. The node exits in two cases:
+    ///
+    /// - All directories have failed. The broker would be given leaderships that it cannot serve.
+    /// - The directory with the quorum's log hangs. Nothing else would report that, and as the quorum's leader the node would block
+    ///   all decisions.
     fn directory_lost(&self) -> Called {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {
@@ -278,7 +280,7 @@ impl Driver {
         if before != Some(epoch) {
             tracing::info!(%epoch, "registered with the controller");
         }
-        // It has proved what it can: nothing of what comes next was stopped cleanly.
+        // The previous epoch proves a clean shutdown, which holds only for this process's first registration.
         self.registration.command.previous_epoch = None;
     }
 
@@ -290,7 +292,7 @@ impl Driver {
             }
             Effect::Register => {
                 let (channel, mut registration) = (self.channel.clone(), self.registration.clone());
-                // One that has failed meanwhile is none to put anything in.
+                // Leave out the directories that have failed since the start, so that no replica is placed in them.
                 let is_online = |id: &DirectoryId| {
                     let mut dirs = self.broker.replicas.directories().iter();
                     dirs.any(|dir| dir.id() == *id && dir.failure().is_none())
@@ -313,7 +315,7 @@ impl Driver {
         }
     }
 
-    /// The broker is about to give up its partitions, whether or not it has handed them over.
+    /// Warns, at most once, if the broker gives up its leaderships while handovers are still unfinished.
     fn warn_of_handovers(&mut self) {
         if std::mem::replace(&mut self.has_warned_of_handovers, true) {
             return;
@@ -363,7 +365,7 @@ async fn register(
     let request = request(&registration);
     let body = match channel.ask(&request, CALL_WITHIN).await {
         Ok(answered) => answered.body,
-        // The quorum speaks with its members only: they would have let this node in by now.
+        // The quorum answers only its members, so a decommissioned node finds no controller.
         Err(Unanswered::NoController) if is_decommissioned(&broker) => {
             return Called::End(End::Decommissioned);
         }
@@ -380,7 +382,7 @@ async fn register(
     ) {
         (ErrorCode::None, Some(epoch)) => Called::Event(Event::Registered(epoch)),
         (ErrorCode::BrokerIdNotRegistered, _) => Called::End(End::Decommissioned),
-        // No later try ends otherwise.
+        // A retry would fail in the same way.
         (
             code @ (ErrorCode::InconsistentClusterId
             | ErrorCode::InvalidRegistration
@@ -403,7 +405,7 @@ async fn register(
     }
 }
 
-/// As far as this node's metadata tell.
+/// Whether this node's own metadata show it as decommissioned.
 fn is_decommissioned(broker: &Broker) -> bool {
     let image = broker.metadata.image();
     let is_registered = image.brokers().find(broker.id).is_some();
@@ -423,7 +425,7 @@ async fn beat(
     };
     let version = BrokerHeartbeatRequest::API.served().max;
     let response = BrokerHeartbeatResponse::decode(&mut Reader::new(&answered.body), version);
-    // A fence from before such an answer is known here by this version.
+    // If the answer proves its version, then that version contains any fence from before the answer.
     let is_proof = response.as_ref().is_ok_and(proves_the_version);
     let may_lead = response.as_ref().is_ok_and(lets_it_lead);
     if is_proof && (is_waking || may_lead) && partitions::catch_up(&broker, answered.version).await
@@ -456,8 +458,8 @@ async fn beat(
     })
 }
 
-/// Whether the controller still led when it answered: that rests on a barrier, or on an entry that was applied. One that
-/// was paused itself tells of any other failure without asking its quorum, and of the image that it had before.
+/// Whether the response proves that its sender was still the controller, and so that its metadata version was current. These codes
+/// follow a barrier read or an applied entry. A deposed controller can return any other error, with an old version, without the quorum.
 fn proves_the_version(response: &BrokerHeartbeatResponse) -> bool {
     matches!(
         response.error_code,
@@ -465,7 +467,7 @@ fn proves_the_version(response: &BrokerHeartbeatResponse) -> bool {
     )
 }
 
-/// Whether the broker goes on with what it leads.
+/// Whether the response confirms that the broker is unfenced, and may keep its leaderships.
 fn lets_it_lead(response: &BrokerHeartbeatResponse) -> bool {
     response.error_code == ErrorCode::None && !response.is_fenced
 }

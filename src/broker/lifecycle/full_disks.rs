@@ -1,5 +1,5 @@
-//! Decides which directories a broker reports as full. A disk that is full again moments after it had room stays full in the
-//! reports, so that its replicas do not keep joining and leaving their ISRs.
+//! Decides which directories a broker reports as full. A disk is reported as full until it has had free space for several seconds,
+//! so that its replicas do not keep joining and leaving their ISRs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use ottla_storage::time::MonoMillis;
 /// How long a disk must have had room before the controller is told.
 const STEADY_FOR: Duration = Duration::from_secs(5);
 
-/// The directories that count as full, each with the time since which it has had room, if it has.
+/// The directories that are reported as full. The value is the time at which a directory regained free space, or `None` while it has none.
 #[derive(Debug, Default)]
 pub(super) struct FullDisks(BTreeMap<DirectoryId, Option<MonoMillis>>);
 

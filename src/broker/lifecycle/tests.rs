@@ -1,10 +1,10 @@
-//! The life of a broker, event by event.
+//! Tests of the lifecycle state machine.
 
 use super::*;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// A life and the time it takes place at.
+/// The state machine with a simulated clock.
 struct Story {
     life: Life,
     now: MonoMillis,
@@ -25,7 +25,7 @@ impl Story {
         effects
     }
 
-    /// Goes on to when something is due.
+    /// Advances the clock to the next deadline, and returns the elapsed time and the effects.
     fn next(&mut self) -> (Duration, Vec<Effect>) {
         let due = self.life.next_deadline().unwrap();
         let waited = due.since(self.now);
@@ -33,7 +33,7 @@ impl Story {
         (waited, self.on(Event::Tick))
     }
 
-    /// A broker that was let in, its next heartbeat an interval away.
+    /// An unfenced broker whose next heartbeat is due in one interval.
     fn running() -> Self {
         let mut story = Self::begin();
         assert_eq!(story.on(Event::Tick), [Effect::Register]);
@@ -48,7 +48,7 @@ impl Story {
     }
 }
 
-/// Whose disk hangs keeps no leadership by its heartbeats, and does not ask every few milliseconds to have it back.
+/// A broker with a hung disk must not keep its leaderships. While it is fenced, it sends heartbeats at the normal interval.
 #[test]
 fn a_broker_that_nobody_can_vouch_for_asks_to_be_fenced_until_somebody_can() {
     let mut story = Story::running();
@@ -99,9 +99,9 @@ fn a_broker_registers_catches_up_makes_ready_and_is_let_in() {
     assert_eq!(story.next(), (SOON, vec![beat(true, false)]));
     let entered = Effect::Entered(State::Recovery);
     assert_eq!(story.on(standing(true, true)), [entered]);
-    // Nothing changes until it is ready, so the usual interval does.
+    // Nothing can change until the broker is ready, so it uses the normal interval.
     assert_eq!(story.next(), (INTERVAL, vec![beat(true, false)]));
-    // Ready while a heartbeat is out: the next one goes as soon as that one is answered.
+    // The broker becomes ready while a heartbeat is in flight, so the next heartbeat follows the answer at once.
     assert_eq!(story.on(Event::Ready), []);
     assert_eq!(story.on(standing(true, true)), [beat(false, false)]);
     let entered = Effect::Entered(State::Running);
@@ -109,7 +109,7 @@ fn a_broker_registers_catches_up_makes_ready_and_is_let_in() {
     assert_eq!(story.next(), (INTERVAL, vec![beat(false, false)]));
 }
 
-/// A node alone is ready before the first heartbeat that says it has caught up: it must not wait for the second.
+/// A single node is ready before the controller says that it has caught up. It must not need another heartbeat to start running.
 #[test]
 fn a_broker_that_is_ready_early_is_let_in_by_one_answer() {
     let mut story = Story::begin();
@@ -199,7 +199,7 @@ fn a_broker_that_was_never_let_in_or_is_alone_stops_at_once() {
     assert_eq!(story.on(Event::Stop { patience }), over);
 }
 
-/// Such a broker exited while it still led, and its partitions had no leader until its session ended.
+/// Regression: such a broker exited while it was still a leader, and its partitions were unavailable until its session expired.
 #[test]
 fn a_broker_whose_handovers_do_not_end_asks_to_be_fenced_before_it_stops() {
     let mut story = Story::running();
@@ -216,7 +216,7 @@ fn a_broker_whose_handovers_do_not_end_asks_to_be_fenced_before_it_stops() {
 #[test]
 fn no_controller_holds_up_a_stop_for_ever() {
     let over = vec![Effect::Entered(State::ShuttingDown)];
-    // Nothing is heard of it.
+    // Every call to the controller fails.
     let mut story = Story::running();
     let stopped = story.now;
     story.on(STOP);
@@ -229,7 +229,7 @@ fn no_controller_holds_up_a_stop_for_ever() {
     let mut story = Story::running();
     story.on(STOP);
     assert_eq!(story.next(), (SILENCE_MAX, over));
-    // It answers, and does not let go.
+    // The controller answers, but never permits the shutdown.
     let mut story = Story::running();
     let stopped = story.now;
     story.on(STOP);

@@ -1,4 +1,4 @@
-//! The problems of logs whose retention or compaction has stopped. Only logs that have noted a holdup are visited.
+//! Reports logs whose retention or compaction has stopped. A blocked log records the cause as a `Holdup`, and only such logs are visited.
 
 mod verdict;
 
@@ -15,10 +15,10 @@ use ottla_telemetry::problems::{Code, Problem};
 use self::verdict::{Cause, Facts, Stoppage};
 use crate::Broker;
 
-/// A node reports this many partitions for each cause.
+/// The most partitions that a node reports for each cause.
 const PARTITIONS_MAX: usize = 10;
 
-/// Each partition gets a problem of its own, because the cure names it and because not every user may see it.
+/// Returns a separate problem for each partition, because the cure names the partition, and not every user may see every topic.
 pub(super) fn of_logs(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let mut found: BTreeMap<Cause, Vec<(String, Stoppage)>> = BTreeMap::new();
     for (facts, holdup) in holdups(broker, image) {

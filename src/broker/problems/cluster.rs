@@ -10,7 +10,7 @@ use ottla_telemetry::problems::{Code, Problem};
 use crate::Broker;
 use crate::members::{RUNNING_FOR, awaited_voters, node_id};
 
-/// What the controller reports about brokers and partitions.
+/// The problems of brokers and partitions that follow from the metadata. Only the controller reports them.
 pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
     let fenced = image.brokers().iter().filter(|it| it.is_fenced);
     let fenced = fenced.map(|it| {
@@ -60,7 +60,7 @@ pub(super) fn of_metadata(image: &MetadataImage) -> Vec<Problem> {
         .collect()
 }
 
-/// A standby is meant to be read-only. In any other cluster, the state is usually left over from an interrupted switch.
+/// Reports a read-only cluster that is not a standby. That state is usually left over from an interrupted switch.
 fn of_read_only(image: &MetadataImage) -> Option<Problem> {
     if image.read_only() != Some(ReadOnly::Ordered) {
         return None;
@@ -70,7 +70,7 @@ fn of_read_only(image: &MetadataImage) -> Option<Problem> {
     Some(Problem::new(Code::ClusterReadOnly, message).affecting("broker", brokers))
 }
 
-/// Whether a broker leads a partition that another replica would take over at its restart.
+/// Whether `broker` leads a partition that another replica would take over if the broker restarted.
 fn still_leads(image: &MetadataImage, broker: BrokerId) -> bool {
     let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     partitions.any(|(_, it)| it.leader == Some(broker) && it.replicas.len() > 1)
@@ -141,7 +141,7 @@ pub(super) fn of_quorum(broker: &Broker, image: &MetadataImage) -> Vec<Problem> 
             "the quorum's log has no space, so this node cannot store changes of the metadata";
         found.push(Problem::new(Code::QuorumDiskFull, message));
     }
-    // Only the leader has the voters' answers. A broker that is down is fenced, so it needs no second report.
+    // Only the quorum's leader knows which voters answer. Brokers are skipped, because one that is down is reported as fenced.
     for (id, _) in image
         .nodes()
         .filter(|(id, node)| !node.is_broker && *id != broker.id)
@@ -176,11 +176,11 @@ impl Broker {
                 format!("{NO_CONTACT}: {reason}"),
             ));
         }
-        // An election is too short to count, so a node without a leader has no problem for as long as its session lasts.
+        // A missing leader counts only after a whole session without contact, so that a normal election raises no problem.
         if !self.has_controller() {
             return Some(Problem::new(Code::QuorumNoLeader, NO_CONTACT));
         }
-        // A node with a new disk serves before it votes. Stopping another voter until then may cost the majority.
+        // A node with a new disk serves clients before it becomes a voter. Until then, stopping another voter may cost the majority.
         let is_awaited = awaited_voters(&quorum, image).contains(&self.id);
         is_awaited.then(|| Problem::new(Code::VoterAwaited, "no vote in the quorum yet"))
     }

@@ -11,7 +11,8 @@ use super::cluster::of_partitions;
 use crate::Broker;
 use crate::repair::Troubled;
 
-/// Restored metadata can stop every replica. Those beyond this number are only reported as offline.
+/// The most replicas reported individually for a broken invariant, because restored metadata can stop every replica. The rest are
+/// only reported as offline.
 const BREACHES_MAX: usize = 20;
 
 pub(super) fn of_disks(broker: &Broker) -> Vec<Problem> {
@@ -104,7 +105,7 @@ fn code_of(replica: &Troubled) -> Code {
     }
 }
 
-/// The replicas that the controller does not use although this broker runs. Damaged ones have their own codes.
+/// Reports this broker's replicas that the metadata show as offline. Damaged replicas are left out, because they have their own codes.
 pub(super) fn of_offline_replicas(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
     let own = image.brokers().find(broker.id)?;
     of_partitions(

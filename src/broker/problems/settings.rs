@@ -1,4 +1,4 @@
-//! The settings of a node and of its cluster that do not do what they seem to do. No value that may be a secret is repeated (A3).
+//! Reports settings that have no effect or are unsafe. The messages never include a value that may be a secret (A3).
 
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
 use ottla_config::{
@@ -33,7 +33,7 @@ pub(crate) fn of_node(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     found
 }
 
-/// The dynamic defaults of all brokers, and the settings of the topics for which `is_visible` holds.
+/// Checks the cluster-wide dynamic defaults, and the settings of the topics for which `is_visible` holds.
 pub(crate) fn of_cluster(
     broker: &Broker,
     image: &MetadataImage,
@@ -118,7 +118,7 @@ fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
     found
 }
 
-/// `flag` selects the owner of the overrides on the command line.
+/// Reports dynamic settings that have no effect. `flag` is the `--id` option for the suggested command, or empty for cluster defaults.
 fn dynamic(overrides: Option<&Overrides>, flag: &str) -> Vec<Problem> {
     let keys = overrides.into_iter().flat_map(Overrides::keys);
     let stored =

@@ -1,4 +1,4 @@
-//! Asks the registry whether a record may carry a schema id, and remembers the ids that it has admitted.
+//! Validates the schema ids of produced records against the registry, and caches the valid ones.
 
 use std::collections::HashMap;
 use std::sync::MutexGuard;
@@ -16,13 +16,13 @@ use ottla_wire::error_code::ErrorCode;
 use super::{Origin, RestRequest, route};
 use crate::context::Context;
 
-/// An admitted id is checked again after this time, in the background. Producers therefore go on while the registry is unavailable.
+/// A cached id is rechecked in the background after this time. It stays valid meanwhile, so an unavailable registry stops no producer.
 const FRESH_FOR: Duration = Duration::from_secs(30);
-/// A producer waits this long for that check, which is enough for a registry that works.
+/// How long a produce request waits for a recheck. A healthy registry answers within this time.
 const RECHECK_WITHIN: Duration = Duration::from_millis(100);
 const REMEMBERED_MAX: usize = 100_000;
 
-/// When each question was last asked whose answer was yes.
+/// The cache of valid ids. It maps the URL of each successful query to the time of its last check.
 #[derive(Debug, Default)]
 pub(super) struct Admitted(Mutex<HashMap<String, MonoMillis>>);
 
@@ -90,7 +90,7 @@ async fn ask(node: Context, target: String) -> Result<(), (ErrorCode, String)> {
     }
     let (code, message) = reply.error().unwrap_or_default();
     if reply.status >= 500 || code == Code::Disabled as u64 {
-        // Every producer sends the batch again after this error.
+        // This code is used because all producers retry it.
         return Err((ErrorCode::NotEnoughReplicas, message));
     }
     admitted.remove(&request.target);

@@ -1,6 +1,6 @@
 //! The threads that parse and compare schemas, so that the registry's own thread never does.
 //!
-//! Small schemas have threads of their own, and the calls of each kind take turns. One slow check therefore delays no other call.
+//! Small and large schemas have separate threads, on which the calls take turns. A slow check therefore does not block other calls.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use crate::workers::Line;
 
-/// A step with at most this much text takes some tens of milliseconds.
+/// The most schema text in one step on the threads for small schemas. Such a step takes some tens of milliseconds.
 const SMALL_BYTES_MAX: usize = 32 << 10;
 const THREAD_COUNT: usize = 2;
 const LARGE_NICENESS: i32 = 5;
 const SMALL_CALLS_MAX: usize = 1024;
-/// Slow checks that another broker passes on must leave it some connections for its other calls.
+/// The most pending calls with large schemas. A broker that forwards such calls must have connections left for its other calls.
 const LARGE_CALLS_MAX: usize = ALONE_MAX / 2;
-/// After this time, a call goes to the back of its queue.
+/// A call's time slice, after which it goes to the back of its queue.
 const TURN: Duration = Duration::from_millis(10);
 
-/// The threads start when there is work, and exit when there has been none for a while.
+/// The two thread pools. Their threads start on demand, and exit after being idle for a while.
 #[derive(Debug)]
 pub(super) struct Parsers {
     small: Queue,
@@ -60,6 +60,8 @@ impl Default for Parsers {
 }
 
 impl Parsers {
+    /// Runs `work` to completion, moving it to the threads for large schemas if necessary.
+    ///
     /// # Errors
     /// Too many calls are waiting for the threads.
     pub(super) async fn finish(&self, work: Work) -> Result<(), Refusal> {
@@ -71,7 +73,7 @@ impl Parsers {
 }
 
 impl Queue {
-    /// Returns the rest of the work if its next step is too large for this queue.
+    /// Runs `work` on this queue's threads. Returns the remaining work if its next step is too large for this queue.
     async fn run(&self, mut work: Work) -> Result<Option<Work>, Refusal> {
         let _place = self.enter()?;
         loop {
@@ -130,7 +132,7 @@ mod tests {
 
     use super::*;
 
-    /// The work of parsing a schema of a little more than this size.
+    /// The work of parsing a schema that is slightly larger than `bytes`.
     fn work(bytes: usize) -> Work {
         let body = format!(r#"{{"schema": "\"int\"{}"}}"#, " ".repeat(bytes));
         let call = Call::parse("POST", "/subjects/s/versions", body.as_bytes()).unwrap();

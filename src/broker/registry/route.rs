@@ -1,4 +1,4 @@
-//! Takes a call to the broker that leads `_schemas`, creates that topic for the first change, and waits out a failover.
+//! Routes a registry call to the broker that leads `_schemas`, retrying during a failover. The first change also creates that topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +23,12 @@ use crate::context::Context;
 use crate::handler::create_topics::{create_needed, with_defaults};
 use crate::peers::Connection;
 
-/// No further attempt begins after this time.
+/// How long a call is retried. An attempt that has already started may finish later.
 const RETRY_FOR: Duration = Duration::from_secs(8);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
-/// Ends a call whose subject keeps changing: no further round of work begins after this time. A round that has begun runs to its end.
+/// A call starts no further round of parsing after this time. Otherwise it might never finish if its subject keeps changing.
 const PARSE_FOR: Duration = Duration::from_secs(SLOW_ANSWER_WITHIN.as_secs() / 2);
-/// Room for the largest schema with JSON's escapes.
+/// The `max.message.bytes` of `_schemas`. It fits the largest schema, including JSON escapes.
 const BATCH_BYTES_MAX: &str = "8388608";
 const UNCONFIRMED: u16 = 500;
 const UNAVAILABLE: u16 = 503;
@@ -110,7 +110,7 @@ async fn attempt(
     }
 }
 
-/// Does the parsing that the last answer has asked for, and returns whether there was any. The call must then be decided again.
+/// Runs the parsing that the registry has requested for `call`. Returns `true` if there was any, and the call must then be resubmitted.
 async fn parse_for(broker: &Broker, call: &Call, began: MonoMillis) -> Result<bool, Refusal> {
     let Some(work) = call.take_work() else {
         return Ok(false);
@@ -170,7 +170,7 @@ async fn forward(
         .await
 }
 
-/// Has this broker's own machine answer.
+/// Answers a call from this broker's own registry, without forwarding it.
 pub(super) async fn here(
     broker: &Broker,
     origin: &Origin,
@@ -258,7 +258,8 @@ fn sighted(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Request {
     }
 }
 
-/// G2: a standby must not begin a registry of its own while its source may still begin one.
+/// Returns the error message for changes if a mirror would copy `_schemas`. G2: a standby must not start its own registry while its
+/// source may still start one.
 fn awaited_from_mirror(broker: &Broker, image: &MetadataImage) -> Option<String> {
     let selects = broker.schemas.selects.get();
     let (name, _) = image.mirrors().iter().find(|(_, it)| {
@@ -271,7 +272,7 @@ fn awaited_from_mirror(broker: &Broker, image: &MetadataImage) -> Option<String>
     ))
 }
 
-/// Returns what to answer if the topic does not appear.
+/// Asks the controller to create `_schemas`. It always returns a retriable error, which the client sees only if the topic never appears.
 async fn create_topic(cx: &Context) -> Refusal {
     let settings = TOPIC_SETTINGS.into_iter().chain([
         ("max.message.bytes", BATCH_BYTES_MAX),

@@ -1,9 +1,12 @@
-//! Decides which chunks stay on the local disk, and notes which ones readers want. Pure.
+//! The policy of the local disk cache for tiered chunks. Pure.
 //!
-//! - The chunks, including those that are being downloaded, fit into the capacity. A single chunk may exceed it.
-//! - A chunk that a reader has asked for stays until that reader has had time for it, so many readers cannot starve each other.
-//! - Readers that outnumber the chunks take turns. Evicting a half-read chunk would cost a whole download for each fetch.
-//! - S9: a chunk is served only for a while after its file was verified.
+//! A reader that needs a chunk leaves a request, called a *wish*. The tiering thread collects the wishes, reserves room with `begin`,
+//! downloads the chunk, and calls `finish`, which wakes the waiting readers.
+//!
+//! - All chunks, including those being downloaded, fit into the capacity. A chunk may exceed it only if it is the only one.
+//! - A requested chunk stays until its reader has had time to read it, so that many readers cannot starve each other.
+//! - If there are more readers than chunks, they take turns. Evicting a half-read chunk would cost a whole download for each fetch.
+//! - S9: a chunk is served only for a limited time after its file was verified.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
@@ -16,7 +19,7 @@ use ottla_storage::fs::File;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LogView, Offset};
 
-/// Each chunk holds a file descriptor.
+/// The most cached chunks. Each holds a file descriptor.
 const CHUNKS_MAX: usize = 512;
 const WISHES_MAX: usize = 4096;
 const EVICTED_MAX: usize = 4096;
@@ -24,21 +27,21 @@ const EVICTED_MAX: usize = 4096;
 /// How long a verified file is trusted. A chunk that is in use is verified again after half of that.
 const TRUSTED_FOR: Duration = Duration::from_secs(10);
 
-/// How long a chunk waits for its reader's first fetch, and at least for each further one.
+/// How long a chunk is protected from eviction before its first fetch. `NEXT_READ_WITHIN` is the minimum between later fetches.
 const FIRST_READ_WITHIN: Duration = Duration::from_secs(20);
 const NEXT_READ_WITHIN: Duration = Duration::from_secs(2);
 
-/// The longest that a chunk waits for a slow reader while others need its room.
+/// The upper limit of `Cache::patience`, the time for which a chunk is kept for a slow reader while others need its room.
 const PATIENCE_MAX: Duration = Duration::from_mins(2);
 
-/// After this time without a reader, a chunk gives its disk space back.
+/// A chunk that has not been read for this long is removed, to free its disk space.
 const IDLE_MAX: Duration = Duration::from_mins(5);
 
-/// How many chunks are read ahead of a new reader, and of one that has gone from one chunk to the next.
+/// How many chunks are read ahead for a new reader. `AHEAD_LATER` applies once the reader has moved from one chunk to the next.
 const AHEAD_FIRST: usize = 2;
 const AHEAD_LATER: usize = 10;
 
-/// A partition, the lineage of its remote log, and an offset. A chunk is kept under the offset at which it ends.
+/// A partition, the lineage of its remote log, and an offset. A chunk's key in the cache uses its end offset.
 pub type Place = (ReplicaKey, u64, Offset);
 
 /// A chunk on the local disk.
@@ -48,7 +51,7 @@ pub struct Stored {
     pub file: Arc<dyn File>,
 }
 
-/// How far the readers of a chunk have come. Chunks are evicted in this order.
+/// A chunk's state, in eviction order: read to its end, read ahead but not requested yet, being read, or awaited by a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     Passed,
@@ -63,7 +66,7 @@ struct Entry {
     bytes: u64,
     stored: Option<Stored>,
     verified_at: MonoMillis,
-    /// Whether it is being downloaded or verified.
+    /// Whether the chunk is being downloaded or verified.
     is_busy: bool,
     usage: Use,
     used_at: MonoMillis,
@@ -71,13 +74,13 @@ struct Entry {
     unfinished_at: Option<Offset>,
 }
 
-/// What has to be done for a chunk.
+/// The work that is needed before a chunk can be served.
 #[derive(Debug)]
 pub enum Need {
     Nothing,
     /// The cache is full of chunks that are in use.
     Room,
-    /// A download. The caller drops the evicted chunks, which closes their files.
+    /// The caller must download the chunk, and drop these evicted chunks to close their files.
     Download(Vec<Stored>),
     Verification(Stored),
 }
@@ -87,9 +90,9 @@ pub struct Cache {
     entries: BTreeMap<Place, Entry>,
     /// The offsets that readers want, each with the number of chunks to read ahead.
     wishes: BTreeMap<Place, usize>,
-    /// The chunks that were evicted before a reader had passed them, without their files.
+    /// The entries of chunks that were evicted before a reader had finished them. Their files are gone.
     evicted: BTreeMap<Place, Entry>,
-    /// How long chunks wait since a reader came back to an evicted one, and when that last happened.
+    /// The extended protection from eviction that `learn_patience` has set, and when it last did so.
     patience: Option<(Duration, MonoMillis)>,
     /// When a reader last found no room.
     crowded_at: Option<MonoMillis>,
@@ -107,7 +110,7 @@ impl Entry {
             Use::Passed => Duration::ZERO,
             Use::Ahead if is_awaited => Duration::ZERO,
             Use::Read if is_awaited && self.unfinished_at.is_none() => NEXT_READ_WITHIN,
-            // A larger chunk costs more to download again, so it waits a second for each MiB.
+            // A larger chunk costs more to download again, so it is protected for one second per MiB.
             Use::Read if is_awaited => NEXT_READ_WITHIN
                 .max(Duration::from_secs(self.bytes >> 20))
                 .max(learned),
@@ -118,7 +121,7 @@ impl Entry {
 }
 
 impl Cache {
-    /// The chunk that holds the offset, if it can be served. `reads_on` says whether the reader will want the next ones too.
+    /// Returns the chunk that holds the offset if it can be served, and requests it otherwise. `reads_on` enables read-ahead.
     pub(super) fn read(
         &mut self,
         now: MonoMillis,
@@ -169,7 +172,8 @@ impl Cache {
         view
     }
 
-    /// If a reader has come back to a chunk that was evicted during its pause, chunks wait for twice that pause from now on.
+    /// Adapts to slow readers. If a reader returns to a chunk that was evicted between two of its fetches, all chunks are from now on
+    /// protected for twice the time between those fetches.
     fn learn_patience(&mut self, now: MonoMillis, place @ (key, lineage, offset): Place) {
         let mut later = self
             .evicted
@@ -203,7 +207,7 @@ impl Cache {
         std::mem::take(&mut self.wishes)
     }
 
-    /// Decides what to do for a chunk. A download or a verification must be followed by [`Self::finish`].
+    /// Decides whether a chunk must be downloaded or verified, and reserves room for it. Call [`Self::finish`] after that work.
     pub fn begin(
         &mut self,
         now: MonoMillis,
@@ -268,7 +272,7 @@ impl Cache {
         Need::Download(evicted)
     }
 
-    /// Ends the work on a chunk. `None` means that it has failed.
+    /// Completes a download or verification, and wakes the readers. `stored` is `None` if it has failed.
     pub fn finish(&mut self, now: MonoMillis, place: Place, stored: Option<Stored>) {
         match self.entries.get_mut(&place).filter(|_| stored.is_some()) {
             Some(entry) => {
@@ -284,7 +288,7 @@ impl Cache {
         self.wake();
     }
 
-    /// Has every waiting reader look again.
+    /// Wakes all waiting readers, so that they check the cache again.
     pub fn wake(&mut self) {
         self.arrivals += 1;
         self.waiting.drain(..).for_each(Waker::wake);
@@ -341,7 +345,7 @@ mod tests {
         MonoMillis::from_millis(seconds * 1000)
     }
 
-    /// Brings the ten offsets from `start` on into a cache for two chunks, and returns whether there was room.
+    /// Loads the chunk of ten offsets at `start` into a cache with room for two chunks. Returns whether there was room.
     fn bring(cache: &mut Cache, now: MonoMillis, start: u32, is_awaited: bool) -> bool {
         let need = cache.begin(now, place(start + 10), (start.into(), 100), is_awaited, 200);
         assert!(cache.bytes() <= 200);
@@ -378,12 +382,12 @@ mod tests {
         assert!(!bring(&mut cache, at(19), 70, true) && bring(&mut cache, at(20), 70, true));
     }
 
-    /// A chunk was evicted during each pause of its reader, and downloaded again for the next fetch.
+    /// Regression: a chunk was evicted during each pause of its reader, and downloaded again for the next fetch.
     #[test]
     fn slow_readers_that_outnumber_the_chunks_take_turns() {
         for pause in [3, 8, 45] {
             let (mut cache, mut downloads) = (Cache::default(), 0);
-            // Each of six readers has four chunks to read. These are its next offset, and the time of its next fetch.
+            // Six readers each read four chunks. Each pair holds a reader's next offset and the time of its next fetch.
             let mut readers = [0, 100, 200, 300, 400, 500].map(|offset| (offset, 0));
             for second in 0..200 * pause {
                 let now = at(second);

@@ -14,8 +14,8 @@ use crate::{Broker, ToErrorCode as _};
 type Found = Result<Option<TimestampHit>, ErrorCode>;
 
 impl Broker {
-    /// The first record at or after `timestamp`, or the first one with the highest timestamp if that is `None`. The deadline
-    /// applies to the store.
+    /// Finds the first record at or after `timestamp`, or the first record with the highest timestamp if `timestamp` is `None`.
+    /// `deadline` limits only the search in the object store.
     pub(crate) async fn find_time(
         &self,
         key: ReplicaKey,

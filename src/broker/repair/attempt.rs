@@ -13,9 +13,9 @@ use super::search::{Answer, Search, Step};
 use super::{donors, ranges};
 use crate::Broker;
 
-/// Each failed attempt halves the size of a piece this many times at most, so that a piece fits through a slow link in time.
+/// Each failed attempt halves the bytes requested at once, so that a response can cross a slow link in time. This limits the halvings.
 const HALVINGS_MAX: u32 = 5;
-/// After this many failed attempts, which take several seconds, the log says what the repair waits for.
+/// After this many failed attempts, which take several seconds, a warning explains why the repair is waiting.
 const FAILURES_BEFORE_WARNING: u32 = 6;
 
 /// Returns whether anything was repaired. `failures` is the number of earlier attempts in a row that repaired nothing.
@@ -53,7 +53,7 @@ struct Attempt<'a> {
     lost: Vec<Range<Offset>>,
     /// Why donors gave no usable answer.
     obstacles: BTreeMap<BrokerId, String>,
-    /// The same for the source of a mirrored topic.
+    /// Why the source of a mirrored topic gave no usable answer.
     source_obstacle: Option<String>,
 }
 
@@ -115,7 +115,7 @@ impl Attempt<'_> {
         Ok(Answer::Supplied { end })
     }
 
-    /// Fills what it can from the partition's remote log, and returns the offsets that lie beyond that log.
+    /// Repairs as much as possible from the partition's remote log, and returns the offsets beyond the end of that log.
     async fn download(&mut self, mut need: Need) -> Range<Offset> {
         let (key, remote) = (self.replica.key(), &self.broker.remote);
         let uploaded = remote
@@ -146,7 +146,8 @@ impl Attempt<'_> {
         beyond
     }
 
-    /// Fills what it can from the backups, and returns the offsets after the last repair. The next attempt sees those before it.
+    /// Repairs as much as possible from the backups, and returns the offsets after the last repaired range. Any gaps before that range
+    /// are left to the next attempt.
     async fn take_from_backups(&mut self, mut need: Need) -> Range<Offset> {
         let key = self.replica.key();
         while let Ok(Some((start, lent @ Lent::Records { end, .. }))) = self
@@ -172,7 +173,8 @@ impl Attempt<'_> {
         need.offsets
     }
 
-    /// Fills what it can from the source of a mirrored topic. Returns the other offsets, unless the source may have them.
+    /// Repairs as much as possible from the source of a mirrored topic. Returns the remaining offsets, or `None` after a failure,
+    /// because the source may still have them.
     async fn take_from_source(&mut self, mut need: Need) -> Option<Range<Offset>> {
         let key = self.replica.key();
         let obstacle = loop {

@@ -1,4 +1,4 @@
-//! Both directions of `ReadLogRange` on the wire, and the request to a donor.
+//! Requests batches from another replica (a *donor*) with `ReadLogRange`, and converts the responses to and from their wire form.
 
 use bytes::Bytes;
 use ottla_metadata::{BrokerId, MetadataImage};
@@ -52,7 +52,7 @@ fn lent(response: &ReadLogRangeResponse<'_>) -> Result<Lent, String> {
     }
 }
 
-/// Asks a donor for the offsets of `need`. A fenced broker is not asked, so that it does not delay the others.
+/// Asks a donor for the offsets of `need`. It fails at once for a fenced broker, so that the other donors are asked without delay.
 pub(super) async fn ask(
     broker: &Broker,
     donor: BrokerId,

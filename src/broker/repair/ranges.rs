@@ -56,7 +56,7 @@ pub(super) fn without(set: &[Range<Offset>], other: &[Range<Offset>]) -> Vec<Ran
         .collect()
 }
 
-/// A range as messages show it: its first and its last offset.
+/// Formats a range for messages as `first-last`, both inclusive.
 pub(super) fn shown(range: &Range<Offset>) -> String {
     format!("{}-{}", range.start, range.end.saturating_sub(1))
 }

@@ -10,7 +10,7 @@ use std::ops::Range;
 use ottla_metadata::BrokerId;
 use ottla_storage::Offset;
 
-/// What the caller does next.
+/// The next action for the caller, or the result for a part of the hole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Ask the donor for these offsets, and report its [`Answer`].
@@ -30,7 +30,7 @@ pub(super) enum Answer {
     Supplied { end: Offset },
     /// The donor's log starts at `log_start`.
     Deleted { log_start: Offset },
-    /// The donor has nothing below `until`.
+    /// The donor lacks the requested offsets below `until`.
     Lacks { until: Offset },
     /// The donor gave no usable answer.
     None,
@@ -82,7 +82,7 @@ impl Search {
         })
     }
 
-    /// Takes the answer to the last [`Step::Ask`].
+    /// Records the answer to the last [`Step::Ask`].
     pub(super) fn answered(&mut self, answer: Answer) {
         match answer {
             // An answer that does not advance the search would make it loop.
@@ -123,7 +123,7 @@ mod tests {
         Answer::Lacks { until }
     }
 
-    /// Searches 10..20 at donors 1 and 2, which must be asked exactly as `script` says: donor, first offset, and its answer.
+    /// Searches the hole 10..20 with donors 1 and 2. `script` lists each expected request as its donor, first offset and answer.
     fn verdicts(script: &[(i32, u32, Answer)]) -> Vec<Step> {
         let mut search = Search::new(range(10, 20), vec![id(1), id(2)]);
         let (mut script, mut verdicts) = (script.iter(), Vec::new());

@@ -1,7 +1,7 @@
 //! Gives up the holes of a partition that this broker leads, when an operator asks for it.
 //!
-//! The other replicas are asked again first. Offsets that one of them has are never skipped, and offsets that a silent one may
-//! have, or that a backup or a mirror's source has, are skipped only by force.
+//! The other replicas are asked again first, and offsets that one of them has are never skipped. `--force` is required if a replica
+//! does not answer, or if a backup or a mirror's source may have the offsets.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -53,7 +53,7 @@ impl SkipError {
     }
 }
 
-/// Returns the offsets that were skipped, which are none if the log has no holes.
+/// Skips all of the replica's holes, after confirming that they are lost. Returns the skipped offsets.
 pub(crate) async fn lost(
     broker: &Broker,
     replica: &Replica,

@@ -11,7 +11,8 @@ use tokio::sync::{mpsc, oneshot};
 use crate::Broker;
 use crate::remote::Answer;
 
-/// A request for the first records of a hole. The answer is `None` if the source has another history, and an error if it may have them.
+/// A request to a mirror's source for the first records of a hole. The answer is `None` if the source's history differs from this
+/// log's. An error means that the source may still have the records.
 #[non_exhaustive]
 pub struct Loan {
     pub key: ReplicaKey,
@@ -20,7 +21,7 @@ pub struct Loan {
 }
 
 impl Broker {
-    /// The requests that the part of the node that runs mirrors has to answer. Only the first caller gets any.
+    /// Returns the channel on which the mirror task receives these requests. Only the first call returns a connected channel.
     pub fn loans(&self) -> mpsc::Receiver<Loan> {
         let (sender, loans) = mpsc::channel(super::ATTEMPTS_MAX);
         self.loans.get_or_init(|| sender);

@@ -25,13 +25,13 @@ pub(super) struct Turns {
 #[derive(Debug)]
 struct Turn {
     holes: Vec<Range<Offset>>,
-    /// Counts the attempts in a row that repaired nothing.
+    /// Counts the consecutive attempts that repaired nothing.
     backoff: Backoff,
     due: MonoMillis,
 }
 
 impl Turns {
-    /// Takes the replicas that are damaged now, with their holes. One that is new, or whose holes have changed, is due at once.
+    /// Replaces the set of damaged replicas and their holes. A replica that is new, or whose holes have changed, is due at once.
     pub(super) fn set_damaged(&mut self, damaged: BTreeMap<ReplicaKey, Vec<Range<Offset>>>) {
         let mut before = std::mem::take(&mut self.damaged);
         self.waiting.clear();

@@ -14,12 +14,12 @@ use super::walk::{Stepped, Walk};
 use crate::Broker;
 
 const SAVE_EVERY: Duration = Duration::from_secs(10);
-/// The pause between two looks at a log that cannot be read yet.
+/// The pause before retrying a log that cannot be read yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The longest sleep. The schedule follows the wall clock, which may jump.
 const SLEEP_MAX: Duration = Duration::from_hours(1);
 
-/// Runs the scrubber until it is dropped. It blocks while it reads, so it needs a thread of its own.
+/// Runs the scrubber until the future is dropped. Its reads block, so it needs a thread of its own.
 pub async fn run(broker: Arc<Broker>, fs: Arc<dyn Fs>) {
     // A pass that started before the replicas exist would finish without reading anything.
     let (version, mut applied) = (broker.metadata.load().version(), broker.applied.subscribe());
@@ -57,7 +57,7 @@ struct Driver<'a> {
     saved_at: MonoMillis,
     scheduled: Option<Walk>,
     requested: Option<Walk>,
-    /// When the last step started, as the process's uptime, and what it cost.
+    /// The uptime at which the last step started, and the bytes that the step counts for in the throttle.
     last_step: (Duration, u64),
 }
 
@@ -91,7 +91,7 @@ impl<'a> Driver<'a> {
     fn turn(&mut self, interval: Option<Duration>, rate: u64) -> Duration {
         self.take_request();
         let left = self.follow_schedule(interval);
-        // The scheduled pass has to wait for a requested one, so its need for speed applies to both.
+        // A requested pass delays the scheduled one, so it too must read at the rate that the scheduled pass needs.
         let needed = self
             .scheduled
             .as_ref()
@@ -180,7 +180,7 @@ impl<'a> Driver<'a> {
 
     fn finish_requested(&mut self) {
         let mut shared = self.broker.scrubber.lock();
-        // A request that has just arrived was promised that the pass includes its logs.
+        // Keep the pass running if another request has just arrived, because its sender expects this pass to include its logs.
         if let Some(walk) = self.requested.take_if(|_| shared.request.is_none()) {
             shared.status.requested = finished("requested", walk.pass);
         }

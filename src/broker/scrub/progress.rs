@@ -16,7 +16,7 @@ const FILE: &str = "scrub-progress";
 const VERSION: i32 = 0;
 const FILE_BYTES: u64 = 52;
 
-/// How far the scheduled passes have come. A later state compares as greater.
+/// The saved progress of the scheduled passes. A later state compares as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Progress {
     /// When the last pass started or, before the first one, when the file was created.

@@ -20,7 +20,7 @@ use super::schedule::LOG_BYTES_MIN;
 const STEP_BYTES: u64 = 1 << 20;
 /// How long a pass waits for a log to be opened, recovered or salvaged.
 const PATIENCE: Duration = Duration::from_mins(2);
-/// How often a step that fails is repeated before the pass goes on with the next segment.
+/// How many times a failed step is retried before the pass continues with the next segment.
 const REPEATS_MAX: u32 = 4;
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct Walk {
 #[derive(Debug)]
 struct Reading {
     key: ReplicaKey,
-    /// `None` once everything has been read.
+    /// The next offset to read, or `None` once the whole log has been read.
     next: Option<Offset>,
     end: Option<Offset>,
     bytes: u64,
@@ -94,7 +94,7 @@ impl Walk {
         }
     }
 
-    /// Leaves out everything before a position, which an earlier process has read.
+    /// Skips everything before the given position, because it was read before the pass was interrupted.
     pub(super) fn resume_at(&mut self, (key, offset): (ReplicaKey, Offset)) {
         self.waiting = self.waiting.split_off(&key);
         self.remaining = self.waiting.values().sum();
@@ -113,7 +113,7 @@ impl Walk {
         reading.or_else(|| Some((*self.waiting.keys().next()?, Offset::ZERO)))
     }
 
-    /// Reads the next part of a log. It blocks while the disk works.
+    /// Reads the next part of a log. This blocks on disk I/O.
     pub(super) fn step(&mut self, replicas: &Replicas) -> Stepped {
         let first = || Some(Reading::new(self.waiting.pop_first()?.0, Offset::ZERO));
         let Some(mut reading) = self.reading.take().or_else(first) else {
@@ -183,7 +183,7 @@ impl Reading {
         let condition = replica.condition();
         let has_holes = |it: &Condition| it.is_suspect || !it.holes.is_empty();
         self.is_damaged |= condition.as_ref().is_some_and(has_holes);
-        // The pass waits for the salvage, so that whoever waits for the pass then finds the exact holes.
+        // Wait for the salvage, so that the exact holes are known by the time the pass finishes.
         let is_suspect = open_log(replica).is_some_and(|log| log.is_suspect());
         if is_suspect || condition.map_or(self.is_damaged, |it| it.is_suspect) {
             replica.ask_open();
@@ -195,7 +195,7 @@ impl Reading {
         let (scrubbed, log_end) = scrub(replicas, replica, from)?;
         self.is_damaged |= scrubbed.is_damaged;
         self.waits_since = None;
-        // A repair that is under way reopens the log, which forgets the damage that was found in the earlier view.
+        // Repeat the step. A concurrent repair reopens the log, and the new log does not know of damage found through the old view.
         if (scrubbed.is_damaged || scrubbed.is_unread) && self.repeats < REPEATS_MAX {
             self.repeats += 1;
             return Err(Obstacle::NotNow);
@@ -214,7 +214,7 @@ impl Reading {
     }
 }
 
-/// Verifies one step of a log, and also returns the log's end. A closed log is opened only if storage asks for that.
+/// Verifies the next part of a log, and also returns the log's end offset. A closed log is opened only if it cannot be verified otherwise.
 fn scrub(
     replicas: &Replicas,
     replica: &Replica,
@@ -244,7 +244,7 @@ fn open_log(replica: &Replica) -> Option<Arc<LogView>> {
     }
 }
 
-/// What a log counts for in the throttle.
+/// The bytes that a log counts for in the throttle.
 fn size_of(replicas: &Replicas, replica: &Replica) -> u64 {
     let key = Replicas::log_key(replica.key());
     let dir = replicas

@@ -13,11 +13,11 @@ use super::session::Session;
 use super::{Key, Refusal, find_readable};
 use crate::context::Context;
 
-/// What a request acknowledges. A partition that it names twice has the ranges of both entries.
+/// A request's acknowledgements, by partition. If the request lists a partition twice, the two entries are merged.
 #[derive(Debug, Default)]
 pub(crate) struct Requested(BTreeMap<Key, Result<Acknowledgements, AckError>>);
 
-/// The save that a partition's answer waits for, if it had acknowledgements.
+/// The lender and revision that must be saved before a partition's acknowledgements are confirmed. `None` if it had none.
 type Receipt = Result<Option<(Arc<Lender>, Revision)>, Refusal>;
 
 /// Acknowledgements that are not confirmed yet.
@@ -78,7 +78,7 @@ impl Requested {
 }
 
 impl Applied {
-    /// The outcome for each partition, in their order. Success has the code NONE.
+    /// Waits until the acknowledgements are saved, and returns each partition's outcome, sorted by partition. Success has the code NONE.
     pub(crate) async fn confirm(self, deadline: MonoMillis) -> Vec<(Key, Refusal)> {
         for (_, receipt) in &self.receipts {
             if let Ok(Some((lender, revision))) = receipt {

@@ -1,7 +1,7 @@
-//! Writes a dead letter for each record that a share group gives up (KIP-1191).
+//! Writes a dead letter for each record that a member has rejected, or that has reached the delivery limit (KIP-1191).
 //!
-//! C6: a record is finished only after its letter is replicated. A letter that cannot be written is tried again for as long as
-//! the group names a topic, and a failover may write one twice.
+//! C6: a record is finished only after its letter is replicated. A failed write is retried for as long as the group has a dead-letter
+//! topic. After a failover, a letter may be written twice.
 
 mod compose;
 
@@ -38,13 +38,13 @@ use compose::{Composed, Draft};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Less than a broker waits for the answer of another one.
+/// The timeout for producing letters. It must be shorter than the timeout of requests between brokers.
 const PRODUCE_TIMEOUT_MS: i32 = 5000;
 /// How much of the log is read for one batch of letters.
 const SOURCE_BYTES: u64 = 1 << 20;
 
-/// Writes the lender's dead letters whenever `dying` says that there are some. It returns only if the cluster is read-only,
-/// because a standby that has been promoted would lack a later letter.
+/// Writes the lender's dead letters whenever `dying` signals that there are some. It returns only when the cluster becomes read-only,
+/// because a letter written after that would be missing on the promoted standby.
 pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
     let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
     loop {
@@ -107,9 +107,9 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
 
 #[derive(Default)]
 struct Written {
-    /// The records that are done with.
+    /// The records that can now be finished.
     letters: Vec<DeadLetters>,
-    /// The offsets whose letters lack the copy that the group asks for.
+    /// The offsets whose letters lack a full copy of the record, although the group's settings ask for one.
     incomplete: Vec<i64>,
 }
 
@@ -121,7 +121,7 @@ async fn write_some(
 ) -> Result<Written, String> {
     let (broker, replica, image) = (&cx.broker, &lender.replica, cx.broker.metadata.image());
     let config = settings_of(broker, &image, lender.group.as_str());
-    // A record of the dead-letter topic is already there, and the group would receive a letter about it as another record.
+    // Write no letter for a record of the dead-letter topic itself. The group would receive that letter as a new record.
     if config.topic.is_empty() || config.topic.as_str() == &**replica.topic() {
         return Ok(Written {
             letters,
@@ -202,7 +202,7 @@ async fn write_some(
     })
 }
 
-/// Keeps the offsets below `end`.
+/// Removes all offsets at or above `end` from `letters`.
 fn cut(letters: &mut Vec<DeadLetters>, end: i64) {
     letters.retain_mut(|it| {
         it.offsets.end = it.offsets.end.min(end);
@@ -236,7 +236,8 @@ async fn destination(cx: &Context, config: &DeadLetterConfig) -> Result<Arc<Topi
 
 /// The dead-letter topic, or `None` if the broker still has to create it.
 ///
-/// The broker writes in its own name. The prefix and the topic's consent keep a group from writing to any topic that it likes.
+/// The broker writes letters with its own permissions. To keep a group from writing to arbitrary topics, the topic must have the
+/// configured name prefix and must be set to accept dead letters.
 pub(super) fn configured_topic(
     image: &MetadataImage,
     config: &DeadLetterConfig,

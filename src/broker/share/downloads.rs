@@ -1,4 +1,4 @@
-//! Remembers which share groups wait for the object store. Their fetches return neither records nor an error, so only this can tell why.
+//! Tracks the share groups that are waiting for the object store, to explain why their fetches return neither records nor an error.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use ottla_telemetry::clock;
 use super::log;
 use crate::Broker;
 
-/// A shorter wait is an ordinary download. After a pause of this length between two fetches, the wait starts again.
+/// A download is overdue once fetches have missed the cache for this long. A gap of this length between two fetches resets the count.
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
-/// A wait outlives its lender, because the operator often looks only after the member has given up.
+/// How long a wait is remembered after its last miss. Operators often investigate only after the member has given up.
 const REMEMBERED_FOR: Duration = Duration::from_mins(10);
 const WAITS_MAX: usize = 4096;
 
@@ -54,7 +54,8 @@ pub(super) fn forget(broker: &Broker, group: &GroupId, key: ReplicaKey) {
     broker.shares.downloads.lock().remove(&(group.clone(), key));
 }
 
-/// Tells a client that the group's next record is overdue. This retries the download, so the report ends even if no member is left.
+/// Returns a message if the download of the group's next record is overdue. It also retries the download, so that the message can
+/// clear even if no member is fetching.
 pub(super) fn explain(
     broker: &Broker,
     group: &GroupId,

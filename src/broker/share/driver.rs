@@ -1,4 +1,4 @@
-//! The task of a lender. It loads the progress, ends locks and retry delays, and saves the window whenever that has changed.
+//! The background task of a lender. It loads the group's progress, expires locks and retry delays, and saves each change of the window.
 //!
 //! One save is under way at a time, and all changes made meanwhile share the next one. Without locks, delays or recent changes, the task
 //! has no timer.
@@ -25,13 +25,13 @@ use super::{Refusal, dead_letters, log, store, warnings};
 use crate::context::Context;
 use crate::partitions;
 
-/// The pause after a failure grows by this much each time, up to [`PAUSE_STEPS`] times as much.
+/// Each consecutive failure adds this much to the retry pause, for up to [`PAUSE_STEPS`] failures.
 const PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_STEPS: u32 = 25;
 
 const RESTORE_POLL: Duration = Duration::from_millis(100);
 
-/// For this long after a save, changes that no request waits for do not start a save of their own.
+/// For this long after a save, a change that no request is waiting for does not trigger another save.
 const LINGER: Duration = Duration::from_millis(10);
 
 struct Driver {
@@ -39,13 +39,13 @@ struct Driver {
     lender: Arc<Lender>,
     failure_count: u32,
     reporter: Reporter,
-    /// Where the log ended at the first attempt to load. With `latest`, the group starts there however long loading takes.
+    /// The end of the log at the first load attempt. A new group that resets to `latest` starts here, however long loading takes.
     latest: Option<Offset>,
-    /// What fetches get once the task has ended.
+    /// The error that fetches get after the task has ended, if any.
     refusal: Option<Refusal>,
 }
 
-/// Starts the task on the core of the request. It acts in the node's name, and outlives the request's connection.
+/// Starts the task on the request's core. The task runs with the node's own principal, and outlives the request's connection.
 pub(super) fn spawn(cx: &Context, lender: Arc<Lender>) {
     let cx = Context::of_node(cx.broker.clone(), cx.core.clone(), cx.api);
     let driver = Driver {
@@ -154,7 +154,7 @@ impl Driver {
             log::end_of_epoch(&led, progress.log_epoch),
         );
         if progress.log_epoch < 0 {
-            // Otherwise the next leader would choose another start, and skip the records in between.
+            // Save the initial offset at once. Otherwise the next leader would choose its own, and skip the records in between.
             window.touch();
         }
         if let Some(state) = window.next_save() {
@@ -248,7 +248,8 @@ impl Driver {
         (partition.leader == Some(self.cx.broker.id)).then_some(partition.leader_epoch)
     }
 
-    /// Whether this broker still leads, and in this epoch if one is given. Locks outlast a log that is closed for a move or a repair.
+    /// Whether this broker still leads the partition, in `epoch` if one is given. A closed log counts too, so that members keep their
+    /// locks during a move or a repair.
     fn leads(&self, epoch: Option<LeaderEpoch>) -> bool {
         matches!(**self.lender.replica.view(), View::Led(_) | View::Closed)
             && self
@@ -256,7 +257,7 @@ impl Driver {
                 .is_some_and(|now| epoch.is_none_or(|it| it == now))
     }
 
-    /// Waits before the next attempt. Returns false if the node is stopping.
+    /// Reports a failed load or save, and waits before the next attempt. Returns `false` if the node is stopping.
     async fn pause(&mut self, code: ErrorCode) -> bool {
         self.failure_count = self.failure_count.saturating_add(1);
         let (group, replica) = (shortened(self.lender.group.as_str()), &self.lender.replica);

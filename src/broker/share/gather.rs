@@ -1,6 +1,7 @@
-//! Gathers the records for one share fetch: it waits until a partition has some, reserves them, and takes them once that is saved.
+//! Gathers the records for one share fetch.
 //!
-//! Records that were reserved for a fetch that is dropped, or whose save fails, become available again without counting as delivered.
+//! The fetch makes *passes* over its session's partitions until it finds records, and reserves them. Once the reservation is saved, it
+//! hands the records to the member. If the fetch is dropped or the save fails, they become available again without counting as delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -23,20 +24,20 @@ use crate::context::Context;
 use crate::partitions::Missing;
 use crate::reply::FileSlice;
 
-/// A fetch that would get nothing waits at least this long for a progress that is being loaded.
+/// While a group's progress is still being loaded, an empty fetch waits at least this long, even if its own maximum wait is shorter.
 const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
-/// How soon a fetch looks again at a partition that will not wake it.
+/// How often a fetch polls a partition that cannot wake it, such as one whose log is being opened.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// The longest time between two looks of a fetch that waits for `min_bytes`.
+/// The longest time between two passes of a fetch that is waiting for `min_bytes`.
 const MIN_BYTES_PAUSE: Duration = Duration::from_millis(250);
-/// Brokers hold a last delivery back for different multiples of this time. Otherwise two records that have failed in one poll would come
-/// back from their leaders at the same moment, and a client would merge them again.
+/// Each broker delays a record's last delivery by a different multiple of this time. Otherwise two records that failed in one poll
+/// would return from their leaders at the same moment, and the client would put them into one poll again.
 const STAGGER: Duration = Duration::from_millis(40);
 const STAGGER_STEPS: usize = 6;
-/// A pass lets the other connections of its core run after this many partitions.
+/// A pass yields to the core's other connections after this many partitions.
 const VISITS_PER_TURN: usize = 128;
 
-/// What a fetch still has room for.
+/// The limits of a fetch. The record and byte limits decrease as records are reserved.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) appetite: Appetite,
@@ -45,7 +46,7 @@ pub(crate) struct Limits {
     pub(crate) max_wait: Duration,
 }
 
-/// Whole batches, and the records in them that the member now holds.
+/// One partition's result: the batches to send, and the records in them that are now locked for the member.
 pub(crate) type Delivery = Result<(FileSlice, Vec<Lent>), Refusal>;
 
 struct Loan {
@@ -80,9 +81,9 @@ pub(crate) struct Gathering<'a> {
     loans: BTreeMap<Key, Loan>,
     refusals: BTreeMap<Key, Refusal>,
     loading: BTreeSet<Key>,
-    /// The bytes that this pass has left in the logs because they are fewer than `min_bytes`.
+    /// The bytes that this pass has found but not reserved, because no single partition had `min_bytes`.
     deferred_bytes: u64,
-    /// Whether the member gets nothing until it has acknowledged what it holds, because that or its next record has to be alone.
+    /// Whether the member must acknowledge its records before it gets more, because one of them, or the next one, must be delivered alone.
     must_drain: bool,
     is_last_delivery: bool,
 }
@@ -102,10 +103,10 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Takes the reserved records once they are saved. Their locks start, so the response must not wait for anything else.
+    /// Waits until the reservations are saved, and hands the records over. That starts their locks, so send the response without delay.
     pub(crate) async fn take(mut self, deadline: MonoMillis) -> Vec<(Key, Delivery)> {
         for loan in self.loans.values() {
-            // Without the save nothing is handed over, and the member fetches again.
+            // An error can be ignored. An unsaved reservation is not handed over, and the member fetches again.
             let _ = loan
                 .lender
                 .await_save(loan.reservation.unwrap_or_default(), deadline)
@@ -142,7 +143,7 @@ impl<'a> Gathering<'a> {
         deliveries
     }
 
-    /// Waits until records are reserved, or until waiting is of no use.
+    /// Waits for records and reserves them. It returns without any when the wait expires, or when waiting cannot help.
     pub(crate) async fn reserve(&mut self) {
         let (start, max_wait) = (clock::mono(), self.limits.max_wait);
         self.must_drain = self.session.holding() == Holding::LoneRecord;
@@ -190,7 +191,7 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Waits for news or for the deadline. Returns false if the fetch may not wait any longer.
+    /// Waits until a partition may have records, or until `deadline`. Returns `false` if the purgatory is full or the node is stopping.
     async fn park(&self, deadline: MonoMillis) -> bool {
         let Some(mut place) = self.cx.broker.purgatory.park() else {
             return false;
@@ -215,7 +216,7 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Looks once at each listed partition, until the fetch is full.
+    /// Visits each partition in the session's inbox once, and stops early if the fetch is full.
     async fn pass(&mut self) -> Again {
         let rules = super::rules(&self.cx.broker, &self.session.group);
         let mut again = Again::Never;
@@ -282,7 +283,8 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// The log is read without the lender's lock, so another fetch may take the records first.
+    /// Reads batches from one partition and tries to reserve their records. The log is read without the lender's lock, so another fetch
+    /// may reserve them first.
     async fn borrow(
         &mut self,
         key: Key,
@@ -363,7 +365,7 @@ impl<'a> Gathering<'a> {
                 },
             );
         } else if limits.appetite.has_records {
-            // Rationed records need a fetch of their own, so this partition goes first next time.
+            // Records that have failed repeatedly cannot share a fetch with others, so this partition goes first next time.
             self.session.inbox.repeat_turn();
             limits.appetite.records = 0;
         }

@@ -1,6 +1,7 @@
-//! The partitions of a share session that may have something for it. A fetch looks at no others.
+//! The list of a share session's partitions that may have records for it. A fetch visits only these.
 //!
-//! Each partition that the session fetches is either listed here, or has the session in its lender's line.
+//! If one of the session's partitions is not listed here, the session is in the queue of that partition's lender, which lists the
+//! partition again when records become available.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -18,16 +19,16 @@ pub(super) struct Inbox(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     listed: BTreeSet<Key>,
-    /// The partition that had the last turn.
+    /// The partition that was visited last.
     cursor: Key,
     has_news: bool,
     parked: Option<Waker>,
-    /// The lender that has woken only this session, and relies on it to wake the next one.
+    /// The lender that woke this session's fetch. It wakes only one fetch at a time, and relies on that fetch to wake the next.
     woken_by: Weak<Lender>,
 }
 
 impl Inbox {
-    /// Lists a partition, and returns whether that woke a fetch.
+    /// Adds a partition to the list, and returns whether that woke a waiting fetch.
     pub(super) fn list(&self, key: Key, by: Weak<Lender>) -> bool {
         let mut state = self.0.lock();
         state.listed.insert(key);
@@ -52,7 +53,7 @@ impl Inbox {
         state.listed.len()
     }
 
-    /// The partitions take turns across fetches, so a busy one does not starve the others.
+    /// The next partition in round-robin order. The order continues across fetches, so that a busy partition cannot starve the others.
     pub(super) fn next(&self) -> Option<Key> {
         let mut state = self.0.lock();
         let mut later = state
@@ -62,13 +63,13 @@ impl Inbox {
         Some(state.cursor)
     }
 
-    /// Gives the next turn to the partition that had the last one.
+    /// Makes `next` return the last partition again.
     pub(super) fn repeat_turn(&self) {
         let index = &mut self.0.lock().cursor.1;
         *index = index.saturating_sub(1);
     }
 
-    /// Is ready if a partition was listed since the last pass began.
+    /// Resolves once a partition has been listed since the last pass began.
     pub(super) fn poll_news(&self, waker: &Waker) -> Poll<()> {
         let mut state = self.0.lock();
         if state.has_news {

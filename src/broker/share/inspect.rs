@@ -1,4 +1,4 @@
-//! Asks the leaders of a share group's partitions for what its coordinator does not know: the bounds of the logs, and the locks.
+//! Asks the leaders of a share group's partitions for their log offsets and lock counts, which the coordinator does not know.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,11 +18,13 @@ use super::{Key, downloads, log, problems};
 use crate::context::Context;
 use crate::partitions::{self, Named};
 
-/// How long a leader has for its answer.
+/// The timeout for a leader's answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Asks all leaders at once. With `was_reset`, they drop the windows that a reset has fenced. The result lacks the partitions
-/// whose leader has not answered. A leader loads the progress of each partition that `has_work` selects, even without a fetch.
+/// Asks all leaders in parallel. The result omits the partitions whose leader did not answer.
+///
+/// With `was_reset`, the leaders drop the windows that an offset reset has made obsolete. For each partition that `has_work` selects,
+/// the leader loads the group's progress even if no member is fetching.
 pub(crate) async fn everywhere(
     cx: &Context,
     group: &GroupId,
@@ -127,7 +129,7 @@ async fn inspect(
     let mut answer = InspectedPartition::default();
     if let Some(lender) = cx.broker.shares.lender(group, replica.key()) {
         if was_reset && let Some(revision) = lender.verify() {
-            // The save is expected to fail.
+            // After a reset, the coordinator rejects this save, which stops the lender.
             let _ = lender
                 .await_save(revision, clock::mono().saturating_add(PATIENCE))
                 .await;
@@ -158,7 +160,8 @@ async fn inspect(
     Ok(answer)
 }
 
-/// The source of a mirror writes the dead letters and times the retry delays. A leader that did so too would change the copied progress.
+/// Whether no lender may be started, because the topic is mirrored or the cluster is read-only. The source cluster writes the dead
+/// letters and times the retry delays, and doing that here too would change the copied progress.
 fn rests(cx: &Context, wanted: &WantedPartition) -> bool {
     let image = cx.broker.metadata.load();
     let writer = image.mirrors().writer_of(TopicId::new(wanted.topic_id));

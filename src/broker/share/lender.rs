@@ -1,6 +1,6 @@
-//! The window of one share group in one partition, shared by the cores, with the line of sessions that wait for records.
+//! A *lender* holds one share group's window in one partition, and the queue of sessions that wait for records. All cores share it.
 //!
-//! New records wake one fetch, which wakes the next if it leaves any. So their cost does not grow with the number of members.
+//! New records wake only one fetch, which wakes the next if records are left. The cost therefore does not grow with the number of members.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +28,7 @@ pub(super) struct Lender {
     pub(super) replica: Arc<Replica>,
     /// Wakes the driver.
     pub(super) work: Notify,
-    /// Whether the driver will soon look at the window without being woken. It sets this before each look.
+    /// Whether the driver will soon check the window without being woken. The driver updates this before each check.
     pub(super) is_lingering: AtomicBool,
     /// Why the dead letters cannot be written.
     pub(super) trouble: Mutex<Option<String>>,
@@ -42,7 +42,7 @@ pub(super) struct Lender {
 struct State {
     phase: Phase,
     rules: ShareRules,
-    /// The last save. It outlives the window, so that a request which wakes late still learns of it.
+    /// The last saved revision. It is kept outside the window, so that a request that wakes after the lender has ended still sees it.
     saved: Revision,
     session_count: usize,
     line: VecDeque<Arc<Inbox>>,
@@ -52,20 +52,20 @@ struct State {
 enum Phase {
     Loading,
     Serving(LeaderEpoch, Window),
-    /// Fetches get the refusal. Without one, they start another lender.
+    /// The lender has stopped. Fetches get the error if there is one, and otherwise start a new lender.
     Ended(Option<Refusal>),
 }
 
-/// What a lender has for a fetch.
+/// Whether a lender has records for a fetch.
 #[derive(Debug)]
 pub(super) enum Prospect {
     /// Records may be available from this offset on.
     From(i64, Led),
-    /// The session is now in the line.
+    /// No records are available, so the session waits in the lender's queue.
     Nothing,
-    /// The session is now in the line, and should wait for the progress to be loaded.
+    /// The group's progress is still being loaded, so the session waits in the lender's queue.
     Loading,
-    /// The log is closed or in another epoch for the moment.
+    /// The log is currently closed, or is in a different leader epoch than the window.
     Unsettled,
     Ended(Option<Refusal>),
 }
@@ -115,7 +115,7 @@ impl Lender {
         self.state.lock().line.retain(|it| !Arc::ptr_eq(it, inbox));
     }
 
-    /// Makes the lender find out whether its progress was reset or deleted, in which case it ends.
+    /// Forces a save, to detect whether the group's progress was reset or deleted. If so, the save fails and the lender stops.
     pub(super) fn verify(&self) -> Option<Revision> {
         self.change(|window, _| window.touch())
     }
@@ -124,7 +124,7 @@ impl Lender {
         self.state.lock().rules = rules;
     }
 
-    /// Tells a fetch where to read, or moves its session from the inbox to the line.
+    /// Tells a fetch where to read. If there is nothing to read yet, it removes the partition from `inbox` and queues the session.
     pub(super) fn prospect(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Prospect {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.rules, rules) != rules {
@@ -141,7 +141,8 @@ impl Lender {
         prospect
     }
 
-    /// The view is read under the lock. A later change of the log therefore finds every session that this has put in the line.
+    /// Checks for available records. The view is read under the lender's lock, so that a session queued as a result cannot miss a
+    /// later change of the log.
     fn look(&self, state: &State) -> Prospect {
         match (&state.phase, &**self.replica.view()) {
             (Phase::Loading, _) => Prospect::Loading,
@@ -155,7 +156,7 @@ impl Lender {
         }
     }
 
-    /// Wakes the next fetch in the line, if there is something for it.
+    /// Wakes the next queued fetch, unless it would only have to wait again.
     pub(super) fn offer(&self) {
         self.offer_in(&mut self.state.lock());
     }
@@ -172,7 +173,7 @@ impl Lender {
         }
     }
 
-    /// Uses the window, if there is one, without waking the driver.
+    /// Runs `act` on the window without waking the driver. Returns `None` if the lender is still loading or has ended.
     pub(super) fn with_window<T>(
         &self,
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
@@ -186,14 +187,14 @@ impl Lender {
         Some(result)
     }
 
-    /// Changes the window, if there is one, and has the driver save it.
+    /// Like `with_window`, but also wakes the driver to save the change.
     pub(super) fn change<T>(&self, act: impl FnOnce(&mut Window, &ShareRules) -> T) -> Option<T> {
         let result = self.with_window(act);
         self.work.notify_one();
         result
     }
 
-    /// Makes a change that no request waits for yet. In a busy queue, it shares the save of the next fetch.
+    /// Like `change`, for a change that no request is waiting for yet. Under load, it is saved together with the next fetch's change.
     pub(super) fn change_lazily<T>(
         &self,
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
@@ -205,14 +206,14 @@ impl Lender {
         result
     }
 
-    /// Has the driver save a revision now.
+    /// Wakes the driver to save `revision` now, unless it is already saved.
     pub(super) fn hurry(&self, revision: Revision) {
         if self.state.lock().saved < revision {
             self.work.notify_one();
         }
     }
 
-    /// Waits until the coordinator has replicated a revision. After an error it may or may not have.
+    /// Waits until the coordinator has replicated `revision`. After an error, the outcome is unknown.
     pub(super) async fn await_save(
         &self,
         revision: Revision,
@@ -233,7 +234,7 @@ impl Lender {
                 .is_err()
             {
                 let message = "The group's coordinator has not confirmed the acknowledgement in time. The records may be delivered again.";
-                // Clients repeat an acknowledgement after other retriable codes, and the window would refuse the repetition.
+                // After any other retriable code, clients resend the acknowledgement, which the window would reject as a duplicate.
                 return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
             }
         }
@@ -253,8 +254,8 @@ impl Lender {
         self.enter(&mut self.state.lock(), Phase::Ended(refusal));
     }
 
-    /// Ends the lender if no session uses it and no work is left, and returns whether it did. With `may_abandon`, the work that is
-    /// left falls to the next leader.
+    /// Stops the lender if no session uses it and no work is left, and returns whether it did. With `may_abandon`, it stops despite
+    /// unfinished work, which the next leader takes over.
     pub(super) fn retire(&self, may_abandon: bool) -> bool {
         let mut state = self.state.lock();
         let is_idle = state.session_count == 0

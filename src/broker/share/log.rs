@@ -1,5 +1,5 @@
-//! Everything that share groups read from a partition's log. A fetch sends file ranges. It reads only their batch headers,
-//! unless compaction has removed records from a batch.
+//! Reads a partition's log for share groups. A fetch sends ranges of files, so it needs to parse only the batch headers. Records are
+//! parsed only in batches from which compaction has removed some.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,16 +20,16 @@ use crate::context::Context;
 use crate::reply::FileSlice;
 use crate::{Broker, ToErrorCode as _};
 
-/// Limits the time for which one read occupies a core.
+/// The most batches in one read. Together with `BYTES_MAX`, it limits how long the read occupies a core.
 const BATCHES_MAX: usize = 2000;
 const BYTES_MAX: u64 = 8 << 20;
-/// The same for the batches that compaction has thinned out, as stored and decompressed.
+/// The limit on the stored bytes of partly compacted batches in one read. `UNPACKED_BYTES_MAX` limits their decompressed bytes.
 const SPARSE_BYTES_MAX: usize = 64 << 10;
 const UNPACKED_BYTES_MAX: usize = 2 << 20;
-/// How long one attempt to find a time in the object store may take.
+/// The timeout for looking up a timestamp in the object store.
 const SEARCH_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The bounds of a read. It returns the first batch whatever its size.
+/// The limits of a read. The first batch is returned even if it exceeds them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     pub(super) from: i64,
@@ -53,15 +53,15 @@ impl Wanted {
     }
 }
 
-/// Neighbouring batches of a log.
+/// The consecutive batches that a read has found.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) batches: Vec<Extent>,
-    /// Whether a limit ended the read, so that waiting would not make it longer.
+    /// Whether the read stopped at a limit, so that waiting would not yield more records.
     pub(super) has_more: bool,
     /// Where in `range` each batch starts, and where the last one ends.
     bounds: Vec<u64>,
-    /// The positions in `batches` of those that have fewer records than offsets.
+    /// The indexes of the batches that have fewer records than offsets, because of compaction.
     sparse: Vec<usize>,
     range: FileRange,
 }
@@ -71,8 +71,9 @@ impl Found {
         self.bounds[self.batches.len()]
     }
 
-    /// The batches without the offsets that compaction has removed, which would use up the limits of a fetch. A batch that is too
-    /// large for that stays whole, and the member acknowledges its gaps.
+    /// The offset ranges of the batches, without the offsets that compaction has removed, which would count against the fetch's limits.
+    /// The list ends before a batch that is too large to parse. If that is the first one, it is returned whole, and the member
+    /// acknowledges its gaps.
     pub(super) fn extents(&self) -> Vec<Extent> {
         let (mut extents, mut budget) =
             (Vec::with_capacity(self.batches.len()), UNPACKED_BYTES_MAX);
@@ -145,7 +146,7 @@ pub(super) fn visible_end(led: &Led, rules: &ShareRules) -> Offset {
     }
 }
 
-/// Up to where this log agrees with that of an earlier leader epoch.
+/// The offset up to which this log agrees with the log of the leader in `epoch`.
 pub(super) fn end_of_epoch(led: &Led, epoch: i32) -> i64 {
     let found = LeaderEpoch::from_wire(epoch).and_then(|epoch| led.end_offset_for(epoch));
     found
@@ -153,7 +154,7 @@ pub(super) fn end_of_epoch(led: &Led, epoch: i32) -> i64 {
         .get()
 }
 
-/// Where a group starts that has no progress in the partition.
+/// The offset at which a group starts if it has no saved progress in the partition.
 pub(super) async fn initial_offset(
     cx: &Context,
     replica: &Replica,
@@ -203,7 +204,7 @@ pub(super) async fn read(
     Ok((!found.batches.is_empty()).then_some(found))
 }
 
-/// Returns `None` if the batches may need the disk.
+/// Tries to read on the data core. Returns `None` if the read may block on the disk.
 fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Found>, ReadError> {
     if cold_reads::is_expected(cx) {
         return Ok(None);
@@ -220,7 +221,7 @@ fn find_on_core(cx: &Context, log: &LogView, wanted: Wanted) -> Result<Option<Fo
     Ok(Some(found))
 }
 
-/// Verifies and caches only the batches that the fetch takes.
+/// Reads on a thread for cold reads. Only the batches within the fetch's limits are verified and loaded into the page cache.
 fn load(log: &LogView, wanted: Wanted) -> Result<Found, ReadError> {
     let before = DiskReads::now();
     let found = walk(log, wanted, log.locate(wanted.start(), wanted.limits())?)?;

@@ -10,14 +10,14 @@ use ottla_telemetry::problems::{Code, Problem};
 use super::dead_letters::{configured_topic, settings_of};
 use crate::Broker;
 
-/// The groups of this coordinator whose dead-letter topic is unusable. This needs no fetch, so it also works after a restart.
+/// Reports the groups coordinated here whose dead-letter topic is unusable. It needs only the metadata, so it works before any fetch.
 pub(crate) fn of_settings(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     configured_groups(broker, image)
         .filter_map(|group| Some(blocked(group, &mistake(broker, image, group)?)))
         .collect()
 }
 
-/// The groups of this coordinator that have settings.
+/// The groups that this broker coordinates and that have settings of their own.
 pub(super) fn configured_groups<'a>(
     broker: &'a Broker,
     image: &'a MetadataImage,
@@ -31,7 +31,7 @@ pub(super) fn configured_groups<'a>(
     })
 }
 
-/// The groups whose letters fail on this leader for any other reason.
+/// Reports the groups whose dead letters fail on this leader for a reason that `of_settings` does not cover.
 pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let failing: BTreeMap<_, _> = broker
         .shares
@@ -54,7 +54,7 @@ pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem>
         .collect()
 }
 
-/// Why the settings do not let the group write dead letters.
+/// Returns the reason if the settings prevent the group from writing dead letters.
 pub(crate) fn mistake(broker: &Broker, image: &MetadataImage, group: &str) -> Option<String> {
     let config = settings_of(broker, image, group);
     if config.topic.is_empty() {

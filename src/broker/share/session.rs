@@ -1,6 +1,6 @@
 //! Share sessions: the partitions that a member reads from this broker, and the epoch that orders its requests.
 //!
-//! A session ends with its last request or with the connection that opened it. The member's records are then released.
+//! A session ends when the member closes it, or when the connection that opened it closes. The member's records are then released.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -19,16 +19,16 @@ use super::lender::Lender;
 use super::{Key, Refusal};
 use crate::context::Context;
 
-/// The session epochs of a first and of a last request.
+/// The session epochs with which a request opens and closes a session.
 pub(crate) const OPEN: i32 = 0;
 pub(crate) const CLOSE: i32 = -1;
-/// How many more partitions than the cluster has a session may name. Its member may know of new topics before this broker does.
+/// A session may exceed the cluster's partition count by this much, because its member may learn of new topics before this broker does.
 const UNKNOWN_PARTITIONS_MAX: usize = 1000;
 
-/// What a session takes in memory, and each partition in it, about.
+/// The approximate memory of a session, without its partitions.
 const SESSION_BYTES: u64 = 1024;
 const PARTITION_BYTES: u64 = 256;
-/// What a refusal calls the limit on sessions.
+/// The description of the session limit in the problem that reports a refused session.
 const LIMIT_NAME: &str = "its limit of share sessions (group.share.max.share.sessions)";
 
 pub(crate) type Name = (GroupId, MemberId);
@@ -49,18 +49,18 @@ pub(crate) struct Session {
 struct State {
     /// The epoch of the next request; `None` once the session has ended.
     epoch: Option<i32>,
-    /// The rules under which the partitions that are not in the inbox had nothing.
+    /// The group's settings at the last request. If they change, all partitions are listed in the inbox again.
     rules: Option<ShareRules>,
     fetched: BTreeSet<Key>,
-    /// The member may still hold records of a partition that it no longer fetches.
+    /// The attached lenders. They include partitions that the member no longer fetches, because it may still hold their records.
     lenders: BTreeMap<Key, Arc<Lender>>,
     /// The partitions in which the member may hold records.
     borrowed: BTreeSet<Key>,
-    /// `None` once the session has ended.
+    /// The session's entry in the ledger of clients' state. `None` once the session has ended.
     hold: Option<Hold>,
 }
 
-/// What a member holds on this broker.
+/// Which records a member has locked on this broker. A *lone record* is one that had to be delivered alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Holding {
     Nothing,
@@ -117,7 +117,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Finds the session of a later request, and advances its epoch.
+    /// Finds the existing session for a request, checks the request's epoch, and advances it.
     pub(crate) fn resume(cx: &Context, name: &Name, epoch: i32) -> Result<Arc<Self>, ErrorCode> {
         if epoch == OPEN {
             return Err(ErrorCode::InvalidShareSessionEpoch);
@@ -201,7 +201,7 @@ impl Session {
         state.lenders
     }
 
-    /// The group's lock duration, as responses state it.
+    /// The group's lock duration in milliseconds, for responses.
     pub(crate) fn lock_millis(&self, cx: &Context) -> i32 {
         i32::try_from(
             super::rules(&cx.broker, &self.group)
@@ -216,7 +216,7 @@ impl Session {
         self.state.lock().fetched.len()
     }
 
-    /// The next listed partition that the member still fetches.
+    /// The next partition in the inbox that the member still fetches.
     pub(super) fn next_listed(&self) -> Option<Key> {
         let state = self.state.lock();
         state.epoch?;
@@ -247,7 +247,7 @@ impl Session {
         )
     }
 
-    /// Lets go of a lender that has ended, or whose partition this broker no longer leads.
+    /// Detaches from a lender that has ended, or whose partition this broker no longer leads.
     pub(super) fn drop_lender(&self, key: Key) {
         if let Some(lender) = self.state.lock().lenders.remove(&key) {
             lender.leave_line(&self.inbox);
@@ -259,7 +259,7 @@ impl Session {
         self.state.lock().borrowed.insert(key);
     }
 
-    /// A member that holds a lone record holds no other, so the first partition with records decides.
+    /// Which records the member has locked. A member with a lone record holds no others, so the first partition with locks decides.
     pub(super) fn holding(&self) -> Holding {
         let mut state = self.state.lock();
         while let Some(key) = state.borrowed.first().copied() {
@@ -279,13 +279,13 @@ impl Session {
         Holding::Nothing
     }
 
-    /// Runs `act` unless the session has ended, and keeps it from ending meanwhile.
+    /// Runs `act` unless the session has ended. The session cannot end while `act` runs.
     pub(super) fn while_open<T>(&self, act: impl FnOnce() -> Option<T>) -> Option<T> {
         self.state.lock().epoch.and_then(|_| act())
     }
 }
 
-/// Whether the client may have one more session on a broker that has `count` of them.
+/// Checks that the client may open another session on a broker that already has `count` sessions.
 fn admit(count: usize, max: usize, holder: &Holder) -> Result<(), Refusal> {
     let refused = |message: String| Refusal::new(ErrorCode::ShareSessionLimitReached, message);
     if count >= max {

@@ -1,4 +1,4 @@
-//! Takes a leader's load or save to the group's coordinator, which answers once it has replicated it.
+//! Loads and saves a share partition's progress at the group's coordinator, which answers once the change is replicated.
 
 use ottla_coordinator::group::share::StoreShare;
 use ottla_coordinator::share::Stored;
@@ -11,7 +11,7 @@ use ottla_wire::versioned;
 use crate::transactions::lacks_replicas;
 use crate::{Broker, ToErrorCode as _};
 
-/// Asks this broker's coordinator.
+/// Submits the load or save to the coordinator on this broker.
 pub(crate) async fn here(broker: &Broker, store: StoreShare) -> Result<Stored, ErrorCode> {
     let located = broker
         .coordinators
@@ -56,12 +56,12 @@ pub(super) async fn anywhere(broker: &Broker, store: StoreShare) -> Result<Store
     })
 }
 
-/// Whether the cluster's feature level lets the coordinators store a tally.
+/// Whether the cluster's feature level allows the coordinators to store a `Tally` with the progress.
 pub(crate) fn has_tally(broker: &Broker) -> bool {
     broker.metadata.load().supports(Feature::ShareRetries)
 }
 
-/// Version 1 of a progress includes its tally.
+/// Encodes the state in version 1, which includes the tally, if the feature level allows that, and otherwise in version 0.
 pub(crate) fn encode(broker: &Broker, state: &Stored) -> Result<Vec<u8>, ErrorCode> {
     versioned::encode(state, has_tally(broker).into())
         .map(Vec::from)

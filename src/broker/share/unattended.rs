@@ -1,6 +1,7 @@
-//! Has dead letters written and retry delays timed while no member fetches.
+//! Ensures that dead letters are written and retry delays expire even while no member of a share group is fetching.
 //!
-//! A new leader does not know which groups read its partitions. Their coordinators do, so they tell it where work is left.
+//! A new leader does not know which groups read its partitions. So each coordinator periodically tells the leaders which partitions
+//! have such work pending.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +40,7 @@ impl Broker {
     }
 }
 
-/// After a failure, the next round tries again.
+/// Notifies the leaders of the group's partitions that have pending work. After a failure, the next round tries again.
 async fn attend(broker: &Arc<Broker>, group: GroupId) -> Option<()> {
     let (partition, _) = broker
         .coordinators

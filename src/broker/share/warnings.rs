@@ -1,4 +1,4 @@
-//! Warns of records that fail. A broker logs each kind of warning once a minute for a group, and the group's counts have the totals.
+//! Logs warnings about a share group's failed records, once a minute for each group and kind. The group's counters have the totals.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,14 +21,14 @@ enum Kind {
     LetterIncomplete,
 }
 
-/// The warnings of the current period.
+/// The warnings that have been logged in the current period.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     since: Option<MonoMillis>,
     logged: BTreeSet<(GroupId, Kind)>,
 }
 
-/// Returns the names of the group and of the partition if the warning is due.
+/// Returns the group's and the partition's names for a warning, or `None` if that warning was already logged in this period.
 fn admit(broker: &Broker, lender: &Lender, kind: Kind) -> Option<(String, String)> {
     let (mut recent, now) = (broker.shares.warned.lock(), clock::mono());
     if recent.since.is_none_or(|since| now.since(since) >= PERIOD) {

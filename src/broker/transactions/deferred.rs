@@ -1,7 +1,7 @@
-//! The markers of transactions that were open when one of their topics was deleted and kept (decision 0032).
+//! Defers the markers of transactions that were open when one of their topics was deleted but kept for restoring (decision 0032).
 //!
-//! C3: such a transaction completes only once the metadata hold its outcome. If the topic is restored, the controller's node
-//! writes the marker, and until then the coordinator lets the producer add no partition of that topic.
+//! C3: such a transaction completes only once its outcome is recorded in the metadata. If the topic is restored, the controller's node
+//! writes the marker. Until then, the coordinator does not let the producer add a partition of that topic to a new transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::kept_topics::ask_controller;
 /// How long the controller may take to record an outcome. The coordinator then asks again.
 const TIMEOUT_MS: i32 = 5000;
 
-/// Has the outcome recorded for each deleted topic that may lack the marker, and returns what is not recorded yet. `before` is
+/// Asks the controller to record the outcome for each deleted topic that may lack the marker, and returns the failures. `before` is
 /// the image from before the first marker was sent.
 pub(super) async fn defer(
     broker: &Broker,
@@ -45,7 +45,7 @@ pub(super) async fn defer(
         topic.is_some_and(|topic| topic.name() == name)
             && earlier.is_some_and(|it| it.deleted_at == deletion.deleted_at)
     };
-    // A transaction can know one topic by several names, and only its first outcome is recorded.
+    // Group by topic id. A transaction can refer to one topic by several names, and the controller records only one outcome per topic.
     let mut lacking: BTreeMap<TopicId, (Arc<str>, Vec<i32>)> = BTreeMap::new();
     for (name, indexes) in by_topic(partitions) {
         let name: Arc<str> = name.into();
@@ -103,7 +103,7 @@ async fn record(
     Err(format!("the outcome is not recorded yet: {reason}"))
 }
 
-/// What the request asks of the controller.
+/// Converts the request into the controller's command.
 pub(crate) fn change_of(request: &DeferTxnMarkerRequest) -> AlterKeptTopics {
     AlterKeptTopics::DeferMarker {
         id: TopicId::new(request.topic_id),
@@ -118,7 +118,7 @@ pub(crate) fn change_of(request: &DeferTxnMarkerRequest) -> AlterKeptTopics {
     }
 }
 
-/// Tries once to write each marker that a restored topic lacks. Returns whether any is left.
+/// Tries once to write each marker that a restored topic lacks. Returns whether any must be retried.
 pub(crate) async fn write_deferred(broker: &Arc<Broker>) -> bool {
     let image = broker.metadata.image();
     let mut is_left = false;

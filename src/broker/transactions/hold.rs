@@ -1,4 +1,4 @@
-//! Holds this broker's transaction markers back for a moment, so that a backup can cut all partitions between transactions (B1).
+//! Briefly pauses the sending of transaction markers, so that a backup can choose end offsets that split no transaction (B1).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,30 +12,30 @@ use tokio::task::JoinSet;
 use super::sender::complete;
 use crate::Broker;
 
-/// How long new markers wait for those that are under way, and then for the backup, whatever happens to it.
+/// How long a hold waits for the markers in flight. New markers are then held for at most `HOLD_MAX`, even if the backup hangs.
 const DRAIN_MAX: Duration = Duration::from_millis(700);
 const HOLD_MAX: Duration = Duration::from_millis(1300);
 
-/// A request to hold the markers. It is dropped if that is not possible in time.
+/// A request to hold the markers. The sender is dropped without an answer if the markers in flight do not complete in time.
 pub(crate) type Hold = oneshot::Sender<HeldMarkers>;
 
-/// While this is held, each transaction of this broker's coordinators has either all of its markers or none. Dropping it ends the hold.
+/// A guard during which each transaction coordinated by this broker has either all of its markers or none. Dropping it ends the hold.
 #[derive(Debug)]
 pub struct HeldMarkers {
-    /// The partitions of `__transaction_state` that are covered, with their leader epochs.
+    /// The partitions of `__transaction_state` that the hold covers, with their leader epochs.
     pub coordinators: Vec<(i32, i32)>,
     release: oneshot::Sender<()>,
 }
 
 impl HeldMarkers {
-    /// Whether the hold has not run out yet.
+    /// Whether the hold is still in effect. It expires after `HOLD_MAX`.
     pub fn is_held(&self) -> bool {
         !self.release.is_closed()
     }
 }
 
 impl Broker {
-    /// Returns once every transaction that is decided by now has all of its markers, or `None` if that takes too long.
+    /// Waits until every decided transaction has all of its markers, and holds back new ones. Returns `None` if that takes too long.
     pub async fn hold_markers(&self) -> Option<HeldMarkers> {
         let (hold, held) = oneshot::channel();
         self.marker_holds.get()?.try_send(hold).ok()?;
@@ -43,7 +43,7 @@ impl Broker {
     }
 }
 
-/// Serves one hold. The caller takes no new jobs meanwhile.
+/// Completes the pending transactions, grants the hold, and waits until it ends. The caller must start no new jobs meanwhile.
 pub(super) async fn serve(
     broker: &Arc<Broker>,
     hold: Hold,
@@ -52,9 +52,9 @@ pub(super) async fn serve(
 ) {
     let drained = async {
         let (image, mut coordinators) = (broker.metadata.image(), Vec::new());
-        // A coordinator that answers has loaded its log, and has given out the transactions that its predecessor left half marked.
+        // Probe each coordinator. Once it answers, it has loaded its log and queued the markers that its predecessor left unwritten.
         for index in broker.transactions.led(&image) {
-            // A listing would not do, because a coordinator answers that before it has started.
+            // Use Describe rather than a listing, which a coordinator answers even before it has started.
             let probe = Request::Of("".into(), Operation::Describe);
             let _unknown_id = broker.transactions.submit(index, probe).get().await.ok()?;
             coordinators.push((

@@ -1,7 +1,7 @@
 //! Writes a transaction's marker to partitions that this broker leads.
 //!
-//! A marker counts once it is committed. In `__consumer_offsets` the group coordinator writes it, so that the offsets of the
-//! transaction take effect with it.
+//! A marker counts as written once it is committed. In `__consumer_offsets`, the group coordinator writes the marker, so that it can
+//! apply the transaction's offsets at the same time.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ use crate::ToErrorCode as _;
 use crate::partitions::{Named, find_leader_now};
 use crate::wait::{Wait, outcome_or_timeout};
 
-/// How long a marker may take to be committed. Whoever sent it sends it again.
+/// How long a marker may take to be committed. After a timeout, the transaction's coordinator sends it again.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
 
-/// A marker on its way into one partition.
+/// The state of a marker's write to one partition: rejected, submitted to the replica, or submitted to the group coordinator.
 enum Begun {
     Refused(ErrorCode),
     InLog(Arc<Replica>),
     WithGroups(Pending<MarkerAppend>),
 }
 
-/// Writes the marker to all of the partitions at once; what became of it in each.
+/// Writes the marker to all `partitions` concurrently, and returns an error code for each.
 pub(crate) async fn write_markers(
     broker: &Broker,
     marker: &MarkerAppend,
@@ -81,7 +81,7 @@ pub(crate) async fn write_markers(
             Begun::WithGroups(pending) => match pending.answer().await {
                 Ok(()) => ErrorCode::None,
                 Err(GroupError::Producer(error)) => error.code(),
-                // Who sends markers knows no coordinators' codes, and tries again after this one.
+                // The marker's sender does not expect a group coordinator's error codes, but it retries after this one.
                 Err(_) => ErrorCode::NotLeaderOrFollower,
             },
         });
@@ -89,7 +89,7 @@ pub(crate) async fn write_markers(
     codes
 }
 
-/// A marker that finds no room in the partition's queue before the deadline is dropped.
+/// Submits the marker to the replica. The marker is dropped if the replica's queue stays full until `deadline`.
 async fn submit(
     replica: &Replica,
     marker: &MarkerAppend,

@@ -1,4 +1,4 @@
-//! Has the markers of this broker's decided transactions written, wherever their partitions are led.
+//! Sends the commit and abort markers of the transactions that this broker coordinates to the leaders of their partitions.
 //!
 //! - C3: a transaction is complete when each of its partitions has committed a marker, or was deleted (see `deferred`). Until then the
 //!   marker is sent again, for as long as this broker is its coordinator.
@@ -30,13 +30,13 @@ use crate::partitions::{Named, find_partition, find_topic};
 
 /// The first and the longest pause before markers are sent again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
-/// How often the operator is told of a transaction that does not complete.
+/// How often a warning is logged for a transaction that does not complete.
 const WARN_EVERY: Duration = Duration::from_mins(1);
 
 /// Partitions that still lack the marker, each with the reason.
 pub(super) type Failures = Vec<(TopicPartition, String)>;
 
-/// Works off what the coordinators give out; inside a `LocalSet`.
+/// Sends the markers of each transaction that this broker's coordinators decide. It must run inside a `LocalSet`.
 pub async fn send_markers(broker: Arc<Broker>) {
     let Some(mut jobs) = broker.transactions.take_jobs() else {
         return;
@@ -57,7 +57,8 @@ pub async fn send_markers(broker: Arc<Broker>) {
     }
 }
 
-/// Returns whether all markers were written. Otherwise the next coordinator writes the rest.
+/// Sends one transaction's markers until all are written. Returns `false` if this broker stops being the coordinator first, in which
+/// case the next coordinator writes the rest.
 pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachine>) -> bool {
     let marker = MarkerAppend {
         id: ProducerId::from_wire(job.work.producer.id).unwrap_or_default(),
@@ -70,8 +71,8 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
     };
     let all = std::mem::take(&mut job.work.partitions);
     let (mut left, before) = (all.clone(), broker.metadata.image());
-    // A later epoch in the partition means that a later coordinator has completed this transaction.
-    // A mirrored partition refuses the marker, as it has refused the records.
+    // Two errors mean that no marker is needed. A later epoch in the partition shows that a later coordinator has completed this
+    // transaction. A mirrored partition rejects the marker, but it has rejected the records too.
     let ended = &[ErrorCode::InvalidProducerEpoch, ErrorCode::PolicyViolation];
     let (mut backoff, mut warned) = (BACKOFF, clock::mono());
     let mut reporter = broker.problem_list().reporter();
@@ -109,14 +110,14 @@ pub(super) async fn complete(broker: Arc<Broker>, mut job: Job<TransactionMachin
     false
 }
 
-/// Who leads a partition: `None` if it does not exist, `Some(None)` if nobody does.
+/// The leader of a partition. `None` if the partition does not exist, and `Some(None)` if it has no leader.
 #[expect(clippy::option_option, reason = "the three cases of the doc")]
 fn leader_of(image: &MetadataImage, of: &TopicPartition) -> Option<Option<BrokerId>> {
     let topic = find_topic(image, Named::Name(&of.topic)).ok()?;
     Some(find_partition(topic, of.partition).ok()?.1.leader)
 }
 
-/// One try, with all leaders at once. The codes in `ended` mean that a partition needs the marker no longer.
+/// Sends the marker once to all leaders in parallel. The error codes in `ended` mean that a partition no longer needs the marker.
 pub(super) async fn send_all(
     broker: &Arc<Broker>,
     image: &MetadataImage,
@@ -202,7 +203,7 @@ fn request(
     WriteTxnMarkersRequest { markers }
 }
 
-/// A code for each of the partitions; one that the response leaves out has failed.
+/// The error code for each of `partitions`. A partition that is missing from the response counts as failed.
 fn codes_of(
     response: &WriteTxnMarkersResponse<'_>,
     partitions: &[TopicPartition],

@@ -1,7 +1,7 @@
-//! Before a transaction's first write to a partition, its leader asks the coordinator (KIP-890).
+//! Before a transaction first writes to a partition, the partition's leader checks with the transaction coordinator (KIP-890).
 //!
-//! In version 2 that adds the partition to the transaction; for older clients it checks that they have. The leader notes where
-//! its log ends before it asks, and the log refuses the write if a marker has come since.
+//! In version 2 of the transaction protocol, this adds the partition to the transaction. For older clients, it verifies that they have
+//! added it. The leader notes its log end offset before the check, and the log rejects the write if the producer has a marker after that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,11 +26,11 @@ use crate::ToErrorCode as _;
 use crate::context::Context;
 use crate::partitions::open_view;
 
-/// How often a coordinator is asked that still writes markers. It holds each question for a tenth of a second, while franz-go
-/// sleeps for five seconds after a refusal.
+/// How many times to ask a coordinator that is still writing the previous transaction's markers. Each attempt waits there for up to
+/// 100 ms. Retrying here is faster than returning an error, after which franz-go sleeps for five seconds.
 const TRIES_MAX: u32 = 20;
 
-/// The transaction that a request says it belongs to.
+/// The transaction to which a request claims to belong.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
     pub(crate) transactional_id: Arc<str>,
@@ -39,16 +39,16 @@ pub(crate) struct Claim {
     pub(crate) version: TxnVersion,
 }
 
-/// Why a partition is not known to be part of a transaction.
+/// Why a partition could not be verified as part of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unverified {
-    /// The coordinator did not say; the client should send its request again.
+    /// The coordinator is unavailable. The client should retry.
     NoAnswer,
-    /// The markers of the last transaction are still being written.
+    /// The markers of the producer's previous transaction are still being written.
     Concurrent,
-    /// The client has not added it.
+    /// The client has not added the partition to the transaction.
     NotAdded,
-    /// The producer is not the one that the coordinator knows.
+    /// The coordinator rejected the request, usually because the producer's id or epoch is not the current one.
     Refused(ErrorCode),
 }
 
@@ -58,7 +58,7 @@ impl Unverified {
             ErrorCode::None => return None,
             ErrorCode::ConcurrentTransactions => Self::Concurrent,
             ErrorCode::TransactionAbortable => Self::NotAdded,
-            // This code lets a producer abort and try a new epoch; PRODUCER_FENCED would end it.
+            // With this code, the producer can abort and continue with a new epoch. PRODUCER_FENCED would be fatal for it.
             ErrorCode::ProducerFenced => Self::Refused(ErrorCode::InvalidProducerEpoch),
             ErrorCode::InvalidProducerIdMapping
             | ErrorCode::InvalidRequest
@@ -69,18 +69,18 @@ impl Unverified {
     }
 }
 
-/// A partition's log before the coordinator is asked.
+/// The state of a partition, noted before the coordinator is asked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Verification {
-    /// The only one in which the write may happen.
+    /// The write is allowed only in this leader epoch.
     pub(crate) leader_epoch: LeaderEpoch,
-    /// For the log.
+    /// Passed to the log with the write, so that the log can detect a marker that has arrived in the meantime.
     pub(crate) context: TxnContext,
     /// Whether the write has to wait for [`confirm`].
     pub(crate) needs_coordinator: bool,
 }
 
-/// Looks at the log of a partition that this broker leads, once it is open.
+/// Waits until the leader's log is open, notes its state, and decides whether the coordinator must be asked.
 pub(crate) async fn begin_verification(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -108,7 +108,7 @@ pub(crate) async fn begin_verification(
     })
 }
 
-/// Asks the coordinator; returns the partitions that may not be written to.
+/// Verifies `partitions` with the coordinator, and returns those that must not be written to, each with the reason.
 pub(crate) async fn confirm(
     broker: &Broker,
     claim: &Claim,
@@ -214,7 +214,7 @@ fn request(
     }
 }
 
-/// A partition that the response leaves out is not confirmed.
+/// The partitions that the response does not confirm, including those that it omits.
 fn refusals(
     response: &AddPartitionsToTxnResponse<'_>,
     partitions: &BTreeSet<TopicPartition>,

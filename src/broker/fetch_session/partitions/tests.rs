@@ -1,4 +1,4 @@
-//! Which partitions a fetch looks at. The handler's tests cover those that wake because their replica has changed.
+//! Tests of which partitions a fetch reads. The handler's tests cover partitions that wake because their replica has changed.
 
 use proptest::prelude::*;
 
@@ -7,7 +7,7 @@ use super::*;
 
 const NONE: [i32; 0] = [];
 
-/// Serves a fetch to which every partition answers `answer`, and returns those that it has looked at.
+/// Serves a fetch in which every partition has the result `answer`, and returns the partitions that were read.
 fn serve(partitions: &mut Partitions, viewpoint: &Viewpoint, answer: &PartitionAnswer) -> Vec<i32> {
     partitions.begin();
     let found = partitions.find(viewpoint, |place, key, _| (place, key.partition), |_| None);
@@ -26,7 +26,7 @@ fn asks(named: &[(i32, i64)]) -> Vec<(PartitionKey, PartitionAsk)> {
     named.iter().map(ask).collect()
 }
 
-/// The partitions 0, 1 and 2, which all rest.
+/// Partitions 0, 1 and 2, all resting.
 fn resting() -> Partitions {
     let mut partitions = Partitions::default();
     partitions.replace(&asks(&[(0, 5), (1, 5), (2, 5)]));
@@ -120,7 +120,7 @@ fn a_reader_that_comes_back_after_its_news_were_abandoned_looks_at_everything() 
 }
 
 proptest! {
-    /// After any full requests, exactly the partitions of the last one are there, and a fetch looks at those that it changed.
+    /// After each full request, exactly its partitions remain, and a fetch reads only those whose parameters changed.
     #[test]
     fn full_requests_agree_with_a_map(
         requests in prop::collection::vec(prop::collection::vec((0_i32..6, 0_i64..2), 0..8), 1..12),

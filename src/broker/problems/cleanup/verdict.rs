@@ -1,6 +1,6 @@
-//! Whether a holdup of a log's retention or compaction has lasted too long, and what cures it. Pure.
+//! Decides whether a log's retention or compaction has been blocked for too long, and describes the cure. Pure.
 //!
-//! Every limit follows from the setting that bounds the ordinary case, so that an ordinary day raises nothing.
+//! Each threshold is derived from the setting that limits the normal delay, so that normal operation raises no problem.
 
 use std::time::Duration;
 
@@ -13,19 +13,19 @@ const ABORT_TIME: Duration = Duration::from_secs(20);
 /// The cleaner may make no progress for this many times `log.cleaner.backoff.ms`, and at least for [`PATIENCE_MIN`].
 const PATIENCE_BACKOFFS: u32 = 20;
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
-/// A truncation or a change of settings makes a round fail too.
+/// The number of consecutive failed rounds that counts as a problem. A truncation or a change of settings can fail a single round.
 const FAILURES_MIN: u32 = 3;
 
-/// What the verdict depends on, besides the holdup.
+/// The state and settings against which a holdup is judged.
 #[derive(Clone, Debug)]
 pub(super) struct Facts<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: PartitionIndex,
     pub(super) now: MonoMillis,
     pub(super) wall: WallMillis,
-    /// What all replicas have in common is reported by the leader only.
+    /// Only the leader reports a cause that affects all replicas alike.
     pub(super) is_leader: bool,
-    /// The transactions of a mirrored topic end at its source.
+    /// A mirrored topic's open transactions are not reported, because only the source cluster can end them.
     pub(super) is_mirrored: bool,
     pub(super) out_of_sync: Vec<BrokerId>,
     /// `transaction.max.timeout.ms`.
@@ -58,7 +58,7 @@ impl Facts<'_> {
         format!("{}-{}", self.topic, self.partition)
     }
 
-    /// For how long the holdup has kept `read_committed` consumers waiting, if it is a transaction that this node answers for.
+    /// How long an open transaction has blocked `read_committed` consumers. `None` for other holdups, followers and mirrored topics.
     pub(super) fn transaction_age(&self, holdup: &Holdup) -> Option<Duration> {
         let Holdup::Transaction { since, .. } = holdup else {
             return None;
@@ -136,7 +136,7 @@ impl Facts<'_> {
                 })
             }
             Holdup::Deletes { horizon, delete_retention } => {
-                // A replica that is in sync cleans at its own pace, and reports it if its cleaner stops.
+                // Only an out-of-sync replica counts. An in-sync one cleans at its own pace, and reports its own cleaner's failures.
                 let absent = self.out_of_sync.first().filter(|_| self.is_leader)?;
                 let is_late = horizon.saturating_add(self.patience()?.max(*delete_retention)) < self.wall;
                 is_late.then(|| Stoppage {
@@ -153,7 +153,7 @@ impl Facts<'_> {
         }
     }
 
-    /// How long the cleaner may make no progress. One that is off has a problem of its own.
+    /// How long the cleaner may make no progress. `None` if it is disabled, which is reported as a separate problem.
     fn patience(&self) -> Option<Duration> {
         Some(
             self.backoff?
@@ -222,7 +222,7 @@ mod tests {
         }
     }
 
-    /// The last failure was an hour ago.
+    /// A holdup of `count` failed rounds in `within` seconds, the last of them an hour ago.
     fn failed(count: u32, within: u32) -> Holdup {
         Holdup::Failures {
             first_at: mono(NOW - HOUR - within),

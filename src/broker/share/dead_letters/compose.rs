@@ -1,6 +1,6 @@
-//! Builds a batch of dead letters, with Kafka's headers after the record's own.
+//! Builds a batch of dead letters. Each letter has the original record's headers, followed by the dead-letter headers that Kafka defines.
 //!
-//! Every letter is made to suit its topic, because one that the topic refuses would hold up all later ones.
+//! Every letter is adapted to the topic's size limits and compaction, because one rejected letter would block all later ones.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use ottla_storage::validate::Policy;
 
 /// The records of a batch that decompresses to more than this are not copied.
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
-/// Limits the memory for the headers of one record. A record with more counts as too large.
+/// The most headers that are copied from one record, which limits their memory. A record with more counts as too large.
 const HEADERS_MAX: u32 = 1 << 19;
 /// A batch of several letters is no larger than this, whatever the topic allows.
 const BATCH_BYTES: usize = 1 << 20;
@@ -27,7 +27,7 @@ pub(super) struct Draft {
     pub(super) partition: i32,
     pub(super) letters: Vec<DeadLetters>,
     pub(super) copies_record: bool,
-    /// What the dead-letter topic accepts.
+    /// The validation rules of the dead-letter topic.
     pub(super) policy: Policy,
     pub(super) now: WallMillis,
 }
@@ -35,9 +35,9 @@ pub(super) struct Draft {
 #[derive(Debug)]
 pub(super) struct Composed {
     pub(super) batch: Vec<u8>,
-    /// The batch has the letters below this offset.
+    /// The batch contains the letters for all dead records below this offset.
     pub(super) end: i64,
-    /// The offsets whose letters lack the copy that the group asks for.
+    /// The offsets whose letters lack a full copy of the record, although the group's settings ask for one.
     pub(super) incomplete: Vec<i64>,
 }
 
@@ -123,7 +123,7 @@ impl Draft {
         filling.finish(i64::MAX)
     }
 
-    /// Returns false if the letter has to wait for the next batch.
+    /// Adds a letter to the batch. Returns `false` if it does not fit, and has to wait for the next batch.
     fn add(&self, filling: &mut Filling, letter: Letter<'_>) -> Result<bool, Error> {
         let mut content = match letter.record {
             Some(record) if record.headers.count() > HEADERS_MAX => Content::Key,
@@ -155,7 +155,7 @@ impl Draft {
             .min(self.policy.segment_size_max)
     }
 
-    /// Starts a batch with as much of the record as the topic accepts, and compresses it if that makes more of it fit.
+    /// Starts a batch with one letter that contains as much of its record as the topic accepts. It uses compression if more fits that way.
     fn begin_batch(
         &self,
         letter: Letter<'_>,
