@@ -1,4 +1,4 @@
-//! What a coordinator decided together, as one batch of its log.
+//! Encodes a coordinator's records as batches of its log, and decodes them when the log is replayed.
 
 use bytes::Bytes;
 use ottla_storage::batch::{
@@ -11,69 +11,69 @@ use ottla_wire::reader::DecodeError;
 use ottla_wire::versioned::VersionedError;
 use ottla_wire::writer::EncodeError;
 
-/// A batch of ours is not compressed, and no larger than a segment.
+/// The limit on the size of a batch's records. A coordinator's batches are uncompressed and no larger than a segment.
 const BATCH_BYTES_MAX: usize = 1 << 30;
 
-/// Why a record of the log is none of ours.
+/// Why a log record cannot be decoded as a coordinator's record.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
-    /// Its key does not decode.
+    /// The key is malformed.
     #[error("its key: {0}")]
     Key(#[from] DecodeError),
-    /// Its value does not decode.
+    /// The value is malformed.
     #[error("its value: {0}")]
     Value(#[from] VersionedError),
 }
 
-/// What a coordinator writes, as a key and a value.
+/// A coordinator's record, which the log stores as a key and a value.
 pub trait LogRecord: Sized {
-    /// A tombstone has no value.
+    /// Returns the key and the value. A tombstone has no value.
     ///
     /// # Errors
     /// A name or a list is too long.
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError>;
 
-    /// `None` for a kind of record that this release does not know.
+    /// Decodes a record. Returns `None` for a record type that this release does not know.
     ///
     /// # Errors
-    /// The bytes are not what their type says.
+    /// The key or the value is malformed.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, CodecError>;
 }
 
-/// Why records make no batch: a name or a list of them is longer than the formats have room for.
+/// Why records cannot be encoded as a batch: they exceed a size limit of the format.
 #[derive(Debug, thiserror::Error)]
 pub enum UnwritableError {
     /// A record is too long.
     #[error("a record")]
     Record(#[from] EncodeError),
-    /// All of them are.
+    /// The records are too long for one batch.
     #[error("a batch")]
     Batch(#[from] BuildError),
 }
 
-/// Why a batch is none of ours.
+/// Why a batch of a coordinator's log cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum UnreadableError {
-    /// Its records can't be told apart.
+    /// The batch cannot be split into records.
     #[error("its records")]
     Records(#[from] RecordsError),
     /// A record is malformed.
     #[error("a record")]
     Record(#[from] RecordError),
-    /// A record says something else.
+    /// A record's key or value is not in the coordinator's format.
     #[error("a record")]
     Codec(#[from] CodecError),
 }
 
-/// The records as a batch, which begins at offset 0.
+/// Encodes the records as one batch with base offset 0.
 ///
 /// # Errors
-/// They are too long.
+/// The records exceed a size limit of the format.
 pub fn encode(records: &[impl LogRecord], now: WallMillis) -> Result<Vec<u8>, UnwritableError> {
     encode_into(BatchBuilder::new(), records, now)
 }
 
-/// The same, with the producer that `batch` has.
+/// Like `encode`, but uses the given builder, on which the caller may have set a producer.
 pub(super) fn encode_into(
     mut batch: BatchBuilder,
     records: &[impl LogRecord],
@@ -91,10 +91,10 @@ pub(super) fn encode_into(
     Ok(batch.build()?)
 }
 
-/// The batch that ends a transaction in one partition.
+/// Encodes the control batch that ends a transaction in one partition.
 ///
 /// # Errors
-/// None that a marker could have: it is a few bytes.
+/// Never fails in practice, because a marker takes only a few bytes.
 pub fn encode_marker(end: &MarkerAppend, now: WallMillis) -> Result<Vec<u8>, UnwritableError> {
     let producer = ProducerStamp {
         id: end.id,
@@ -104,17 +104,17 @@ pub fn encode_marker(end: &MarkerAppend, now: WallMillis) -> Result<Vec<u8>, Unw
     Ok(BatchBuilder::end_txn(producer, end.marker, now)?.build()?)
 }
 
-/// The marker of a control batch; `None` if compaction has emptied it, or it is of another kind.
+/// Returns the transaction marker in a control batch, or `None` if compaction has emptied the batch or it has another control type.
 pub(super) fn marker(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, UnreadableError> {
     let records = batch.records(BATCH_BYTES_MAX)?;
     let first = records.iter().next().transpose()?;
     Ok(first.and_then(|record| EndTxnMarker::decode(record.key, record.value)))
 }
 
-/// Hands out the records of a batch, in their order.
+/// Calls `replay` for each record of the batch, in order. Skips control batches, records without a key, and unknown record types.
 ///
 /// # Errors
-/// It is none of ours; some of its records may have been handed out.
+/// The batch is not in the coordinator's format. `replay` may already have been called for some of its records.
 pub fn replay<R: LogRecord>(
     batch: &BatchView<'_>,
     replay: &mut impl FnMut(R),
@@ -142,9 +142,9 @@ mod tests {
     use super::*;
     use crate::group::record::{ConsumerCurrentValue, Fact, Record};
 
-    /// Told to give a partition up, a member may commit for it with the epoch since which it has had it (KIP-1251), until it
-    /// has given it up. The log had that epoch of what stays alone, so that after a move of the coordinator in between the
-    /// same commit was refused.
+    /// Until a member has revoked a partition, it may commit for it with the epoch in which it got that partition (KIP-1251).
+    ///
+    /// Regression: the log stored this epoch only for the partitions that the member kept, so a failover made such a commit fail.
     #[test]
     fn c2_a_member_has_what_it_is_to_give_up_since_the_same_epoch_after_a_move() {
         let topic = TopicId::from_wire([1; 16]).unwrap();

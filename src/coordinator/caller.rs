@@ -1,4 +1,4 @@
-//! The client behind a request, for the ledger of clients' state.
+//! Identifies the client that sent a request, so that the state it creates counts towards its limits (decision 0053).
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_telemetry::holdings::{Holder, Holdings};
 
-/// Who has sent a request. Few requests create state, so its account is looked up only when it is needed.
+/// The client that sent a request. Few requests create state, so the client's account in the ledger is looked up only when needed.
 #[derive(Clone, Debug)]
 pub struct Caller {
     principal: Arc<str>,

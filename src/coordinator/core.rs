@@ -1,4 +1,4 @@
-//! What the state machines of all coordinators share (pure): the events they get, and what they may look at.
+//! The events and the context that the state machines of all coordinators share (pure).
 
 pub mod deadlines;
 pub mod uncommitted;
@@ -10,24 +10,24 @@ use ottla_storage::Offset;
 use ottla_storage::producer_state::ProducerError;
 use ottla_storage::time::{MonoMillis, WallMillis};
 
-/// Who waits for an answer; never used twice.
+/// Identifies a request until it is answered. A shard never gets the same id twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AskId(pub u64);
 
-/// A batch on its way into the log; they ascend.
+/// Identifies a batch that a shard writes. Later batches have higher ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(u64);
 
-/// A partition by name.
+/// A partition, identified by its topic's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// Which of its partitions, as the client wrote it.
+    /// The partition index as the client sent it.
     pub partition: i32,
 }
 
-/// The partitions as the protocol lists them: neighbours of one topic under its name.
+/// Groups consecutive partitions of the same topic under the topic's name, as Kafka's protocol lists them.
 pub fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> Vec<(&'a str, Vec<i32>)> {
@@ -41,45 +41,45 @@ pub fn by_topic<'a>(
     topics
 }
 
-/// What a decision may look at besides the shard.
+/// The context of a decision: the clocks, the metadata and the settings.
 #[derive(Debug)]
 pub struct Cx<'a, Settings> {
-    /// For sessions and deadlines.
+    /// The monotonic time, for sessions and deadlines.
     pub now: MonoMillis,
-    /// For what is written.
+    /// The wall-clock time, for the timestamps in records.
     pub wall: WallMillis,
-    /// The time by which offsets and idle transactional ids expire. It stays behind while the clock is in doubt.
+    /// The time used to expire offsets and idle transactional ids. It lags behind `wall` while the node's clock is unconfirmed.
     pub expiry: WallMillis,
-    /// What the cluster has agreed on.
+    /// The cluster's metadata.
     pub image: &'a MetadataImage,
-    /// What the broker was told.
+    /// The broker's settings for this coordinator.
     pub settings: &'a Settings,
 }
 
-/// What happens to a shard: the state machine of one partition of a coordinator's topic.
+/// An input to a shard, which is the state machine of one partition of a coordinator's topic.
 #[derive(Clone, Debug)]
 pub enum Event<Request> {
-    /// Somebody asks.
+    /// A request has arrived.
     Ask(AskId, Request),
-    /// Time passed.
+    /// Time has passed, so timers may be due.
     Tick,
-    /// The cluster's metadata have changed; these topics are no more.
+    /// The cluster's metadata have changed. Contains the names of the deleted topics.
     Metadata(Vec<Arc<str>>),
-    /// The batch is in this leader's log, and ends (exclusive) there.
+    /// The batch has been appended to this leader's log. The offset is the one after its last record.
     Appended(BatchId, Offset),
-    /// The batch belongs to a producer's transaction, and the log has refused that producer. Later batches are appended.
+    /// The log has rejected a transactional batch because of its producer's state. Later batches are still appended.
     Refused(BatchId, ProducerError),
-    /// Everything below is committed.
+    /// All records below this offset are committed.
     Committed(Offset),
 }
 
-/// Why a request did not reach a shard, or lost it.
+/// Why no shard could answer a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unserved {
     /// Another broker leads the partition.
     NotCoordinator,
-    /// The partition's log is being read.
+    /// The coordinator is still loading the partition's log.
     LoadInProgress,
-    /// The log can't be read or written just now, or too many requests wait.
+    /// The log cannot be read or written at the moment, or too many requests are waiting.
     NotAvailable,
 }

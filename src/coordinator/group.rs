@@ -1,8 +1,11 @@
-//! What a group coordinator decides (pure): plain requests in, records and answers out.
+//! The logic of the group coordinator (pure). It takes decoded requests, and returns records to append and responses to send.
 //!
-//! - C1: no two members of a generation or epoch own a partition.
-//! - C2: a fetched offset is never older than the last one whose commit was acknowledged.
-//! - C4: who is fenced changes nothing.
+//! `shard` is the entry point for one partition of `__consumer_offsets`. `groups` routes each request to its group, which follows one
+//! of three protocols: `classic`, `consumer` (KIP-848) or `share`.
+//!
+//! - C1: no two members own the same partition in the same generation or epoch.
+//! - C2: a fetched offset is never older than the last acknowledged commit.
+//! - C4: a fenced member cannot change anything.
 
 pub mod census;
 pub mod classic;

@@ -1,4 +1,5 @@
-//! The shard of consumer groups as the runtime runs it: with the formats of `__consumer_offsets`, and the operator's log.
+//! Connects a shard of groups to the runtime. It encodes and decodes the records of `__consumer_offsets`, enforces the limits on
+//! clients' state, and writes the shard's messages to the node's log.
 
 mod accounts;
 mod codec;
@@ -28,19 +29,19 @@ use super::runtime::{Answer, Coordinators, Encoded, Machine, Output};
 use accounts::Accounts;
 use crowd::Crowd;
 
-/// One partition of `__consumer_offsets`.
+/// The group coordinator for one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
 pub struct GroupMachine {
     shard: Shard,
     actions: Vec<Action>,
-    /// Answers to members who joined or wait for their assignment.
+    /// The `JoinGroup` and `SyncGroup` responses that are being sent gradually.
     crowd: Crowd<(AskId, Response)>,
     accounts: Accounts,
     ranking: Ranking,
 }
 
 impl GroupMachine {
-    /// Counts the groups that have changed since the last call.
+    /// Updates the ledger and the ranking for the groups that have changed since the last call.
     fn recount(&mut self) {
         for id in self.shard.take_touched() {
             let footprint = self.shard.groups().footprint(&id);
@@ -50,7 +51,7 @@ impl GroupMachine {
     }
 }
 
-/// The group that a request joins, stays in or stores offsets for. Looking at a group or deleting from it is not using it.
+/// The group that a join, a heartbeat or a write of offsets uses. Reads and deletions do not count as using a group.
 fn used_group(request: &Request) -> Option<&GroupId> {
     match request {
         Request::Join(it) => Some(&it.group),
@@ -159,7 +160,7 @@ impl Machine for GroupMachine {
                 }
                 Action::Answer(ask, response) => outputs.push(Output::Answer(ask, response)),
                 Action::Note(group, note) => {
-                    // Names and reasons are clients' words.
+                    // Escape the message, because it contains ids and reasons from clients.
                     let (group, note) = (group.as_str(), note.escape_debug());
                     tracing::info!(group, "consumer groups: {note}");
                 }
@@ -217,12 +218,12 @@ fn log_expiries(expiries: Option<String>) {
 }
 
 impl Coordinators<GroupMachine> {
-    /// Asks the coordinator of a partition, which begins at once.
+    /// Sends a request to a partition's coordinator. The request is queued immediately, even if the result is never awaited.
     pub fn ask<Q: Question>(&self, partition: PartitionIndex, question: Q) -> Pending<Q> {
         self.ask_for(None, partition, question)
     }
 
-    /// The same for a client, which then holds the group or the member that the question creates.
+    /// Like `ask`, but a group or a member that the request creates counts towards the limits of `caller`.
     pub fn ask_for<Q: Question>(
         &self,
         caller: Option<Caller>,
@@ -234,20 +235,20 @@ impl Coordinators<GroupMachine> {
     }
 }
 
-/// The answer to a question that is to come.
+/// The pending response to a request of type `Q`.
 #[derive(Debug)]
 pub struct Pending<Q>(Answer<GroupMachine>, PhantomData<fn(Q)>);
 
 impl<Q: Question> Pending<Q> {
-    /// Of a question about a group while there is no `__consumer_offsets`.
+    /// A response that fails with `NotCoordinator`, for use while `__consumer_offsets` does not exist.
     pub fn not_coordinator() -> Self {
         Self(Answer::not_coordinator(), PhantomData)
     }
 
-    /// Waits for it.
+    /// Waits for the response.
     ///
     /// # Errors
-    /// The coordinator's refusal; who asks the wrong broker, or too early, is refused as well.
+    /// The coordinator has rejected the request, is still loading, or is not on this broker.
     pub async fn answer(self) -> Result<Q::Answer, GroupError> {
         Q::answer(self.0.get().await?)
     }

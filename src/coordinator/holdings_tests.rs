@@ -1,4 +1,4 @@
-//! What both coordinators count in the ledger of clients' state, and what they refuse.
+//! Tests how both coordinators account for clients' state, and which requests they reject at the limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl<M: Machine<Settings: Default>> World<M> {
         world
     }
 
-    /// Returns the answers.
+    /// Runs `act` on the machine, commits its writes, and returns the responses.
     fn step(&mut self, act: impl FnOnce(&mut M, &Cx<'_, M::Settings>)) -> Vec<M::Response> {
         let wall = WallMillis::ZERO.saturating_add(self.elapsed);
         let cx = Cx {
@@ -86,7 +86,7 @@ impl<M: Machine<Settings: Default>> World<M> {
         });
     }
 
-    /// Asks as this client, or as the node itself.
+    /// Sends a request as this client, or as the node itself if `client` is `None`.
     fn ask(&mut self, client: Option<&str>, request: M::Request) -> Vec<M::Response> {
         self.ask_count += 1;
         let ask = AskId(self.ask_count);
@@ -101,7 +101,8 @@ impl<M: Machine<Settings: Default>> World<M> {
         }
     }
 
-    /// Leaves room for some more state, but not for a client that holds everything so far.
+    /// Sets the limit so that 90% of it is in use. Other clients can then add state, but the client that holds all existing state
+    /// cannot.
     fn nearly_fill(&self) {
         let used = self.holdings.used(Pool::Memory);
         self.holdings.set_limit(Pool::Memory, used + used / 9);
@@ -153,7 +154,7 @@ fn commit(group: &str, metadata: &str) -> Request {
     })
 }
 
-/// A static member, which comes without a member id after each restart.
+/// The join of a static member, which has no member id after a restart.
 fn join_classic(group: &str, instance: &str) -> Request {
     Request::Join(Join {
         group: group.into(),
@@ -259,7 +260,8 @@ fn the_size_of_a_group_follows_its_offsets_and_ends_with_its_coordinator() {
     assert_eq!(world.holdings.used(Pool::Memory), 0);
 }
 
-/// A new coordinator knew only the last commit, so abandoned groups displaced the dead consumer of a quiet topic.
+/// Regression: a new coordinator ranked groups only by their last commit. Abandoned groups then outranked a group on a quiet topic
+/// whose consumer had just died.
 #[test]
 fn a_group_ranks_by_the_loss_of_its_last_member_also_after_a_load() {
     let mut world = World::<GroupMachine>::new();

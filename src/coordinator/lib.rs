@@ -1,10 +1,12 @@
 //! The coordinators of consumer groups and of transactions.
 //!
-//! - A group belongs to one partition of `__consumer_offsets`, a transactional id to one of `__transaction_state`, and whoever
-//!   leads that partition coordinates it. What it decides is in that partition's log, in Kafka's formats; its memory is a
-//!   function of the log and of who was heard of.
-//! - `group` and `transaction` decide (pure). `runtime` carries it out for both, each through its [`Machine`].
-//! - `share` decides about the locks of share groups (pure). The leader of each partition carries that out.
+//! Each group belongs to one partition of `__consumer_offsets`, and each transactional id to one partition of `__transaction_state`.
+//! The leader of that partition is their coordinator. For each such partition it runs a state machine, called a *shard*, which writes
+//! its changes to the partition's log in Kafka's formats. After a failover, the new leader rebuilds the shard from that log and
+//! restarts the members' sessions.
+//!
+//! - `group` and `transaction` make the decisions (pure). `runtime` does the I/O for both, through the trait [`Machine`].
+//! - `share` manages the record locks of share groups (pure). It runs on the leader of each consumed partition.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -29,19 +31,20 @@ pub use transaction_machine::TransactionMachine;
 
 use ottla_metadata::PartitionIndex;
 
-/// Whether a coordinator that has read its log up to `end` may serve: only once all of that is committed, so that no later
-/// leader can contradict what it says.
+/// Whether a coordinator that has replayed its log up to `end` may serve requests. All replayed records must be committed first, so
+/// that no later leader can contradict its responses.
 pub fn may_serve(end: Offset, high_watermark: Offset) -> bool {
     end <= high_watermark
 }
 
-/// Which of `partition_count` partitions a group or a transactional id belongs to: Kafka's hash of its id, without its sign.
+/// The partition that a group id or a transactional id belongs to. As in Kafka, this is the absolute value of the id's Java hash code,
+/// modulo `partition_count`.
 pub fn partition_of(key: &str, partition_count: usize) -> Option<PartitionIndex> {
     let count = i32::try_from(partition_count).ok().filter(|n| *n > 0)?;
     let hash = key.encode_utf16().fold(0_i32, |hash, unit| {
         hash.wrapping_mul(31).wrapping_add(i32::from(unit))
     });
-    // The one number without a positive counterpart is 0 in Kafka.
+    // `i32::MIN` has no absolute value, and Kafka maps it to 0.
     PartitionIndex::from_wire(hash.checked_abs().unwrap_or(0) % count)
 }
 
@@ -49,7 +52,7 @@ pub fn partition_of(key: &str, partition_count: usize) -> Option<PartitionIndex>
 mod tests {
     use super::*;
 
-    /// The numbers of Kafka's `Utils.abs(groupId.hashCode()) % 50`, of hashes of either sign.
+    /// The expected values are those of Kafka's `Utils.abs(groupId.hashCode()) % 50`, for both positive and negative hashes.
     #[test]
     fn a_group_is_where_kafka_has_it() {
         let at = |group| partition_of(group, 50).unwrap().get();
@@ -59,7 +62,7 @@ mod tests {
         assert_eq!(at("my-group"), 12);
         assert_eq!(at("group1"), 40);
         assert_eq!(at("\u{1f600}"), 49);
-        // Its hash is -2147483648.
+        // The hash of this id is `i32::MIN`.
         assert_eq!(at("polygenelubricants"), 0);
         assert_eq!(partition_of("a", 0), None);
     }

@@ -1,7 +1,7 @@
-//! What runs the shards of a coordinator: one thread for all partitions of its topic that this broker leads (decision 0017).
+//! Runs a coordinator's shards. One thread serves all partitions of the coordinator's topic that this broker leads (decision 0017).
 //!
-//! Requests come to the thread over a bounded inbox, and it never waits for a disk or a socket. What a shard decides, and how
-//! that stands in the log, is the business of a [`Machine`].
+//! Requests reach the thread through a bounded inbox. The thread reads a log to load it, but never waits for a commit or a socket. A
+//! [`Machine`] supplies the shard's logic and the format of its records.
 
 mod inbox;
 mod load;
@@ -30,45 +30,46 @@ use super::core::{AskId, BatchId, Cx, Event, Unserved};
 use super::partition_of;
 use inbox::{Asked, Inbox, News};
 
-/// A shard together with its formats.
+/// The runtime's interface to a shard: a state machine together with the format of its records.
 pub trait Machine: Debug + Default + Send + 'static {
-    /// The topic that holds what the shards know.
+    /// The internal topic that stores the shards' state.
     const TOPIC: &'static str;
-    /// What is coordinated, for the operator's log.
+    /// The name of the coordinated things in log messages, such as "transactions".
     const SUBJECT: &'static str;
     /// The name of the thread.
     const THREAD: &'static str;
-    /// Whether the machine's state is exactly the committed log, whoever writes it. [`Machine::replay`] then gets each batch once it
-    /// is committed, also after the start and including the machine's own, and before the [`Event::Committed`] that covers it.
+    /// Whether the machine's state mirrors the committed log, including batches from other writers. If so, the runtime keeps calling
+    /// [`Machine::replay`] after the start, for every committed batch including the machine's own. Each call comes before the
+    /// [`Event::Committed`] that covers the batch.
     const FOLLOWS_LOG: bool = false;
 
-    /// What the broker's configuration asks.
+    /// The broker's settings for this coordinator.
     type Settings: Clone + Debug + Send + Sync;
-    /// What clients ask.
+    /// The requests that the machine handles.
     type Request: Debug + Send;
-    /// What they are answered.
+    /// The responses to those requests.
     type Response: Debug + Send;
-    /// Work that needs sockets, and is therefore done elsewhere.
+    /// Work that needs the network, and therefore runs outside the coordinator's thread.
     type Work: Debug + Send;
 
-    /// A machine that has read nothing, and that counts its clients' state in `holdings`.
+    /// Creates an empty machine that accounts for its clients' state in `holdings`.
     fn counting_in(_holdings: &Arc<Holdings>) -> Self {
         Self::default()
     }
 
-    /// The kind of a request, for the log line about a long step.
+    /// The name of the request's type, which is logged if handling the request takes too long.
     fn kind_of(_request: &Self::Request) -> &'static str {
         Self::SUBJECT
     }
 
-    /// Takes over a batch of the log, in its order, before [`Machine::start`].
+    /// Applies the next batch of the log. Unless `FOLLOWS_LOG` is set, this is called only before [`Machine::start`].
     ///
     /// # Errors
     /// The batch is not in the topic's format.
     fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError>;
 
-    /// The answer if the request is for a listing, once the log is replayed. A listing promises nothing, so it need not wait until
-    /// the log is committed, which never happens while the partition has too few in-sync replicas.
+    /// Answers a list request after the log is replayed but before it is committed. Returns `None` for other requests. A listing gives
+    /// no guarantees, so it need not wait for the commit, which cannot happen while the partition has too few in-sync replicas.
     fn list(
         &self,
         _cx: &Cx<'_, Self::Settings>,
@@ -77,13 +78,13 @@ pub trait Machine: Debug + Default + Send + 'static {
         None
     }
 
-    /// Everything in the log was replayed, and is committed. Returns how many groups or ids there are.
+    /// Called once the whole log is replayed and committed. Returns the number of groups or ids that were loaded.
     fn start(&mut self, cx: &Cx<'_, Self::Settings>) -> usize;
 
-    /// Decides about one event.
+    /// Handles one event.
     fn handle(&mut self, cx: &Cx<'_, Self::Settings>, event: Event<Self::Request>);
 
-    /// Decides about a request. `caller` is `None` for the node's own work, which no limit applies to.
+    /// Handles a request. `caller` is `None` for the node's own requests, which are exempt from the limits on clients' state.
     fn handle_request(
         &mut self,
         cx: &Cx<'_, Self::Settings>,
@@ -94,52 +95,52 @@ pub trait Machine: Debug + Default + Send + 'static {
         self.handle(cx, Event::Ask(ask, request));
     }
 
-    /// Work that it has given out is done.
+    /// Called when work that the machine requested with `Output::Work` has finished.
     fn work_done(&mut self, cx: &Cx<'_, Self::Settings>, work: Self::Work);
 
-    /// Closes the open batch, and hands over everything that is to be carried out.
+    /// Closes the open batch, and returns all outputs that the runtime must carry out.
     ///
     /// # Errors
-    /// What was decided does not fit the formats.
+    /// The records exceed a size limit of their format.
     fn flush(&mut self, cx: &Cx<'_, Self::Settings>) -> Result<Vec<Output<Self>>, UnwritableError>;
 
     /// When [`Event::Tick`] has something to do.
     fn next_deadline(&self) -> Option<MonoMillis>;
 
-    /// The shard ends. Returns the answers that it has decided and not handed over.
+    /// Shuts the shard down. Returns the responses that are ready but that `flush` has not returned yet.
     fn end(self) -> Vec<(AskId, Self::Response)>;
 }
 
-/// What a machine wants carried out.
+/// An action that a machine asks the runtime to carry out.
 #[derive(Debug)]
 pub enum Output<M: Machine> {
-    /// A batch at the end of the log.
+    /// Append a batch to the log.
     Append(Encoded),
-    /// The answer to who asked.
+    /// Send the response to a request.
     Answer(AskId, M::Response),
-    /// Work for whoever has taken [`Coordinators::take_jobs`].
+    /// Send work to the receiver from [`Coordinators::take_jobs`].
     Work(M::Work),
 }
 
 /// A batch that is to be appended.
 #[derive(Debug)]
 pub struct Encoded {
-    /// What the shard calls it.
+    /// The shard's id for the batch.
     pub id: BatchId,
     /// The whole batch, beginning at offset 0.
     pub bytes: Vec<u8>,
-    /// How many offsets it takes.
+    /// The number of records in the batch.
     pub record_count: usize,
-    /// What is known of its transaction, if it has one.
+    /// The context of the batch's transaction, or the default if the batch is not transactional.
     pub txn: TxnContext,
 }
 
-/// Work of a shard. It counts only for as long as that shard lives.
+/// Work that a shard has requested. It becomes obsolete when that shard is unloaded.
 #[derive(Debug)]
 pub struct Job<M: Machine> {
-    /// What is to be done.
+    /// The work to do.
     pub work: M::Work,
-    /// The leader epoch that the shard lives in.
+    /// The leader epoch in which the shard was loaded.
     pub coordinator_epoch: LeaderEpoch,
     partition: PartitionIndex,
     life: Weak<()>,
@@ -147,18 +148,18 @@ pub struct Job<M: Machine> {
 }
 
 impl<M: Machine> Job<M> {
-    /// Whether its shard still lives. The next one gives the work out again.
+    /// Whether the job's shard is still loaded. If not, the job can be dropped, because the next shard requests the work again.
     pub fn is_wanted(&self) -> bool {
         self.life.strong_count() > 0
     }
 
-    /// Tells the shard.
+    /// Reports to the shard that the work has finished.
     pub fn done(self) {
         self.inbox.clone().job_done(self);
     }
 }
 
-/// The shards of one machine on this broker.
+/// A handle to all of this broker's shards of type `M`, and to their thread.
 #[derive(Debug)]
 pub struct Coordinators<M: Machine> {
     me: BrokerId,
@@ -170,7 +171,7 @@ pub struct Coordinators<M: Machine> {
 }
 
 impl<M: Machine> Coordinators<M> {
-    /// The coordinators for the partitions that `replicas` will lead; [`Coordinators::start`] makes them work.
+    /// Creates the coordinators for the partitions that this broker will lead. They serve requests after [`Coordinators::start`].
     pub fn new(me: BrokerId, settings: M::Settings, replicas: Arc<Replicas>) -> Self {
         #[expect(
             clippy::disallowed_methods,
@@ -192,7 +193,7 @@ impl<M: Machine> Coordinators<M> {
         &self.settings
     }
 
-    /// The work that shards give out, for the first who asks.
+    /// Takes the receiver of the shards' jobs. Only the first call returns it.
     pub fn take_jobs(&self) -> Option<mpsc::UnboundedReceiver<Job<M>>> {
         self.jobs.lock().take()
     }
@@ -200,7 +201,7 @@ impl<M: Machine> Coordinators<M> {
     /// Starts the thread.
     ///
     /// # Errors
-    /// The system has no more threads.
+    /// The operating system cannot create the thread.
     pub fn start(&self) -> io::Result<()> {
         let worker = thread::Worker::new(
             self.me,
@@ -215,7 +216,7 @@ impl<M: Machine> Coordinators<M> {
         Ok(())
     }
 
-    /// Refuses the requests that wait and all that come from now on, and ends the thread.
+    /// Stops the thread, and rejects all waiting and future requests.
     pub fn stop(&self) {
         self.inbox.stop();
         let thread = self.thread.lock().take();
@@ -224,7 +225,7 @@ impl<M: Machine> Coordinators<M> {
         }
     }
 
-    /// The metadata have changed, and the replicas know. `settings` are those in force from now on.
+    /// Passes new metadata and the current settings to the thread. The replicas must already have applied the metadata.
     pub fn metadata_changed(
         &self,
         delta: &MetadataDelta,
@@ -253,7 +254,7 @@ impl<M: Machine> Coordinators<M> {
         led.map(|(index, _)| index).collect()
     }
 
-    /// The partition that holds a group or a transactional id, and its leader; `None` as long as there is no topic.
+    /// The partition that holds a group or a transactional id, and its leader. `None` if the internal topic does not exist yet.
     pub fn locate(
         &self,
         image: &MetadataImage,
@@ -264,12 +265,12 @@ impl<M: Machine> Coordinators<M> {
         Some((index, topic.partition(index)?.leader))
     }
 
-    /// Hands a request to the shard of a partition, which begins at once.
+    /// Sends a request to a partition's shard. The request is queued immediately, even if the result is never awaited.
     pub fn submit(&self, partition: PartitionIndex, request: M::Request) -> Answer<M> {
         self.submit_for(None, partition, request)
     }
 
-    /// The same for a client, which then holds the state that the request creates.
+    /// Like `submit`, but the state that the request creates counts towards the limits of `caller`.
     pub fn submit_for(
         &self,
         caller: Option<Caller>,
@@ -293,22 +294,22 @@ impl<M: Machine> Drop for Coordinators<M> {
     }
 }
 
-/// An answer that is to come.
+/// The pending response to a submitted request.
 #[derive(Debug)]
 pub struct Answer<M: Machine>(Result<oneshot::Receiver<Result<M::Response, Unserved>>, Unserved>);
 
 impl<M: Machine> Answer<M> {
-    /// Of a request for which there is no shard anywhere.
+    /// A response that fails with `NotCoordinator`, for a request that has no shard on any broker.
     pub fn not_coordinator() -> Self {
         Self(Err(Unserved::NotCoordinator))
     }
 
-    /// Waits for it.
+    /// Waits for the response.
     ///
     /// # Errors
-    /// This is the wrong broker, or too early.
+    /// This broker is not the coordinator, or the shard is loading or unavailable.
     pub async fn get(self) -> Result<M::Response, Unserved> {
-        // The thread answers every request, unless it ends.
+        // The thread drops a request without a response only when it exits.
         self.0?.await.unwrap_or(Err(Unserved::NotCoordinator))
     }
 }

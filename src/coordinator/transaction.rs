@@ -1,8 +1,8 @@
-//! What a transaction coordinator decides (pure): plain requests in; records, markers and answers out.
+//! The logic of the transaction coordinator (pure). It takes decoded requests, and returns records, markers and responses.
 //!
-//! - C3: a transaction's outcome is one committed record. Markers are written only after it, and again by every later coordinator
-//!   until all partitions have one.
-//! - C4: a producer of an earlier epoch changes nothing.
+//! - C3: a single record decides a transaction's outcome. Markers are written only after that record is committed. Every later
+//!   coordinator writes them again until all partitions have their marker.
+//! - C4: a producer with an outdated epoch cannot change anything.
 
 pub mod request;
 pub mod shard;

@@ -1,4 +1,5 @@
-//! The shard of transactions as the runtime runs it: with the format of `__transaction_state`, and the operator's log.
+//! Connects a shard of transactions to the runtime. It encodes and decodes the records of `__transaction_state`, enforces the limits on
+//! clients' state, and logs timeouts.
 
 mod accounts;
 mod codec;
@@ -20,7 +21,7 @@ use super::transaction::request::{Operation, Request, Response};
 use super::transaction::shard::{Action, Cx, Event, Markers, Record, Shard};
 use accounts::Accounts;
 
-/// One partition of `__transaction_state`.
+/// The transaction coordinator for one partition of `__transaction_state`.
 #[derive(Debug, Default)]
 pub struct TransactionMachine {
     shard: Shard,

@@ -1,10 +1,10 @@
-//! Moments at which something must be looked at, one per thing.
+//! A queue of timers, with at most one deadline for each key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_storage::time::MonoMillis;
 
-/// The next moment of each `K`, in the order of the moments.
+/// The deadline of each key, indexed both by key and by time.
 #[derive(Clone, Debug)]
 pub struct Deadlines<K> {
     at: BTreeMap<K, MonoMillis>,
@@ -21,7 +21,7 @@ impl<K> Default for Deadlines<K> {
 }
 
 impl<K: Clone + Ord> Deadlines<K> {
-    /// `key` is looked at then, and at no other moment.
+    /// Sets the deadline of `key`, replacing any previous deadline.
     pub fn set(&mut self, key: K, at: MonoMillis) {
         match self.at.insert(key.clone(), at) {
             Some(before) if before == at => {}
@@ -35,14 +35,14 @@ impl<K: Clone + Ord> Deadlines<K> {
         }
     }
 
-    /// `key` need not be looked at.
+    /// Removes the deadline of `key`.
     pub fn cancel(&mut self, key: &K) {
         if let Some(at) = self.at.remove(key) {
             self.order.remove(&(at, key.clone()));
         }
     }
 
-    /// Sets the moment of `key`, or cancels it.
+    /// Sets the deadline of `key`, or removes it if `at` is `None`.
     pub fn put(&mut self, key: K, at: Option<MonoMillis>) {
         match at {
             Some(at) => self.set(key, at),
@@ -50,17 +50,17 @@ impl<K: Clone + Ord> Deadlines<K> {
         }
     }
 
-    /// The moment of `key`.
+    /// The deadline of `key`.
     pub fn get(&self, key: &K) -> Option<MonoMillis> {
         self.at.get(key).copied()
     }
 
-    /// The first moment.
+    /// The earliest deadline.
     pub fn next(&self) -> Option<MonoMillis> {
         self.order.first().map(|(at, _)| *at)
     }
 
-    /// Takes the first key whose moment has come.
+    /// Removes and returns the key with the earliest deadline, if that deadline has been reached.
     pub fn pop_due(&mut self, now: MonoMillis) -> Option<K> {
         if self.next()? > now {
             return None;

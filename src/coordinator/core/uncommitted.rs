@@ -1,6 +1,6 @@
-//! The batches of a shard that are not committed yet, and who waits for each.
+//! Tracks a shard's uncommitted batches and the requests that wait for them.
 //!
-//! Batches are committed in the order of their numbers, so waiting for one is waiting for all before it.
+//! Batches are committed in the order of their ids, so waiting for one batch also means waiting for all earlier batches.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,32 +12,32 @@ use super::BatchId;
 #[derive(Clone, Debug)]
 struct Batch<Contents> {
     id: BatchId,
-    /// `None` once the log has refused it.
+    /// `None` if the log has rejected the batch.
     contents: Option<Contents>,
     record_count: usize,
-    /// Where it ends, once it is appended.
+    /// The offset after the batch's last record. `None` until the batch is appended.
     end: Option<Offset>,
 }
 
-/// What a new high watermark has committed.
+/// The batches that became committed when the high watermark advanced.
 #[derive(Debug)]
 pub struct Reached<Contents, Waiter> {
     /// The last of the batches.
     pub last: BatchId,
-    /// Of each batch, in order.
+    /// The contents of the batches, in order.
     pub contents: Vec<Contents>,
-    /// Who waited for them, in order.
+    /// The waiters of the batches, in order.
     pub waiters: Vec<Waiter>,
 }
 
-/// `Contents` is what takes effect when a batch is committed.
+/// The queue of uncommitted batches. `Contents` holds the changes that take effect when a batch is committed.
 #[derive(Clone, Debug)]
 pub struct Uncommitted<Contents, Waiter> {
     batches: VecDeque<Batch<Contents>>,
     next: BatchId,
     record_count: usize,
     waiters: BTreeMap<BatchId, Vec<Waiter>>,
-    /// In the order of the moments, because everybody waits equally long.
+    /// The time at which each batch's waiters time out. The queue is sorted by time, because all waiters have the same timeout.
     patience: VecDeque<(MonoMillis, BatchId)>,
 }
 
@@ -54,17 +54,17 @@ impl<Contents, Waiter> Default for Uncommitted<Contents, Waiter> {
 }
 
 impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
-    /// The number that the next batch gets. It can be waited for already.
+    /// The id that the next batch will get. Waiters can register for that batch before it is pushed.
     pub fn next(&self) -> BatchId {
         self.next
     }
 
-    /// The last batch that is on its way.
+    /// The id of the newest uncommitted batch.
     pub fn last(&self) -> Option<BatchId> {
         self.batches.back().map(|batch| batch.id)
     }
 
-    /// The records of all batches that are on their way.
+    /// The number of records in all uncommitted batches.
     pub fn record_count(&self) -> usize {
         self.record_count
     }
@@ -83,7 +83,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         id
     }
 
-    /// Lets somebody wait for a batch. All who wait for it give up at the `until` of the first.
+    /// Registers a waiter for a batch. All waiters of a batch time out together, at the `until` of the first waiter.
     pub fn wait(&mut self, id: BatchId, until: MonoMillis, waiter: Waiter) {
         let waiters = self.waiters.entry(id).or_default();
         if waiters.is_empty() {
@@ -96,26 +96,27 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         self.batches.iter_mut().find(|batch| batch.id == id)
     }
 
-    /// The batch is in the log.
+    /// Records that the batch is in the log and ends before the offset `end`.
     pub fn appended(&mut self, id: BatchId, end: Offset) {
         if let Some(batch) = self.find(id) {
             batch.end = Some(end);
         }
     }
 
-    /// The batch will never be in the log: returns its contents. Its waiters go on once the batches before it are committed.
+    /// Marks the batch as rejected by the log, and returns its contents. Its waiters are released once all earlier batches are
+    /// committed.
     pub fn refused(&mut self, id: BatchId) -> Option<Contents> {
         let batch = self.find(id)?;
         batch.end = Some(Offset::ZERO);
         batch.contents.take()
     }
 
-    /// Who waits for this batch.
+    /// The waiters of a batch.
     pub fn waiters_mut(&mut self, id: BatchId) -> impl Iterator<Item = &mut Waiter> {
         self.waiters.get_mut(&id).into_iter().flatten()
     }
 
-    /// Takes out what lies below `high_watermark`, if anything does.
+    /// Removes the batches below `high_watermark` and returns them with their waiters. Returns `None` if there are no such batches.
     pub fn committed(&mut self, high_watermark: Offset) -> Option<Reached<Contents, Waiter>> {
         let is_committed =
             |batch: &mut Batch<Contents>| batch.end.is_some_and(|end| end <= high_watermark);
@@ -136,7 +137,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         })
     }
 
-    /// Takes out who has waited for too long.
+    /// Removes and returns the waiters that have timed out.
     pub fn overdue(&mut self, now: MonoMillis) -> Vec<Waiter> {
         let mut overdue = Vec::new();
         while let Some((_, id)) = self.patience.pop_front_if(|(until, _)| *until <= now) {
@@ -145,7 +146,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         overdue
     }
 
-    /// When the next waiter is overdue.
+    /// The time at which the next waiter times out.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
         self.patience.front().map(|(until, _)| *until)
     }

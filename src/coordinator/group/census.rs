@@ -1,7 +1,7 @@
 //! Decides which groups get their lag measured when a node has too many to measure them all. Pure.
 //!
-//! Each class of groups has limits of its own, so abandoned groups never displace one that has members. Within a class, the most
-//! recently active groups come first: a consumer that has just died is the one that an alert is for.
+//! Each class of groups has its own limits, so abandoned groups never displace a group that has members. Within a class, the most
+//! recently active groups come first, because lag alerts matter most for a consumer that has just died.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,19 +11,19 @@ use ottla_storage::time::WallMillis;
 use super::groups::footprint::Footprint;
 use super::names::GroupId;
 
-/// In the order of importance.
+/// The classes of groups, the most important first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
     WithMembers,
     Empty,
-    /// Each of these takes a call of its own to measure.
+    /// Share groups without members. Measuring the lag takes a separate call for each such group.
     EmptyShare,
 }
 
 impl Class {
     const ALL: [Self; 3] = [Self::WithMembers, Self::Empty, Self::EmptyShare];
 
-    /// The most groups, and the most offsets, that one node measures.
+    /// The maximum numbers of groups and of offsets that one node measures in this class.
     const fn limits(self) -> (usize, usize) {
         match self {
             Self::WithMembers => (10_000, 200_000),
@@ -33,7 +33,7 @@ impl Class {
     }
 }
 
-/// A group whose lag may be measured. The more important one sorts first.
+/// A group whose lag may be measured. More important groups sort first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Candidate {
     class: Class,
@@ -48,13 +48,13 @@ impl Candidate {
     }
 }
 
-/// The groups of one coordinator.
+/// A summary of one coordinator's groups, for the metrics.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Census {
     /// The number of groups in each state.
     pub states: BTreeMap<&'static str, usize>,
-    /// The groups that are within the limits if this coordinator is the node's only one.
+    /// The groups that would be measured if the node had no other coordinator.
     pub candidates: Vec<Candidate>,
 }
 
@@ -62,11 +62,11 @@ pub struct Census {
 #[derive(Clone, Debug)]
 pub struct TakeCensus;
 
-/// Asks for these groups with their offsets. The answer has the same order, and lacks the groups that are gone.
+/// Asks for these groups with their offsets. The answer keeps their order, and omits the groups that no longer exist.
 #[derive(Clone, Debug)]
 pub struct SurveyGroups(pub Vec<GroupId>);
 
-/// Of the candidates of all coordinators of a node, those that are within the limits, the most important first.
+/// Applies the limits to the combined candidates of a node's coordinators. Returns the selected groups, the most important first.
 pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     candidates.sort_unstable();
     let classes = candidates.chunk_by(|one, next| one.class == next.class);
@@ -74,7 +74,8 @@ pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     selected.cloned().collect()
 }
 
-/// The first groups of one class. The last one may pass the limit on offsets, so that no group is too large ever to be measured.
+/// Takes groups from one sorted class until a limit is reached. The last group may exceed the limit on offsets, so that even a very
+/// large group can be measured.
 fn within_limits<'a>(
     class: impl Iterator<Item = &'a Candidate>,
 ) -> impl Iterator<Item = &'a Candidate> {
@@ -89,7 +90,7 @@ fn within_limits<'a>(
     })
 }
 
-/// The groups of one coordinator in the order of importance. A census therefore never visits those beyond the limits.
+/// Keeps a coordinator's groups sorted by importance, so that a census need not visit the groups beyond the limits.
 #[derive(Debug, Default)]
 pub(crate) struct Ranking {
     by_id: BTreeMap<GroupId, (Candidate, &'static str)>,
@@ -198,7 +199,7 @@ mod tests {
 
     #[test]
     fn abandoned_groups_are_cut_off_at_either_limit_and_displace_no_live_one() {
-        // The offsets of each abandoned group, how many there are on each of two coordinators, and how many are measured.
+        // Columns: offsets per abandoned group, abandoned groups on each of two coordinators, abandoned groups that are measured.
         let table = [
             (1, 2_000, 4_000),
             (1, 6_000, 5_000),

@@ -1,14 +1,16 @@
-//! A group of the classic protocol: members join a generation together, one of them assigns, all read (pure).
+//! A group that uses the classic protocol (pure).
 //!
-//! - C1: what a generation's members are told is one assignment, its leader's; a generation begins only once every
-//!   member of the one before has joined again, is gone, or has had its rebalance timeout.
-//! - C4: a request under an id that is not (or no longer) a member's, or of another generation, changes nothing.
-//! - Every request is answered once: at once, or when what it waits for has happened to its member.
-//! - What is due stands in `timers`; whoever drives the group calls [`ClassicGroup::tick`] at
-//!   [`ClassicGroup::next_deadline`], which a request may bring to the present.
+//! In a rebalance, all members send `JoinGroup`, and the coordinator starts a new generation. One member, the leader, computes the
+//! assignment, and each member gets its part with `SyncGroup`. Cooperative rebalancing (KIP-429) needs no support here: the members
+//! simply rejoin after they have revoked partitions.
 //!
-//! Memory changes at once and is never taken back: if the log does not take what was decided, the group is read from it
-//! anew. Cooperative rebalancing (KIP-429) is between the members alone: they rejoin after giving partitions up.
+//! - C1: all members of a generation get parts of the same assignment. A generation starts only when every member of the previous
+//!   generation has rejoined or left, or the rebalance timeout has passed.
+//! - C4: a request with an unknown member id or the wrong generation changes nothing.
+//! - Every request is answered exactly once, either immediately or when its wait ends.
+//! - The caller must call [`ClassicGroup::tick`] at [`ClassicGroup::next_deadline`]. A request can make a timer due immediately.
+//!
+//! Changes take effect in memory immediately and are never rolled back. If a write fails, the group is reloaded from the log.
 
 use std::sync::Arc;
 
@@ -46,19 +48,19 @@ pub use self::member::ClassicMember;
 pub use self::subscription::Subscribed;
 pub(super) use self::votes::Votes;
 
-/// The protocol type of those that read topics, as opposed to Connect's workers and others.
+/// The protocol type of consumers, as opposed to Kafka Connect's workers and other users of groups.
 pub const CONSUMER: &str = "consumer";
 
-/// What a group waits for.
+/// The timers of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// Members that are to join.
+    /// Ends the wait for the members' `JoinGroup` requests.
     Join,
-    /// Members that are to ask for their assignment.
+    /// Ends the wait for the members' `SyncGroup` requests.
     Sync,
-    /// The pause after which static members that have come back are written.
+    /// Ends the pause during which the joins of returning static members are held back.
     Returns,
-    /// A member, or who is to become one, that has to show itself.
+    /// Ends the session of a member or a pending member.
     Session(MemberId),
 }
 
@@ -67,22 +69,22 @@ enum Timer {
 pub struct ClassicGroup {
     id: GroupId,
     state: State,
-    /// Since when it is in its state; `None` if the log does not tell.
+    /// When the group entered its current state. `None` if the log does not record that.
     state_since: Option<WallMillis>,
     generation: i32,
-    /// Empty: the group never had members.
+    /// Empty if the group has never had members.
     protocol_type: Arc<str>,
-    /// What the members of this generation speak; `None` without members.
+    /// The protocol chosen for this generation. `None` if the generation has no members.
     protocol: Option<Arc<str>>,
     members: Members,
     returns: Returns,
     timers: Deadlines<Timer>,
-    /// Whether the log knows of the group.
+    /// Whether a record of the group has been written.
     is_written: bool,
 }
 
 impl ClassicGroup {
-    /// A group that nobody is in, and that the log does not know of.
+    /// Creates an empty group that has no record in the log.
     pub fn new(id: GroupId) -> Self {
         Self {
             id,
@@ -98,7 +100,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as the log tells. It is to be [started](Self::start) when all of the log is read.
+    /// Rebuilds a group from its record. The caller must [start](Self::start) it once the whole log is replayed.
     pub fn restored(id: GroupId, value: ClassicValue) -> Self {
         let mut group = Self::new(id);
         group.is_written = true;
@@ -121,9 +123,10 @@ impl ClassicGroup {
         group
     }
 
-    /// After a load, or a hand-over: every member has its whole session from now. A generation that nobody has anything in
-    /// may not have got its assignment, and begins again; so does a group that is larger than it may be, and its last
-    /// members find no room.
+    /// Starts a full session for every member, after a load or a conversion from a consumer group.
+    ///
+    /// The group rebalances if no member has an assignment, because the leader may never have sent one. It also rebalances if it
+    /// exceeds `group.max.size`, and then rejects the members that rejoin last.
     pub fn start(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for id in self.members.ids_of(|_| true) {
             self.refresh_session(cx, &id);
@@ -136,28 +139,28 @@ impl ClassicGroup {
         }
     }
 
-    /// The earliest moment at which something is due.
+    /// The deadline of the next timer.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
         self.timers.next()
     }
 
-    /// The generation.
+    /// The current generation id.
     pub fn generation(&self) -> i32 {
         self.generation
     }
 
-    /// Whether it is in the state `Empty`. One that waits for its first members is not.
+    /// Whether the group is in the state `Empty`. This is false during the initial rebalance delay.
     pub fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
 
-    /// Whether nothing is lost if the group is forgotten: nobody is in it or about to be, and the log has no record of
-    /// it. (Offsets are another matter.)
+    /// Whether the group can be dropped from memory: it has no members, no pending members and no record in the log. The caller must
+    /// check for offsets separately.
     pub fn is_forgettable(&self) -> bool {
         self.is_empty() && self.members.pending() == 0 && !self.is_written
     }
 
-    /// The group in the words of `DescribeGroups`.
+    /// Describes the group for `DescribeGroups`.
     pub fn describe(&self) -> Described {
         let stable = self.protocol.as_ref();
         let stable = stable.filter(|_| self.state == State::Stable);
@@ -178,7 +181,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The group in a list.
+    /// The group's entry for `ListGroups`.
     pub fn listed(&self) -> Listed {
         Listed {
             group: self.id.clone(),
@@ -193,19 +196,19 @@ impl ClassicGroup {
         (self.members.len(), self.generation)
     }
 
-    /// The memory of the members, and of the ids that were given out for joins.
+    /// The estimated memory use of the members, including pending members.
     pub(super) fn member_heap_bytes(&self) -> usize {
         heap::MEMBER * (self.members.len() + self.members.pending()) + self.members.bytes()
     }
 
-    /// Whether the group already counts this member or this instance.
+    /// Whether the group already has this member id, possibly as a pending member, or this instance id.
     pub(super) fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         self.members.get(member).is_some()
             || self.members.is_pending(member)
             || instance.is_some_and(|it| self.members.of_instance(it).is_some())
     }
 
-    /// What the log is to tell of it.
+    /// The value of the group's record in the log.
     pub fn value(&self) -> ClassicValue {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self.members.iter();
@@ -219,7 +222,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Writes the generation.
+    /// Writes the group's record, with all members and their assignments.
     fn write(&mut self, fx: &mut Effects) {
         self.is_written = true;
         fx.write(Record {
@@ -228,8 +231,8 @@ impl ClassicGroup {
         });
     }
 
-    /// Writes the generation before anybody has anything in it, so that whoever coordinates next never announces another one
-    /// of that number. Kafka does not, and a leader that is late can then assign in a generation that is not its own.
+    /// Writes a new generation with empty assignments, so that the next coordinator never reuses its number. Kafka omits this record,
+    /// so there a delayed `SyncGroup` from an old leader can set the assignment of another generation with the same number.
     fn write_unsettled(&mut self, fx: &mut Effects) {
         let mut value = self.value();
         for member in &mut value.members {
@@ -247,7 +250,7 @@ impl ClassicGroup {
         self.state_since = Some(cx.wall);
     }
 
-    /// The member has shown itself.
+    /// Restarts the member's session timeout.
     fn refresh_session(&mut self, cx: &Cx<'_>, id: &MemberId) {
         if let Some(member) = self.members.get(id) {
             let end = cx.now.saturating_add(member.known.session_timeout);

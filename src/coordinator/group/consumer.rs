@@ -1,13 +1,14 @@
-//! A group of the new consumer protocol (KIP-848): who is in it, what each member is to read, and how it comes there.
+//! A group that uses the new consumer protocol (KIP-848), in which the coordinator assigns the partitions.
 //!
-//! - C1: at every moment each partition has one owner at most. Who owns it was told so, and owns it until it says that
-//!   it does not, or is fenced. A partition changes hands only over "nobody".
-//! - What is durable is in `facts`, and changes only by what is written: `replay` of the records that were written
-//!   gives the same group. Timers are not durable; `start` sets them anew.
-//! - Three epochs: that of the group rises with every change of its members, topics or assignor, that of the target
-//!   assignment follows with the next heartbeat, and that of a member follows when it has given up what it must. None goes back.
+//! The coordinator computes a *target assignment*, and moves each member's *current assignment* towards it. A member advances only when
+//! it sends a heartbeat, so the coordinator never has to contact it. Three epochs track this process, and none of them decreases. The
+//! group epoch rises when the members, the topics or the assignor change. The target's epoch follows when a heartbeat computes the new
+//! target. A member's epoch follows once the member has revoked the partitions that are not in its target.
 //!
-//! Members move only with their own heartbeats; there is nothing to send to anybody.
+//! - C1: a partition has at most one owner at any time. A member owns a partition from its assignment until the member confirms the
+//!   revocation or is fenced. Only then can another member get the partition.
+//! - The durable state is in `facts`, and changes only through written records. Replaying those records yields the same group. Timers
+//!   are not durable, so `start` sets them again.
 
 mod assignor;
 mod classic_members;
@@ -47,10 +48,10 @@ use subscription::Resolving;
 const JOIN: i32 = 0;
 /// The epoch with which a member leaves.
 const LEAVE: i32 = -1;
-/// The epoch with which a static member leaves for a while, and which it has while it is away.
+/// The epoch with which a static member leaves temporarily. The member keeps this epoch until it returns.
 const LEAVE_FOR_A_WHILE: i32 = -2;
 
-/// Other groups have their turn between two sets of removals.
+/// The pause between two rounds of removing timed-out members. It lets the thread serve other groups.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(1);
 
 /// A consumer group.
@@ -59,32 +60,32 @@ pub struct ConsumerGroup {
     id: GroupId,
     facts: Facts,
     timers: Deadlines<(MemberId, Timer)>,
-    /// Topics came, went or grew since the group's epoch was decided.
+    /// Whether topics may have been created, deleted or expanded since the group last checked their hash.
     are_topics_stale: bool,
-    /// The hash of the subscribed topics, until they or the metadata change.
+    /// The cached hash of the subscribed topics. It is cleared when the subscriptions or the metadata change.
     known_hash: Option<i64>,
     resolving: Resolving,
-    /// The earliest time of the next target assignment, by the size of the last one.
+    /// The earliest time for computing the next target assignment. The pause depends on the size of the previous assignment.
     next_target: MonoMillis,
-    /// The earliest time at which more late members are removed.
+    /// The earliest time at which more timed-out members are removed.
     next_removals: MonoMillis,
 }
 
-/// What a member must do in time, or it is fenced.
+/// A member's deadlines. A member that misses one is fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// Show up.
+    /// The member must send a heartbeat.
     Session,
-    /// Give up what it was told to.
+    /// The member must confirm that it has revoked partitions.
     Rebalance,
-    /// Join again (a member of the classic protocol).
+    /// A classic member must rejoin.
     Join,
-    /// Ask for its assignment (a member of the classic protocol).
+    /// A classic member must send `SyncGroup`.
     Sync,
 }
 
 impl ConsumerGroup {
-    /// A group that nothing is known of.
+    /// Creates a group without any state, and writes no record.
     pub fn new(id: GroupId) -> Self {
         Self {
             id,
@@ -110,19 +111,19 @@ impl ConsumerGroup {
         group
     }
 
-    /// Takes in a fact of the log; those of other kinds of groups change nothing.
+    /// Applies a fact from the log. Facts about other kinds of groups are ignored.
     pub fn replay(&mut self, fact: Fact) {
         if self.facts.apply(fact) {
             self.known_hash = None;
         }
     }
 
-    /// Whether the log has nothing about the group: it was made for a request that was refused, or is deleted.
+    /// Whether the group has no durable state, because none has been written yet or the group has been deleted.
     pub fn is_nothing(&self) -> bool {
         self.facts.is_nothing()
     }
 
-    /// Begins to watch the members of a group that was loaded: each has its full time again.
+    /// Starts the members' timers after a load. Each member gets its full timeouts again.
     pub fn start(&mut self, cx: &Cx<'_>) {
         let ids: Vec<MemberId> = self.facts.members().keys().cloned().collect();
         for id in ids {
@@ -131,7 +132,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Topics came, went or grew: the next heartbeat of any member looks whether that concerns the group.
+    /// Records that topics were created, deleted or expanded. The next heartbeat checks whether this affects the group.
     pub const fn metadata_changed(&mut self) {
         self.are_topics_stale = true;
         self.known_hash = None;
@@ -143,7 +144,7 @@ impl ConsumerGroup {
         self.timers.next().map(|at| at.max(self.next_removals))
     }
 
-    /// Fences the members whose time is up. If they are many, the rest follow after a pause.
+    /// Fences the members that have missed a deadline. If there are too many for one step, the rest are fenced after a pause.
     pub fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let mut late = Vec::new();
         while let Some((id, timer)) = self.timers.pop_due(cx.now) {
@@ -168,17 +169,17 @@ impl ConsumerGroup {
         self.fence(cx, &late, fx);
     }
 
-    /// Whether nobody is in it.
+    /// Whether the group has no members.
     pub fn is_empty(&self) -> bool {
         self.facts.members().is_empty()
     }
 
-    /// The memory of the members, with their subscriptions and assignments.
+    /// The estimated memory use of the members, with their subscriptions and assignments.
     pub(super) fn member_heap_bytes(&self) -> usize {
         heap::MEMBER * self.facts.members().len() + self.facts.heap_bytes()
     }
 
-    /// Whether the group already counts this member or this instance.
+    /// Whether the group already has this member id or this instance id.
     pub(super) fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         self.facts.member(member).is_some()
             || instance.is_some_and(|it| self.facts.of_instance(it).is_some())
@@ -187,7 +188,7 @@ impl ConsumerGroup {
     /// Whether the group may be deleted.
     ///
     /// # Errors
-    /// [`GroupError::NonEmptyGroup`] if somebody is in it.
+    /// [`GroupError::NonEmptyGroup`] if the group has members.
     pub fn check_delete(&self) -> Result<(), GroupError> {
         if self.is_empty() {
             Ok(())
@@ -196,12 +197,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// What takes everything about the group back, in order.
+    /// The tombstones that delete the group, in the order in which they must be written.
     pub fn tombstones(&self) -> Vec<Fact> {
         self.facts.tombstones()
     }
 
-    /// The one place where durable state changes.
+    /// Applies a fact in memory and queues its record. All changes to the durable state go through this function.
     fn write(&mut self, fact: Fact, fx: &mut Effects) {
         self.replay(fact.clone());
         fx.write(Record {
@@ -210,7 +211,7 @@ impl ConsumerGroup {
         });
     }
 
-    /// The member was heard of.
+    /// Restarts the member's session timeout.
     fn watch_session(&mut self, cx: &Cx<'_>, id: &MemberId) {
         if let Some(member) = self.facts.member(id) {
             let classic = member.classic.as_ref();
@@ -223,8 +224,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// From now on the member has its time to give up what it must, if there is anything. One of the classic protocol
-    /// has time to join again instead.
+    /// Restarts the member's rebalance timeout if it has partitions to revoke, and otherwise cancels that timeout. A classic member
+    /// gets a deadline for rejoining instead.
     fn watch_revocation(&mut self, cx: &Cx<'_>, id: &MemberId) {
         let state = MemberState::of(self.facts.current(id));
         let member = self

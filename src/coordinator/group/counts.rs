@@ -1,4 +1,4 @@
-//! How many members have each of something, so that nobody has to look through the members.
+//! A multiset that counts the members for each topic, pattern or protocol, so that a group need not scan its members.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -14,14 +14,14 @@ impl<K> Default for Counts<K> {
 }
 
 impl<K: Clone + Ord> Counts<K> {
-    /// Returns whether the key is new.
+    /// Increments the key's count, and returns whether the key is new.
     pub(super) fn add(&mut self, key: &K) -> bool {
         let count = self.0.entry(key.clone()).or_default();
         *count += 1;
         *count == 1
     }
 
-    /// Returns whether the key is gone.
+    /// Decrements the key's count, and returns whether it has reached zero.
     pub(super) fn remove(&mut self, key: &K) -> bool {
         let Some(count) = self.0.get_mut(key) else {
             return false;
@@ -41,7 +41,7 @@ impl<K: Clone + Ord> Counts<K> {
         self.0.get(key).copied().unwrap_or(0)
     }
 
-    /// The stored key that equals this one.
+    /// The stored key that equals `key`.
     pub(super) fn find(&self, key: &K) -> Option<&K> {
         self.0.get_key_value(key).map(|(key, _)| key)
     }

@@ -1,4 +1,4 @@
-//! What a decision leads to, and what it may look at.
+//! The context in which a group handles an event, and the effects that it returns.
 
 use std::fmt::{self, Write as _};
 
@@ -9,34 +9,36 @@ use super::names::GroupId;
 use super::record::Record;
 use super::request::{AskId, Response};
 
-/// What a decision may look at besides the group.
+/// The clocks, metadata and settings for a group's decisions.
 pub type Cx<'a> = crate::core::Cx<'a, GroupConfig>;
 
 impl Cx<'_> {
-    /// What a group of the new consumer protocol keeps to: its own configs, then the broker's.
+    /// The timeouts and intervals of a consumer group. The group's own settings override the broker's.
     pub fn timing(&self, group: &GroupId) -> Timing {
         let own = self.image.group_overrides(group.as_str());
         self.settings.consumer.timing(own)
     }
 }
 
-/// What one event leads to. The records are in the memory of the group already; the answers leave when the records are
-/// committed, and no answer overtakes an earlier record of its group.
+/// The records, responses and log messages that result from one event.
+///
+/// The group has already applied the records in memory, except for offsets. The shard sends the responses once these records, and all
+/// earlier records about the group's members, are committed.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// To be appended, in this order, together.
+    /// The records to append in one batch, in this order.
     pub records: Vec<Record>,
-    /// To be answered, each once.
+    /// The responses to send. Each request gets exactly one.
     pub answers: Vec<(AskId, Response)>,
-    /// For the operator's log: why a group rebalances, and who is gone.
+    /// Messages for the node's log, such as the reason for a rebalance or for the removal of a member.
     pub notes: Vec<String>,
 }
 
-/// What a client says of its reasons, cut to what the operator's log can take.
+/// Formats a client's reason for joining or leaving as the suffix of a log message. A long reason is truncated.
 #[derive(Clone, Copy, Debug)]
 pub struct Said<'a>(pub Option<&'a str>);
 
-/// Kafka's clients say no more.
+/// Kafka's clients truncate their reasons to this length too.
 const SAID_CHARS_MAX: usize = 255;
 
 impl fmt::Display for Said<'_> {
@@ -51,17 +53,17 @@ impl fmt::Display for Said<'_> {
 }
 
 impl Effects {
-    /// Appends a record.
+    /// Queues a record for appending.
     pub fn write(&mut self, record: Record) {
         self.records.push(record);
     }
 
-    /// Tells the operator.
+    /// Queues a message for the node's log.
     pub fn note(&mut self, note: fmt::Arguments<'_>) {
         self.notes.push(note.to_string());
     }
 
-    /// Answers a request.
+    /// Queues the response to a request.
     pub fn answer(&mut self, ask: AskId, response: Response) {
         self.answers.push((ask, response));
     }

@@ -1,48 +1,48 @@
-//! Why a coordinator refuses.
+//! The errors of the group coordinator.
 
 use ottla_config::pattern::InvalidPattern;
 use ottla_storage::producer_state::ProducerError;
 
 use crate::core::Unserved;
 
-/// Why a request on a group is refused; each is an error code of the protocol.
+/// Why a request about a group fails. Each variant maps to an error code of Kafka's protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
-    /// The partition of the group is led by another broker.
+    /// Another broker leads the group's partition of `__consumer_offsets`.
     #[error("this broker does not coordinate the group")]
     NotCoordinator,
-    /// The partition's log is being read.
+    /// The coordinator is still loading its log.
     #[error("the group is being loaded")]
     LoadInProgress,
-    /// What was decided is not known to be committed; the client asks again.
+    /// The coordinator cannot serve the request now, or does not know whether its write was committed. The client retries.
     #[error("the coordinator cannot write to __consumer_offsets, or the write timed out")]
     NotAvailable,
-    /// A group without a name, or one that is not allowed.
+    /// The group id is empty or not allowed.
     #[error("the group's id is not valid")]
     InvalidGroupId,
-    /// Outside of `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
+    /// The session timeout is below `group.min.session.timeout.ms` or above `group.max.session.timeout.ms`.
     #[error(
         "the session timeout is outside the range from group.min.session.timeout.ms to group.max.session.timeout.ms"
     )]
     InvalidSessionTimeout,
-    /// A field makes no sense.
+    /// A field of the request is invalid.
     #[error("{0}")]
     InvalidRequest(&'static str),
     /// No such member in the group.
     #[error("the group has no such member")]
     UnknownMemberId,
-    /// The member shall ask again with the id that it is given.
+    /// The member must join again with the id in the response (KIP-394).
     #[error("the member must rejoin with the member id in this response")]
     MemberIdRequired,
-    /// `group.max.size`.
+    /// The group already has its maximum number of members.
     #[error(
         "the group has reached its maximum number of members (group.max.size, group.consumer.max.size or group.share.max.size)"
     )]
     GroupMaxSizeReached,
-    /// The members have no protocol in common, or not this one.
+    /// The member's protocols do not match those of the group.
     #[error("the member's protocols or assignors are incompatible with those of the group")]
     InconsistentGroupProtocol,
-    /// The request is of another generation.
+    /// The generation in the request is not the current one.
     #[error("the group is in another generation")]
     IllegalGeneration,
     /// The member must join again.
@@ -57,22 +57,22 @@ pub enum GroupError {
     /// The member's epoch is not the one that the coordinator knows; it must join again.
     #[error("the member's epoch does not match the coordinator's, so the member must rejoin: {0}")]
     FencedMemberEpoch(&'static str),
-    /// The member's epoch is not its newest.
+    /// The epoch in the request is not the member's current epoch.
     #[error("the member epoch in the request is stale")]
     StaleMemberEpoch,
     /// Another leader has loaded a share group's progress, or an operator has reset it.
     #[error("another leader has loaded the share group's progress, or an operator has reset it")]
     FencedStateEpoch,
-    /// No such assignor here.
+    /// The broker does not offer the requested assignor.
     #[error("the broker does not support this assignor")]
     UnsupportedAssignor,
-    /// The subscription's pattern is none.
+    /// The subscription's pattern is not a valid regular expression.
     #[error("the regular expression is not valid: {0}")]
     InvalidRegularExpression(String),
     /// The metadata of a commit is longer than `offset.metadata.max.bytes`.
     #[error("the offset's metadata is longer than offset.metadata.max.bytes")]
     OffsetMetadataTooLarge,
-    /// More than one batch of the log may hold.
+    /// The records would not fit in one batch of the log.
     #[error(
         "the group's records would exceed a quarter of segment.bytes of __consumer_offsets; raise the limit with \
          `ottla topic alter __consumer_offsets --set segment.bytes=BYTES`, and raise socket.request.max.bytes to the same value"
@@ -87,22 +87,22 @@ pub enum GroupError {
     /// A classic group with members cannot become a consumer group, for this reason.
     #[error("the classic group cannot become a consumer group because {0}")]
     NotUpgradable(&'static str),
-    /// A consumer group refuses the join of a classic member. Unlike a classic group, it does not repeat the member's id.
+    /// A consumer group or a share group rejects a classic join. Unlike a classic group's response, this one omits the member id.
     #[error(transparent)]
     NotAdmitted(Box<Self>),
-    /// Members are in the group.
+    /// The group still has members.
     #[error("the group has members")]
     NonEmptyGroup,
-    /// A member reads the topic.
+    /// A member subscribes to the topic.
     #[error("a member of the group is subscribed to the topic")]
     GroupSubscribedToTopic,
-    /// The request's version lacks what the group needs.
+    /// The request's version is too old for this group.
     #[error("{0}")]
     UnsupportedVersion(&'static str),
     /// The log has refused a transaction's offsets or its marker.
     #[error(transparent)]
     Producer(ProducerError),
-    /// A read-only cluster has no members.
+    /// The cluster is read-only, so no member can join.
     #[error(
         "the cluster is a standby or was made read-only, so nobody can join a group: use the active cluster"
     )]

@@ -1,4 +1,4 @@
-//! Which offsets expire (KIP-211), and what the operator's log says about them. Pure.
+//! Decides which committed offsets expire (KIP-211), and reports them in the node's log. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,17 +11,17 @@ use super::names::GroupId;
 use super::offsets::Expiry;
 use super::record::OffsetValue;
 
-/// The bytes of names after which a line of the log is full.
+/// A log message about expiries counts as full at this size.
 const LINE_BYTES: usize = 4096;
 
-/// What is known about the group of an offset.
+/// The time, settings and group state that determine whether an offset expires.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
     pub(super) now: WallMillis,
     pub(super) retention: Duration,
-    /// How long the members must have been the same before a topic counts as unsubscribed. Its only reader may be restarting.
+    /// How long the membership must be unchanged before a topic counts as unsubscribed, since its only consumer may be restarting.
     pub(super) grace: Duration,
-    /// What the group's protocol says.
+    /// The expiry rule for the group's protocol and state.
     pub(super) expiry: Expiry,
     pub(super) has_members: bool,
     /// The time of the last record about the members.
@@ -52,7 +52,7 @@ impl Facts {
             Expiry::SinceCommit => (value.committed_at, Reason::NotRenewed),
             Expiry::SinceEmpty(stored) => {
                 let empty_since = stored.or(changed_at)?;
-                // What an admin has committed since then has its own time.
+                // An offset that was committed after the group became empty ages from its commit.
                 (empty_since.max(value.committed_at), Reason::Abandoned)
             }
         };
@@ -108,7 +108,7 @@ impl Report {
             let topics: Vec<_> = topics.into_iter().collect();
             let separator = if text.is_empty() { "" } else { "; " };
             let why = reason.text();
-            // The names are clients' words, and `Debug` escapes them. Writing to a string cannot fail.
+            // The names come from clients, so they are escaped with `Debug`. Writing to a string cannot fail.
             let _ = write!(
                 text,
                 "{separator}groups {groups:?} in topics {topics:?}, because {why}"
@@ -127,8 +127,8 @@ mod tests {
         use Expiry::{Never, SinceCommit, SinceEmpty};
         use Reason::{Abandoned, NotRenewed, Requested, Unsubscribed};
         let at = WallMillis::from_millis;
-        // It is 1000, the retention is 100, and the grace is 10.
-        // The protocol's rule, members, subscribed, last change of the members, commit, the client's own end, verdict.
+        // The time is 1000, the retention is 100, and the grace period is 10. Columns: expiry rule, has members, is subscribed, last
+        // change of the members, time of the commit, expiry time set by the client, expected verdict.
         #[rustfmt::skip]
         let table = [
             (SinceEmpty(None), false, false, Some(901), 0, None, None),

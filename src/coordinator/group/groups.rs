@@ -1,8 +1,8 @@
-//! All groups of one partition of `__consumer_offsets`: which group is asked, and how far each has come.
+//! Holds all groups of one partition of `__consumer_offsets` with their offsets, and routes each request to its group.
 //!
-//! - A group is of one kind at a time. It is there as soon as somebody joins it or commits for it, and goes with a
-//!   tombstone when it has neither members nor offsets.
-//! - What is replayed is what was written: a group after a move is the group before it, with fresh sessions.
+//! - At any time, a group is either a classic, a consumer or a share group. The first join or commit creates it. A classic or consumer
+//!   group is deleted with tombstones when it has neither members nor offsets.
+//! - Replaying the log rebuilds the groups as they were written, so a failover only restarts the members' sessions.
 
 pub(crate) mod footprint;
 mod restored;
@@ -38,7 +38,7 @@ use walk::Walk;
 /// A group with more offsets than this is deleted in parts of this size.
 const DELETION_PART: usize = 4096;
 
-/// A group's members, in the words of its protocol.
+/// The part of a group's state that depends on its protocol.
 #[derive(Clone, Debug)]
 enum Kind {
     Classic(Box<ClassicGroup>),
@@ -59,7 +59,7 @@ impl Kind {
         }
     }
 
-    /// What the members are subscribed to.
+    /// The topics that the members subscribe to. Empty for a share group, which has no committed offsets to protect.
     fn subscribed(&self) -> Subscribed {
         match self {
             Self::Classic(group) => group.subscribed(),
@@ -91,7 +91,7 @@ impl Kind {
         }
     }
 
-    /// What makes the log forget the group.
+    /// The tombstones that delete the group, apart from its committed offsets.
     fn tombstones(&self) -> Vec<Fact> {
         match self {
             Self::Classic(group) if group.is_forgettable() => Vec::new(),
@@ -114,17 +114,17 @@ impl Kind {
 struct Group {
     kind: Kind,
     offsets: Offsets,
-    /// Its offsets were deleted by hand, or with their topic: as in Kafka it is there until the next sweep, so that whoever
-    /// deletes the offsets first and the group after finds it.
+    /// Set when offsets were deleted by an operator or with their topic. As in Kafka, the group then exists until the next expiry
+    /// check, so an operator can delete first the offsets and then the group without an error.
     is_kept: bool,
-    /// The time of the last record about its members. For an empty consumer group that is the epoch that began when its last
-    /// member left, which compaction keeps with its timestamp.
+    /// The timestamp of the last record about the members. For an empty consumer group, this is the epoch record written when its last
+    /// member left. Compaction keeps that record and its timestamp.
     members_changed_at: Option<WallMillis>,
-    /// The number of changes of the metadata that it knows of.
+    /// The value of `Groups::metadata_changes` when this group was last notified.
     metadata_changes: u64,
-    /// While it is deleted in parts, nobody may use it until this moment.
+    /// While the group is being deleted in parts, it rejects membership and offset requests until this time.
     closed_until: MonoMillis,
-    /// An offset of a deleted topic can move only once a transaction has ended.
+    /// Whether an open transaction prevents an offset of a deleted or restored topic from being moved or removed.
     awaits_transaction: bool,
 }
 
@@ -141,7 +141,7 @@ impl Group {
         }
     }
 
-    /// Tells the group that the metadata have changed, if they have since it was last told.
+    /// Notifies the group if the metadata have changed since the last call.
     fn follow_metadata(&mut self, changes: u64) {
         if std::mem::replace(&mut self.metadata_changes, changes) == changes {
             return;
@@ -172,7 +172,7 @@ impl Group {
         }
     }
 
-    /// Whether nothing is lost with it, here or in the log.
+    /// Whether the group can be dropped, because it has no state in memory or in the log.
     fn is_nothing(&self) -> bool {
         let is_unwritten = match &self.kind {
             Kind::Classic(group) => group.is_forgettable(),
@@ -182,7 +182,7 @@ impl Group {
         is_unwritten && self.offsets.is_empty() && !self.is_kept
     }
 
-    /// Forgets members and offsets; what is on its way comes before.
+    /// Writes tombstones for the group and all its offsets. This includes uncommitted offsets, which precede the tombstones in the log.
     fn delete(&mut self, id: &GroupId, fx: &mut Effects) {
         forget(id, self.offsets.all(), fx);
         write_all(id, self.kind.tombstones(), fx);
@@ -222,7 +222,7 @@ fn group_of(request: &Request) -> Option<&GroupId> {
     }
 }
 
-/// What came of an event, for each group that it concerned.
+/// The effects of an event on each group that it concerned.
 pub type Outcomes = Vec<(GroupId, Effects)>;
 
 /// The groups of one partition.
@@ -231,7 +231,7 @@ pub struct Groups {
     all: BTreeMap<GroupId, Group>,
     deadlines: Deadlines<GroupId>,
     walk: Walk,
-    /// How often the metadata have changed. A group learns of it when it is next used.
+    /// Counts the changes of the metadata. A group is notified of a change only when it is next used.
     metadata_changes: u64,
     /// The groups whose footprint may have changed.
     touched: BTreeSet<GroupId>,
@@ -240,12 +240,12 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// How many there are.
+    /// The number of groups.
     pub fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// A record of the log, in its order.
+    /// Applies the next record of the log during a load.
     pub fn replay(&mut self, record: Record) {
         let Record { group: id, fact } = record;
         self.touched.insert(id.clone());
@@ -262,7 +262,7 @@ impl Groups {
             .or_insert_with(|| Group::new(&id));
         match (fact, &mut group.kind) {
             (Fact::Offset(of, value), kind) => {
-                // A release that skips the records of share groups has given the id to another group.
+                // An older release, which ignores the records of share groups, has reused the id for another group.
                 if value.is_some() && matches!(kind, Kind::Share(_)) {
                     *kind = Kind::none(&id);
                 }
@@ -297,14 +297,14 @@ impl Groups {
         }
     }
 
-    /// A record about the group's members has this timestamp: one of the log, or one that was written.
+    /// Stores the timestamp of a record about the group's members, when that record is written or replayed.
     pub(super) fn members_changed(&mut self, id: &GroupId, at: WallMillis) {
         if let Some(group) = self.all.get_mut(id) {
             group.members_changed_at = Some(at);
         }
     }
 
-    /// A committed record of a producer's transaction: of the log, or one that was written.
+    /// Applies a transactional offset record that was replayed or has just been committed. The offset is pending until the marker.
     pub fn add_pending(&mut self, producer: ProducerId, record: Record) {
         let Record {
             group: id,
@@ -323,7 +323,7 @@ impl Groups {
         self.transactions.entry(producer).or_default().insert(id);
     }
 
-    /// A committed marker.
+    /// Applies a committed transaction marker to the producer's pending offsets.
     pub fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
         for id in self.transactions.remove(&producer).into_iter().flatten() {
             if let Some(group) = self.all.get_mut(&id) {
@@ -334,7 +334,7 @@ impl Groups {
         }
     }
 
-    /// The log is replayed: sessions begin.
+    /// Starts the members' sessions and the expiry checks, once the log is replayed.
     pub fn start(&mut self, cx: &Cx<'_>) -> Outcomes {
         let interval = cx.settings.offsets_retention_check_interval;
         self.walk.next_sweep = Some(cx.now.saturating_add(interval));
@@ -352,14 +352,14 @@ impl Groups {
                 outcomes.push((id.clone(), fx));
             }
         }
-        // Under another policy some were left consumer groups.
+        // The previous coordinator may have had a migration policy that prevented a downgrade.
         for (id, fx) in &mut outcomes {
             self.downgrade(cx, id, fx);
         }
         self.noted(outcomes)
     }
 
-    /// Somebody asks. Listings and surveys are about no single group.
+    /// Handles a request. The outcome of a listing or a survey has an empty group id, because it concerns no single group.
     pub fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
         let mut fx = Effects::default();
         if let Some(id) = group_of(&request)
@@ -490,7 +490,7 @@ impl Groups {
         self.noted(vec![(id, fx)])
     }
 
-    /// What is due in one group; `None`: in none.
+    /// Handles the due timers of one group. Returns `None` if no group has a due timer.
     pub fn tick(&mut self, cx: &Cx<'_>) -> Option<(GroupId, Effects)> {
         let id = self.deadlines.pop_due(cx.now)?;
         if let Some(group) = self.all.get_mut(&id) {
@@ -518,9 +518,9 @@ impl Groups {
         self.deadlines.next()
     }
 
-    /// The cluster's metadata have changed, and the topics that had these names in the offsets' keys no longer have them.
+    /// Records a change of the cluster's metadata. `deleted` lists the names in offset keys that no longer refer to the same topic.
     ///
-    /// This visits no group and has no outcomes. [`Groups::sweep`] writes what follows from the change.
+    /// This visits no group and returns no outcomes. [`Groups::sweep`] later moves or removes the affected offsets.
     pub fn metadata_changed(&mut self, image: &MetadataImage, deleted: &[Arc<str>]) -> Outcomes {
         self.metadata_changes += 1;
         let is_traceless = |name: &&Arc<str>| kept::last_deleted(image, name).is_none();
@@ -539,7 +539,7 @@ impl Groups {
         Homes { image, dropped }
     }
 
-    /// A record about an offset that was written outside of a transaction is committed.
+    /// Applies a non-transactional offset record that has just been committed in the log.
     pub fn committed(&mut self, record: Record) {
         let Record { group: id, fact } = record;
         if let (Fact::Offset(of, value), Some(group)) = (fact, self.all.get_mut(&id)) {
@@ -549,7 +549,7 @@ impl Groups {
         }
     }
 
-    /// A record about an offset that was written will never be in the log.
+    /// Discards a transactional offset record that the log has rejected.
     pub fn refused(&mut self, record: &Record) {
         if let (Fact::Offset(of, _), Some(group)) = (&record.fact, self.all.get_mut(&record.group))
         {
@@ -558,14 +558,14 @@ impl Groups {
         }
     }
 
-    /// Whether offsets of the group are on their way.
+    /// Whether the group has offset records that are not committed in the log yet.
     pub fn is_committing(&self, group: &GroupId) -> bool {
         self.all
             .get(group)
             .is_some_and(|group| group.offsets.is_on_the_way())
     }
 
-    /// Takes note of what was written about offsets (it counts once it is committed), and of when each group is due next.
+    /// Tracks the offset records in `outcomes` as in flight until they are committed, and updates each group's deadline.
     fn noted(&mut self, outcomes: Outcomes) -> Outcomes {
         self.noted_as(outcomes, false)
     }
@@ -589,7 +589,7 @@ impl Groups {
         outcomes
     }
 
-    /// Sets the group's next moment; or forgets it, if it is nothing.
+    /// Updates the group's deadline after a change, or drops the group if it has no state left.
     fn looked_at(&mut self, id: &GroupId) {
         self.touched.insert(id.clone());
         let Some(group) = self.all.get(id) else {
@@ -619,7 +619,8 @@ impl Groups {
         {
             write_all(id, consumer.tombstones(), fx);
             group.kind = Kind::none(id);
-            // The join may never complete. Without a record, the offsets would then age from their commit.
+            // Write an empty classic group, because the join may never complete. Without this record, the offsets would age from their
+            // commit instead of from the time at which the group became empty.
             if !group.offsets.is_empty() {
                 let members = Vec::new();
                 let empty =
@@ -636,7 +637,7 @@ impl Groups {
                 fx.answer(ask, Response::Join(Err(error)));
             }
         }
-        // It may have taken the place of the last member of the new protocol.
+        // The joining member may have replaced the last member that used the new protocol.
         self.downgrade(cx, id, fx);
     }
 
@@ -698,7 +699,8 @@ impl Groups {
         heartbeat.group
     }
 
-    /// The consumer group that is asked: made if somebody joins, out of a classic one if that may be.
+    /// Returns the consumer group for a heartbeat. For a joining member, this creates the group or upgrades a classic group if
+    /// necessary.
     fn consumer_for(
         &mut self,
         cx: &Cx<'_>,
@@ -724,7 +726,7 @@ impl Groups {
                 group.kind = share;
                 return Err(GroupError::NotOfKind("consumer"));
             }
-            // One whose members have just gone may not have written that: its generation goes on.
+            // This includes a group that has just lost its last member but is not `Empty` yet. The epoch continues from its generation.
             Kind::Classic(classic) if !classic.is_empty() => {
                 Box::new(ConsumerGroup::of_classic(cx, id.clone(), *classic, fx))
             }
@@ -770,7 +772,8 @@ impl Groups {
         let answer = self
             .share(&group, false)
             .and_then(|share| share.store(image, of, state, fx));
-        // A leader drops its locks when a save is refused. Repeating the stored fact keeps a deposed coordinator from causing that.
+        // A leader drops its locks when a save is rejected. Rewrite the stored state, so that the rejection waits for a commit and a
+        // deposed coordinator cannot send it.
         if is_save && answer.is_err() {
             if let Ok(share) = self.share(&group, false)
                 && let Some(stored) = share.written(of)
@@ -787,7 +790,7 @@ impl Groups {
         answer
     }
 
-    /// A consumer group whose last member of the new protocol is gone becomes a classic one again.
+    /// Converts a consumer group to a classic group if only classic members remain and the settings allow it.
     fn downgrade(&mut self, cx: &Cx<'_>, id: &GroupId, fx: &mut Effects) {
         let Some(group) = self.all.get_mut(id) else {
             return;
@@ -852,7 +855,8 @@ impl Groups {
                 return Err(GroupError::OffsetMetadataTooLarge);
             }
             let topic = cx.image.topics().by_name(&new.of.topic).map(|t| t.id());
-            // The handler saw a topic that this image lacks, so it is not known which of two topics the offset belongs to.
+            // The handler saw a topic that this image lacks, so the offset could belong to the deleted topic or to a new topic of that
+            // name.
             if topic.is_none() && homes.was_deleted(&new.of.topic) {
                 return Err(GroupError::NotAvailable);
             }
@@ -862,7 +866,7 @@ impl Groups {
                     "an added partition starts at offset 0",
                 ));
             }
-            // A member was faster.
+            // Do not overwrite an offset that a member has already committed for the added partition.
             if starts_added && group.offsets.will_have(&new.of) {
                 return Ok(());
             }
@@ -895,7 +899,7 @@ impl Groups {
         let none = Offsets::default();
         let known = group.map_or(&none, |it| &it.offsets);
         let mut offsets = known.fetch(self.homes(image), fetch.of.as_deref(), fetch.require_stable);
-        // Only tools ask for all offsets.
+        // Only consumers must wait for a restore. A request for all offsets comes from an admin tool.
         if fetch.of.is_some() {
             restored::hold_awaited(image, &mut offsets, fetch.require_stable)?;
         }
@@ -938,7 +942,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Deletes a part of the offsets of a group that has too many to delete in one step. `None` if [`Self::delete`] is to decide.
+    /// Deletes some offsets of an empty group that has too many to delete in one step. Returns `None` for any other group, which
+    /// [`Self::delete`] then handles.
     pub(super) fn delete_part(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
         let group = self.all.get_mut(id)?;
         if group.kind.has_members() || group.offsets.count() <= DELETION_PART {
@@ -963,7 +968,7 @@ impl Groups {
     }
 }
 
-/// Whether a text is longer than so many of the units that Kafka counts, those of UTF-16.
+/// Whether the text is longer than `max` UTF-16 code units, which is how Kafka measures it.
 fn is_longer(text: &str, max: usize) -> bool {
     text.len() > max && text.encode_utf16().count() > max
 }

@@ -9,20 +9,20 @@ use super::record::{ConsumerCurrentValue, ConsumerRegexValue, OffsetValue};
 use super::request::Partitions;
 use super::share::ShareMember;
 
-/// A group without members, offsets and name.
+/// The size of a group without its members, offsets and name.
 pub(super) const GROUP: usize = 2600;
-/// The smallest nodes of a group's tables of members and timers. They remain when the last member has left.
+/// The minimum size of a group's tables of members and timers. This memory stays allocated after the last member has left.
 pub(super) const MEMBER_TABLES: usize = 3500;
-/// A topic in which a group has offsets.
+/// The overhead for each topic in which a group has offsets.
 pub(super) const TOPIC: usize = 400;
-/// An offset without metadata, or a share group's progress in a partition without its spans.
+/// The size of an offset without its metadata, or of a share group's progress in a partition without its spans.
 pub(super) const OFFSET: usize = 180;
-/// A member without its subscription and assignment.
+/// The size of a member without its subscription and assignment.
 pub(super) const MEMBER: usize = 1000;
 
-/// A name in a set, without its text.
+/// The overhead for each name in a set.
 const NAME: usize = 56;
-/// A topic of an assignment, and each of its partitions.
+/// The size of each topic in an assignment, without its partitions.
 const ASSIGNED_TOPIC: usize = 140;
 const ASSIGNED_PARTITION: usize = 10;
 /// A member's current assignment is also indexed by owner and by epoch, which makes it this many times larger.

@@ -1,8 +1,8 @@
-//! Where the offsets of a deleted topic are stored while the topic is kept (decision 0032).
+//! Decides where the offsets of a *kept* topic are stored. A kept topic has been deleted but can still be restored (decision 0032).
 //!
-//! The key of an offset holds the topic's name, which a new topic may take. The offsets of a kept topic therefore move to a name
-//! that no topic can have, and they move back when it is restored. Where an offset belongs follows from its record and the
-//! image alone, so no answer depends on whether it has moved yet.
+//! An offset's key contains the topic's name, which a new topic may reuse. The offsets of a kept topic therefore move to a name that no
+//! topic can have, and move back when the topic is restored. The name under which an offset belongs is its *home*. The home follows
+//! from the offset's record and the image alone, so no response depends on whether the offset has moved yet.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(crate) fn name(id: TopicId) -> Arc<str> {
     format!("{PREFIX}{id}").into()
 }
 
-/// Whether [`name`] has made this name.
+/// Whether this is the name for a kept topic's offsets, as returned by [`name`].
 pub(super) fn is_name(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
@@ -38,10 +38,10 @@ pub(super) fn last_deleted(image: &MetadataImage, name: &Arc<str>) -> Option<Top
     deletions.max_by_key(|it| it.deleted_at).map(|it| it.id)
 }
 
-/// The deleted topic for which an offset that is stored under `name` was committed at this time, if there is one.
+/// Finds the topic for which an offset under `name` was committed at the time `at`, if that topic was deleted afterwards.
 fn deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Option<TopicId> {
     let current = image.topics().by_name(name);
-    // A restored topic brings its offsets along, whichever topic had the name when they were committed.
+    // Prefer the restored topic that has the name now. Its offsets moved here with it, so they may predate its use of this name.
     let restored = current.and_then(|it| image.deletions().find(it.id()));
     let restored = restored.filter(|it| it.deleted_at >= at);
     let later = image
@@ -52,11 +52,12 @@ fn deleted_after(image: &MetadataImage, name: &Arc<str>, at: WallMillis) -> Opti
     found.map(|it| it.id)
 }
 
-/// What an offset's value says about its topic.
+/// The information in an offset's value that identifies its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Topic(TopicId),
-    /// It has no id. No such commit is accepted after a deletion, so it is older than any deletion of its topic's name.
+    /// The value has no topic id. Such commits are rejected once a topic of that name has been deleted, so this one predates any
+    /// deletion.
     Unknown,
     /// The log stores no id for an offset that has its own retention time, so only the time of its commit is known.
     CommittedAt(WallMillis),
@@ -72,11 +73,11 @@ impl Origin {
     }
 }
 
-/// Says under which name each stored offset belongs.
+/// Determines the topic name under which each stored offset belongs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Homes<'a> {
     pub(super) image: &'a MetadataImage,
-    /// The names of topics that were deleted without a trace in the image, until their offsets have been removed.
+    /// The names of deleted topics that the image does not remember. A name stays here until its offsets have been removed.
     pub(super) dropped: &'a BTreeSet<Arc<str>>,
 }
 
@@ -91,7 +92,7 @@ impl Homes<'_> {
         }
     }
 
-    /// The name under which such an offset belongs; `None` if its topic is gone for good.
+    /// The name under which an offset that is stored under `name` belongs. `None` if its topic is permanently deleted.
     pub(super) fn of(self, name: &Arc<str>, origin: Origin) -> Option<Arc<str>> {
         match self.topic(name, origin) {
             Some(id) => home(self.image, id),
@@ -99,12 +100,12 @@ impl Homes<'_> {
         }
     }
 
-    /// Whether a topic of this name was deleted, as far as anybody remembers.
+    /// Whether the image or `dropped` records the deletion of a topic with this name.
     pub(super) fn was_deleted(self, name: &Arc<str>) -> bool {
         self.dropped.contains(name) || self.image.deletions().named(name).next().is_some()
     }
 
-    /// The other names under which offsets of the topic that has this name may still be stored. Only a restored topic has any.
+    /// The other names under which the offsets of the topic `current` may still be stored. Only a restored topic has any.
     pub(super) fn former_names(self, current: &Arc<str>) -> Vec<Arc<str>> {
         let topic = self.image.topics().by_name(current);
         let Some(deletion) = topic.and_then(|it| self.image.deletions().find(it.id())) else {

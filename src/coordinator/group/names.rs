@@ -1,4 +1,4 @@
-//! The names of groups and of who is in them.
+//! The id types of groups and their members.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -17,7 +17,7 @@ macro_rules! names {
                     &self.0
                 }
 
-                /// Whether it names nobody.
+                /// Whether the id is the empty string.
                 pub fn is_empty(&self) -> bool {
                     self.0.is_empty()
                 }
@@ -51,10 +51,10 @@ macro_rules! names {
 }
 
 names! {
-    /// A group: `group.id`.
+    /// A group's `group.id`.
     GroupId,
-    /// A member as the coordinator knows it; empty before it has a name.
+    /// A member id. It is empty in the requests of a client that has not received an id yet.
     MemberId,
-    /// A static member: `group.instance.id` (KIP-345).
+    /// A static member's `group.instance.id` (KIP-345).
     InstanceId,
 }

@@ -1,9 +1,12 @@
-//! How far one group has come: what is committed, and what is on its way to be.
+//! The offsets of one group.
 //!
-//! - Only what is committed is told (C2): a value is taken over when its record is.
-//! - C3: an offset of a transaction is pending until the marker is committed. Of two that count, the later one in the log wins,
-//!   as it does in compaction.
-//! - An offset is removed with its group or its topic, by an admin, or when it expires (KIP-211).
+//! An offset is *in flight* from the time it is written until its record is committed in the log. A transactional offset is then
+//! *pending* until the transaction's marker is committed.
+//!
+//! - C2: fetches return only committed values. A value takes effect when its record is committed.
+//! - C3: a pending offset takes effect only if its transaction commits. If two offsets for a partition both take effect, the later
+//!   record in the log wins, as it does in compaction.
+//! - An offset is removed with its group or its topic, by an operator, or when it expires (KIP-211).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -17,18 +20,18 @@ use super::record::{Fact, OffsetValue};
 use super::request::{CommittedOffset, FetchedOffset, TopicPartition};
 use super::{heap, kept};
 
-/// Since when an offset of a group is of no use (KIP-211). Those of topics that the group is subscribed to never are.
+/// When the retention period of a group's offsets starts (KIP-211). The offsets of subscribed topics never expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// It is of use.
+    /// The offsets do not expire in the group's current state.
     Never,
-    /// Since it was committed.
+    /// The period starts when the offset is committed.
     SinceCommit,
-    /// Since the group has had no members. `None` if only the timestamp of the group's last record tells when that began.
+    /// The period starts when the group becomes empty. With `None`, that time is the timestamp of the last record about the members.
     SinceEmpty(Option<WallMillis>),
 }
 
-/// A record about an offset that is not committed yet.
+/// An offset record that is not committed in the log yet.
 #[derive(Clone, Debug)]
 pub(super) enum Written {
     Plain(Option<OffsetValue>),
@@ -55,7 +58,7 @@ impl Entry<'_> {
         Origin::of(self.value)
     }
 
-    /// Whether both certainly belong under the same name.
+    /// Whether both offsets have the same topic name and origin, and therefore belong under the same name.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         Arc::ptr_eq(self.topic, other.topic) && self.origin() == other.origin()
     }
@@ -65,11 +68,11 @@ impl Entry<'_> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Offsets {
     committed: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
-    /// What was written and is not committed yet: the records of each, in the order of the log.
+    /// The in-flight records of each partition, in log order.
     on_the_way: BTreeMap<TopicPartition, VecDeque<Written>>,
-    /// What open transactions have committed, in the order of the log. `None`: a later offset counts already.
+    /// The offsets of open transactions, in log order. A value is `None` if a later offset has already superseded it.
     pending: BTreeMap<TopicPartition, Vec<(ProducerId, Option<OffsetValue>)>>,
-    /// The number of values in `committed`, and their memory.
+    /// The number of values in `committed`. `heap_bytes` is their estimated memory use.
     count: usize,
     heap_bytes: usize,
     last_commit: Option<WallMillis>,
@@ -85,7 +88,7 @@ impl Offsets {
         self.count
     }
 
-    /// The memory of the committed and the pending offsets.
+    /// The estimated memory use of the committed and the pending offsets.
     pub(super) fn heap_bytes(&self) -> usize {
         let topics = heap::TOPIC * self.committed.len();
         let pending = heap::OFFSET * self.pending.len();
@@ -97,23 +100,23 @@ impl Offsets {
         self.last_commit
     }
 
-    /// Whether something is on its way.
+    /// Whether any offset record is in flight.
     pub(super) fn is_on_the_way(&self) -> bool {
         !self.on_the_way.is_empty()
     }
 
-    /// Whether something is on its way for a partition of this topic.
+    /// Whether an offset record for this topic is in flight.
     pub(super) fn is_on_the_way_in(&self, topic: &str) -> bool {
         self.on_the_way.keys().any(|of| &*of.topic == topic)
     }
 
-    /// A record was written.
+    /// Tracks a newly written record as in flight.
     pub(super) fn wrote(&mut self, of: &TopicPartition, written: Written) {
         let records = self.on_the_way.entry(of.clone()).or_default();
         records.push_back(written);
     }
 
-    /// A record that was written is committed, or was refused.
+    /// Stops tracking an in-flight record, because the log has committed or rejected it.
     pub(super) fn arrived(&mut self, of: &TopicPartition, is_in_transaction: bool) {
         if let Some(records) = self.on_the_way.get_mut(of) {
             let is_it = |it: &Written| matches!(it, Written::InTransaction(_)) == is_in_transaction;
@@ -124,7 +127,7 @@ impl Offsets {
         }
     }
 
-    /// Where something is on its way, or pending.
+    /// The partitions that have an in-flight or a pending offset.
     fn undecided(&self) -> impl Iterator<Item = &TopicPartition> {
         self.on_the_way.keys().chain(self.pending.keys())
     }
@@ -133,7 +136,7 @@ impl Offsets {
         self.on_the_way.contains_key(of) || self.pending.contains_key(of)
     }
 
-    /// The origins of the values that open transactions have there, and that may still count.
+    /// The origins of the partition's transactional offsets that may still take effect.
     fn in_transactions(&self, of: &TopicPartition) -> Vec<Origin> {
         let pending = self.pending.get(of).into_iter().flatten();
         let pending = pending.filter_map(|(_, value)| value.as_ref());
@@ -147,7 +150,7 @@ impl Offsets {
         origins
     }
 
-    /// The value once everything that is on its way has arrived, transactions aside.
+    /// The value that the partition will have once all in-flight records are committed, ignoring transactions.
     fn latest(&self, of: &TopicPartition) -> Option<&OffsetValue> {
         let records = self.on_the_way.get(of).into_iter().flatten();
         let last = records.rev().find_map(|written| match written {
@@ -157,9 +160,10 @@ impl Offsets {
         last.unwrap_or_else(|| self.find(of))
     }
 
-    /// The facts that bring an offset to where it belongs, or remove it if its topic is gone.
+    /// Returns the facts that move an offset to the key under which it belongs, or that remove it if its topic is permanently deleted.
     ///
-    /// A tombstone would drop the offset of an open transaction too, so there the value is copied and removed by a later call.
+    /// A tombstone would also drop an open transaction's offset under the same key. In that case the value is only copied, and a later
+    /// call removes the original.
     pub(super) fn relocation(&self, homes: Homes<'_>, of: &TopicPartition) -> Vec<Fact> {
         let open = self.in_transactions(of);
         let is_needed = open.iter().any(|it| homes.of(&of.topic, *it).is_some());
@@ -179,7 +183,7 @@ impl Offsets {
         [rescue, copy, removal].into_iter().flatten().collect()
     }
 
-    /// Whether the end of a transaction will leave something to move or remove there.
+    /// Whether an offset under this key must be moved or removed after an open transaction has ended.
     pub(super) fn awaits_transaction(&self, homes: Homes<'_>, of: &TopicPartition) -> bool {
         let open = self.in_transactions(of);
         let stored = self.latest(of).map(Origin::of);
@@ -187,7 +191,7 @@ impl Offsets {
         !open.is_empty() && open.iter().chain(&stored).any(is_misplaced)
     }
 
-    /// The fact that copies an offset, unless its topic has one at `to` that takes precedence.
+    /// Returns the fact that copies an offset, or `None` if `to` already holds the same value or a newer offset of the same topic.
     fn copy(&self, homes: Homes<'_>, from: &TopicPartition, to: &TopicPartition) -> Option<Fact> {
         let found = self.latest(from)?;
         let value = OffsetValue {
@@ -203,8 +207,8 @@ impl Offsets {
         (!is_superseded).then(|| Fact::Offset(to.clone(), Some(value)))
     }
 
-    /// The fact that saves another topic's offset before its key is overwritten. It goes under that topic's id, because two
-    /// restored topics may have swapped their names.
+    /// Returns the fact that saves another topic's offset before its key is overwritten. The copy is stored under that topic's id
+    /// instead of its name, because two restored topics may have swapped their names.
     fn rescue(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
         let id = homes.topic(&of.topic, Origin::of(self.latest(of)?))?;
         if kept::home(homes.image, id)? == of.topic {
@@ -214,7 +218,7 @@ impl Offsets {
         self.copy(homes, of, &TopicPartition { topic, ..*of })
     }
 
-    /// A committed record of a transaction.
+    /// Stores a transactional offset as pending, once its record is committed in the log.
     pub(super) fn set_pending(
         &mut self,
         of: TopicPartition,
@@ -226,7 +230,7 @@ impl Offsets {
         pending.push((producer, Some(value)));
     }
 
-    /// A committed marker.
+    /// Applies or discards the producer's pending offsets, once its marker is committed in the log.
     pub(super) fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
         let mut counting = Vec::new();
         self.pending.retain(|of, pending| {
@@ -247,7 +251,7 @@ impl Offsets {
         }
     }
 
-    /// A committed record outside of a transaction.
+    /// Applies a committed non-transactional record. It supersedes the partition's pending offsets.
     pub(super) fn set(&mut self, of: &TopicPartition, value: Option<OffsetValue>) {
         if value.is_none() {
             self.pending.remove(of);
@@ -276,7 +280,7 @@ impl Offsets {
         }
     }
 
-    /// What is committed in `of`, or everywhere, as clients see it.
+    /// Returns the committed offsets of the partitions in `of`, or of all partitions if `of` is `None`, as clients see them.
     pub(super) fn fetch(
         &self,
         homes: Homes<'_>,
@@ -305,7 +309,7 @@ impl Offsets {
         }
     }
 
-    /// The committed offset of the topic that has the name now. The answer does not wait for a [`Self::relocation`].
+    /// The committed offset for the topic that currently has this name. It is found even before its [`Self::relocation`].
     pub(super) fn shown(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<&OffsetValue> {
         if kept::is_name(&of.topic) {
             return None;
@@ -365,7 +369,7 @@ impl Offsets {
         })
     }
 
-    /// The keys after `after` and up to `last` where something is on its way, or pending. `None` is no bound.
+    /// The keys with an in-flight or a pending offset, from `after` (exclusive) to `last` (inclusive). `None` means unbounded.
     pub(super) fn undecided_between(
         &self,
         after: Option<&TopicPartition>,
@@ -381,30 +385,30 @@ impl Offsets {
         keys.cloned().collect()
     }
 
-    /// All of them, and those that are on their way.
+    /// The keys of all committed, in-flight and pending offsets.
     pub(super) fn all(&self) -> BTreeSet<TopicPartition> {
         let committed = self.after(None).map(|it| it.key());
         committed.chain(self.undecided().cloned()).collect()
     }
 
-    /// Whether there is one, or one is on its way.
+    /// Whether the partition has a committed, in-flight or pending offset.
     pub(super) fn knows(&self, of: &TopicPartition) -> bool {
         self.find(of).is_some() || self.is_undecided(of)
     }
 
-    /// Whether there is one once everything on its way has arrived, or a transaction may bring one.
+    /// Whether the partition will have an offset once all in-flight records are committed, or may get one from an open transaction.
     pub(super) fn will_have(&self, of: &TopicPartition) -> bool {
         self.latest(of).is_some() || !self.in_transactions(of).is_empty()
     }
 
-    /// Whether there are at most this many, and nothing is on its way or pending.
+    /// Whether there are at most `count` committed offsets, and no in-flight or pending offsets.
     pub(super) fn are_at_most(&self, count: usize) -> bool {
         self.undecided().next().is_none() && self.count <= count
     }
 }
 
-/// Orders the values that one partition has under several names: the later commit counts. Within one millisecond, a value that is
-/// where it belongs is the latest, and a copy under the topic's id is the earliest.
+/// Ranks the offsets that one partition has under several names. The latest commit wins. Within one millisecond, the value under `home`
+/// ranks highest, and a copy under the topic's id ranks lowest.
 fn precedence(name: &str, home: &str, value: &OffsetValue) -> (WallMillis, bool, bool) {
     (value.committed_at, !kept::is_name(name), name == home)
 }

@@ -1,20 +1,20 @@
-//! How often a group may do work that grows with its size. All groups of a broker share one thread.
+//! Limits how often a group may do work that grows with its size, because all groups of a broker share one thread.
 //!
-//! A small group never waits. A large one pauses after such work, for some fifty times as long as the work took, and then serves
-//! all members that came meanwhile at once. Work is counted and not timed, so the same history always has the same pauses.
+//! A small group never waits. A large group pauses after such work, for about fifty times as long as the work took. It then handles all
+//! members that arrived during the pause together. Work is counted instead of timed, so the pauses are deterministic.
 
 use std::time::Duration;
 
 use ottla_config::GroupConfig;
 
-/// What a member counts. A partition or a subscribed topic counts 1.
+/// The units of work for one member. A partition or a subscribed topic is one unit.
 pub(super) const MEMBER_WORK: usize = 10;
-/// The pause for each [`GroupConfig::work_at_once`].
+/// The length of the pause for every [`GroupConfig::work_at_once`] units of work.
 const PAUSE_MILLIS: usize = 20;
-/// Kafka's default interval between two assignments, whatever the group's size.
+/// The longest pause. It equals Kafka's default interval between two assignments, which applies to groups of any size.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How long a group waits before it repeats so much work.
+/// How long a group must pause after this amount of work.
 pub(super) fn pause_after(work: usize, settings: &GroupConfig) -> Duration {
     if work <= settings.work_at_once {
         return Duration::ZERO;

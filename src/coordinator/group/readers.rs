@@ -1,4 +1,4 @@
-//! The positions of groups in one topic: how they are read from a backup, and how a restored topic gets them (decision 0047).
+//! Reads the groups' positions in one topic from a backup, and defines the request that restores them (decision 0047).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::share::ShareFact;
 use crate::batch::{self, UnreadableError};
 use crate::share::Progress;
 
-/// Where a group continues in a partition.
+/// The point from which a group continues to consume a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Position {
     /// A consumer group's offset, with the metadata of its commit.
@@ -28,8 +28,8 @@ pub enum Position {
 /// One group's positions in a topic. They are all of the same kind.
 pub type Positions = BTreeMap<PartitionIndex, Position>;
 
-/// Stores each position unless the group has one in that partition, even if the group has members. It creates the group if
-/// necessary. The answer lists the partitions in which the group keeps another position.
+/// A request that stores a group's positions in the partitions where it has none yet. It works even if the group has members, and
+/// creates the group if necessary. The response lists the partitions in which the group keeps a different position.
 #[derive(Clone, Debug)]
 pub struct RestorePositions {
     pub group: GroupId,
@@ -63,7 +63,7 @@ impl RestorePositions {
 #[derive(Debug)]
 pub struct Readers {
     topic: TopicId,
-    /// The names under which its offsets may be stored. After an undeletion, some remain under earlier names for a while.
+    /// The names under which the topic's offsets may be stored. After an undeletion, some remain under earlier names for a while.
     names: Vec<Arc<str>>,
     groups: Groups,
 }
@@ -81,7 +81,7 @@ impl Readers {
     /// Applies the next batch of the log.
     ///
     /// # Errors
-    /// No coordinator has written the batch.
+    /// The batch is not in the group coordinator's format.
     pub fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
         let attributes = batch.header().attributes();
         let producer = batch.header().producer_id();
@@ -103,7 +103,7 @@ impl Readers {
         })
     }
 
-    /// The positions so far. Those of open transactions do not count.
+    /// The positions after the batches replayed so far, ignoring open transactions.
     pub fn positions(&self, partition_count: usize) -> BTreeMap<GroupId, Positions> {
         self.groups
             .positions_in(self.topic, &self.names, partition_count)
@@ -116,7 +116,7 @@ impl Readers {
                     .as_ref()
                     .is_some_and(|it| it.topic == Some(self.topic));
                 if is_of_topic && !self.names.contains(&of.topic) {
-                    // The name that holds the topic's id stays the last, because its copies are the oldest.
+                    // Keep the name derived from the topic's id at the end, because the copies under it are the oldest.
                     self.names.insert(1, of.topic.clone());
                 }
                 self.names.contains(&of.topic)

@@ -1,6 +1,6 @@
-//! The facts that a coordinator writes: what a group's memory is made of again after a move.
+//! The records that the group coordinator writes, and from which the next coordinator rebuilds the groups.
 //!
-//! `None` as a value is a tombstone: the fact is no more.
+//! Each record holds one *fact*, which is the new value of one part of a group's state. A value of `None` is a tombstone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,82 +14,82 @@ use super::names::{GroupId, InstanceId, MemberId};
 use super::request::{Client, FIELD_BYTES, Partitions, Protocol, RECORD_BYTES, TopicPartition};
 use super::share::ShareFact;
 
-/// One fact; its group is the first part of its key.
+/// A record of `__consumer_offsets`. The group id is the first part of its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The group's id.
     pub group: GroupId,
-    /// What is true of it from now on.
+    /// The rest of the key, and the value.
     pub fact: Fact,
 }
 
-/// A fact about a group.
+/// The new value of one part of a group's state. `None` deletes that part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
-    /// How far it has come in a partition.
+    /// The group's committed offset in a partition.
     Offset(TopicPartition, Option<OffsetValue>),
     /// The generation of a classic group.
     Classic(Option<ClassicValue>),
     /// The epoch of a consumer group.
     ConsumerEpoch(Option<ConsumerEpochValue>),
-    /// What a member of a consumer group wants.
+    /// The subscription and settings of a consumer group's member.
     ConsumerMember(MemberId, Option<ConsumerMemberValue>),
-    /// Which topics a pattern means.
+    /// The topics that a subscription pattern matches.
     ConsumerRegex(Arc<str>, Option<ConsumerRegexValue>),
-    /// For which epoch the target assignment was computed.
+    /// The epoch of the target assignment.
     ConsumerTargetEpoch(Option<ConsumerTargetEpochValue>),
-    /// What a member of a consumer group is to have.
+    /// The target assignment of a consumer group's member.
     ConsumerTarget(MemberId, Option<Partitions>),
-    /// What a member of a consumer group has.
+    /// The current assignment of a consumer group's member.
     ConsumerCurrent(MemberId, Option<ConsumerCurrentValue>),
     /// Anything about a share group.
     Share(ShareFact),
 }
 
 impl Record {
-    /// Whether it is about who is in the group and what they read, not how far they have come.
-    /// A share group's progress counts too: it takes effect at once, and the group's answers wait for it.
+    /// Whether the record is anything other than an offset. Such records take effect in memory immediately, so the group's responses
+    /// must wait until they are committed. This includes a share group's progress.
     pub fn is_about_members(&self) -> bool {
         !matches!(self.fact, Fact::Offset(..))
     }
 
-    /// What it takes in the log, about, and not less than half of it.
+    /// The record's estimated size in the log. The estimate is at least half the real size.
     pub fn bytes(&self) -> usize {
         RECORD_BYTES + self.group.as_str().len() + self.fact.bytes()
     }
 }
 
-/// How far a group has come in a partition.
+/// A committed offset as the log stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetValue {
-    /// The next record to read.
+    /// The offset of the next record to consume.
     pub offset: i64,
     /// The leader epoch of the last record that was read; -1 if not known.
     pub leader_epoch: i32,
-    /// Whatever the client wants to find again.
+    /// An opaque string that the client stores with the offset.
     pub metadata: Arc<str>,
-    /// When it was committed.
+    /// When the offset was committed.
     pub committed_at: WallMillis,
-    /// When it expires, if the client said so.
+    /// When the offset expires, if the client gave a retention time.
     pub expires_at: Option<WallMillis>,
-    /// The id of the topic that was read, which a later topic of the same name does not have; `None` if it is not known.
+    /// The topic's id, which distinguishes it from a later topic of the same name. `None` if the id is not known.
     pub topic: Option<TopicId>,
 }
 
 /// A generation of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicValue {
-    /// `consumer`, ...; empty for none.
+    /// The protocol type, such as `consumer`. Empty if the group has never had members.
     pub protocol_type: Arc<str>,
     /// The generation's number.
     pub generation: i32,
     /// The chosen protocol, if the group has members.
     pub protocol: Option<Arc<str>>,
-    /// The member that computes the assignment for all.
+    /// The member that computes the group's assignment.
     pub leader: Option<MemberId>,
-    /// Since when it is in its state; `None` if it is not known.
+    /// When the group entered its current state, if that is known.
     pub state_since: Option<WallMillis>,
-    /// Who is in it.
+    /// The members of the generation.
     pub members: Vec<ClassicMemberValue>,
 }
 
@@ -98,17 +98,17 @@ pub struct ClassicValue {
 pub struct ClassicMemberValue {
     /// The member id.
     pub member: MemberId,
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
     /// The client's name and address, for descriptions of the group.
     pub client: Client,
-    /// How long it may take to join again.
+    /// How long the member may take to rejoin in a rebalance.
     pub rebalance_timeout: Duration,
-    /// How long it may be silent.
+    /// How long the member may go without a heartbeat.
     pub session_timeout: Duration,
-    /// What it says of itself in the chosen protocol.
+    /// The member's metadata for the chosen protocol.
     pub subscription: Bytes,
-    /// What it is to read, as the group's leader encoded it.
+    /// The member's assignment, as the group's leader encoded it.
     pub assignment: Bytes,
 }
 
@@ -125,28 +125,28 @@ impl ClassicMemberValue {
 pub struct ConsumerEpochValue {
     /// The group's epoch.
     pub epoch: i32,
-    /// A hash of the metadata of the topics that it reads (KIP-1101); 0 if it is not known.
+    /// A hash of the subscribed topics' metadata (KIP-1101), or 0 if it is not known.
     pub metadata_hash: i64,
 }
 
-/// What a member of a consumer group wants.
+/// The subscription and settings of a consumer group's member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerMemberValue {
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
     /// `client.rack`.
     pub rack: Option<Arc<str>>,
     /// The client's name and address, for descriptions of the group.
     pub client: Client,
-    /// The topics that it subscribes to by name.
+    /// The topics that the member subscribes to by name.
     pub topics: BTreeSet<Arc<str>>,
-    /// The pattern of the topics that it subscribes to.
+    /// The regular expression that the member subscribes to.
     pub topics_regex: Option<Arc<str>>,
-    /// How long it may take to give partitions up.
+    /// How long the member may take to revoke partitions.
     pub rebalance_timeout: Duration,
-    /// The server-side assignor that it asks for.
+    /// The server-side assignor that the member asks for.
     pub assignor: Option<Arc<str>>,
-    /// If it speaks the classic protocol: how long it may be silent, and its protocols.
+    /// Set if the member uses the classic protocol.
     pub classic: Option<ConsumerClassicValue>,
 }
 
@@ -162,55 +162,55 @@ impl ConsumerMemberValue {
     }
 }
 
-/// What a member of a consumer group says in the classic protocol.
+/// The additional settings of a classic member in a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerClassicValue {
-    /// How long it may be silent.
+    /// How long the member may go without a heartbeat.
     pub session_timeout: Duration,
-    /// In the order of preference.
+    /// The protocols that the member supports, in order of preference.
     pub protocols: Vec<Protocol>,
 }
 
-/// Which topics a pattern means.
+/// The result of resolving a subscription pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRegexValue {
-    /// By name.
+    /// The names of the matching topics.
     pub topics: BTreeSet<Arc<str>>,
-    /// The version of the metadata that it was resolved with.
+    /// The version of the metadata against which the pattern was resolved.
     pub version: i64,
-    /// When it was resolved.
+    /// When the pattern was resolved.
     pub at: WallMillis,
 }
 
-/// For which epoch the target assignment was computed.
+/// The epoch and the time of a target assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerTargetEpochValue {
     /// The group epoch that the assignment was computed for.
     pub epoch: i32,
-    /// When it was computed.
+    /// When the assignment was computed, if that is known.
     pub at: Option<WallMillis>,
 }
 
-/// What a member of a consumer group has.
+/// The current assignment of a consumer group's member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerCurrentValue {
     /// The member epoch.
     pub epoch: i32,
-    /// The member epoch before that: a member that missed the last answer still names it.
+    /// The previous member epoch, which the member still sends if it has missed the last response.
     pub previous_epoch: i32,
-    /// Kafka's number of the member's state.
+    /// Kafka's code for the state of the member's reconciliation.
     pub state: i8,
-    /// The partitions that it has.
+    /// The partitions that are assigned to the member.
     pub assigned: Partitions,
-    /// The partitions that it has and was told to give up.
+    /// The partitions that the member must revoke but still owns.
     pub revoking: Partitions,
-    /// Since which epoch it has each partition, also those that it is to give up, where the log tells (KIP-1251); empty
-    /// if it does not.
+    /// The epoch in which the member got each partition in `assigned` and `revoking` (KIP-1251). Empty if the record lacks these
+    /// epochs.
     pub assigned_since: BTreeMap<TopicId, BTreeMap<ottla_metadata::PartitionIndex, i32>>,
 }
 
 impl ConsumerCurrentValue {
-    /// Without what is known of partitions that it has no more.
+    /// Removes the entries of `assigned_since` for the partitions that the member no longer owns.
     #[must_use]
     pub fn forgetting_what_is_gone(mut self) -> Self {
         let (assigned, revoking) = (&self.assigned, &self.revoking);
@@ -263,7 +263,7 @@ impl Fact {
         }
     }
 
-    /// Whether it says something, and does not take something back.
+    /// Whether the fact sets a value, as opposed to being a tombstone.
     pub fn is_set(&self) -> bool {
         match self {
             Self::Offset(_, value) => value.is_some(),

@@ -1,6 +1,6 @@
-//! What is asked of a coordinator, and what it answers.
+//! The requests and responses of the group coordinator.
 //!
-//! The versions of the protocol end before this: a field that an old version lacks has its meaning here.
+//! These types are independent of the protocol's versions. The broker's handlers fill in the fields that an old version lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,44 +22,44 @@ pub use crate::core::{AskId, TopicPartition};
 use crate::share::Stored;
 use ottla_metadata::{PartitionIndex, TopicId};
 
-/// What a record takes besides its texts, at most.
+/// An upper bound on the size of a record without its strings.
 pub(super) const RECORD_BYTES: usize = 96;
-/// What a field of a record takes besides its text, at most.
+/// An upper bound on the size of a record's field without its string.
 pub(super) const FIELD_BYTES: usize = 32;
 
 /// Partitions by topic.
 pub type Partitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
-/// What a client asks.
+/// A request to the group coordinator.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// Join a group (classic).
+    /// `JoinGroup` of the classic protocol.
     Join(Join),
-    /// Give or get the assignment (classic).
+    /// `SyncGroup` of the classic protocol.
     Sync(Sync),
-    /// Still here (classic).
+    /// `Heartbeat` of the classic protocol.
     Heartbeat(Heartbeat),
-    /// Members leave (classic).
+    /// `LeaveGroup` of the classic protocol.
     Leave(Leave),
-    /// Still here, or join, or leave (KIP-848).
+    /// A member of a consumer group joins, stays or leaves (KIP-848).
     ConsumerHeartbeat(ConsumerHeartbeat),
-    /// Note how far the group has come.
+    /// Commits offsets.
     CommitOffsets(CommitOffsets),
-    /// How far has the group come?
+    /// Fetches committed offsets.
     FetchOffsets(FetchOffsets),
-    /// Forget offsets.
+    /// Deletes committed offsets.
     DeleteOffsets(DeleteOffsets),
-    /// Forget a group.
+    /// Deletes a group and its offsets.
     DeleteGroup(GroupId),
-    /// Tell of a group (classic).
+    /// Describes a classic group.
     Describe(GroupId),
-    /// Tell of a group (KIP-848).
+    /// Describes a consumer group (KIP-848).
     DescribeConsumer(GroupId),
-    /// Which groups are there?
+    /// Lists the groups that pass the filter.
     List(ListFilter),
-    /// Every group with its committed offsets, in one step. A node uses [`Request::SurveyGroups`] instead.
+    /// Returns all groups with their committed offsets in one step. The node itself uses [`Request::SurveyGroups`] instead.
     Survey(Survey),
-    /// A transaction that may have committed offsets here ends.
+    /// Writes the marker of a transaction that may have offsets in this partition.
     EndTransaction(MarkerAppend),
     /// A member of a share group joins, stays or leaves.
     ShareHeartbeat(ShareHeartbeat),
@@ -73,11 +73,11 @@ pub enum Request {
     DeleteShareOffsets(DeleteShareOffsets),
     /// A leader loads or saves a share group's progress.
     StoreShare(StoreShare),
-    /// Gives a group its positions in a topic that comes back from a backup.
+    /// Stores a group's positions in a topic that is being restored from a backup.
     RestorePositions(RestorePositions),
-    /// How many groups are there, and which of them matter most to the metrics?
+    /// Counts the groups, and selects the most important ones for the lag metrics.
     TakeCensus(TakeCensus),
-    /// Some groups with their committed offsets, for the metrics.
+    /// Returns the given groups with their committed offsets, for the metrics.
     SurveyGroups(SurveyGroups),
 }
 
@@ -135,7 +135,7 @@ pub enum Response {
 macro_rules! refusals {
     ($($kind:ident),*) => {
         impl Request {
-            /// The answer of a coordinator that refuses.
+            /// Builds the response that rejects this request with `error`.
             #[must_use]
             pub fn refused(&self, error: GroupError) -> Response {
                 match self {
@@ -151,7 +151,7 @@ macro_rules! refusals {
         }
 
         impl Response {
-            /// The same, refused.
+            /// Builds a response of the same kind that contains `error`.
             #[must_use]
             pub fn refused(&self, error: GroupError) -> Self {
                 match self {
@@ -188,69 +188,69 @@ refusals!(
     SurveyGroups
 );
 
-/// A protocol that a member can speak (an assignor, for consumers), and what it says about itself in it.
+/// A protocol that a classic member supports, with the member's metadata for it. For consumers, a protocol is an assignor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Protocol {
-    /// Its name.
+    /// The protocol's name, such as `range`.
     pub name: Arc<str>,
-    /// Opaque to the coordinator; for consumers the subscription.
+    /// The member's metadata. For a consumer, this is its encoded subscription.
     pub metadata: Bytes,
 }
 
-/// Who a client is, for whoever describes the group.
+/// A client's id and address, as shown in descriptions of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
     /// `client.id`.
     pub id: Arc<str>,
-    /// Its address, as Kafka writes it: `/127.0.0.1`.
+    /// The client's address in Kafka's format, such as `/127.0.0.1`.
     pub host: Arc<str>,
 }
 
-/// A member wants to be in the next generation.
+/// A `JoinGroup` request.
 #[derive(Clone, Debug)]
 pub struct Join {
     /// The group's id.
     pub group: GroupId,
-    /// The member id; empty if it has none yet.
+    /// The member id. Empty if the client has none yet.
     pub member: MemberId,
-    /// The id that it gets if it has none: the client's or instance's name and a UUID.
+    /// The id to use if `member` is empty. It consists of the instance id or the client id, and a UUID.
     pub new_member: MemberId,
-    /// Whether it must ask again with its new id (KIP-394).
+    /// Whether a dynamic member without an id must repeat its join with the new id (KIP-394).
     pub must_know_id: bool,
-    /// Whether it understands that it need not assign again (version 9).
+    /// Whether the client understands `skip_assignment` in the response (from version 9).
     pub knows_skipped_assignment: bool,
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
     /// The client's name and address, for descriptions of the group.
     pub client: Client,
-    /// `session.timeout.ms`: without a heartbeat for so long the member is removed.
+    /// `session.timeout.ms`. The member is removed if it sends no heartbeat for this long.
     pub session_timeout: Duration,
-    /// How long a rebalance waits for it to join again; the session timeout for version 0.
+    /// How long a rebalance waits for the member to rejoin. In version 0, this is the session timeout.
     pub rebalance_timeout: Duration,
-    /// `consumer`, `connect`, ...
+    /// The protocol type, such as `consumer` or `connect`.
     pub protocol_type: Arc<str>,
-    /// In the order of preference.
+    /// The protocols that the member supports, in order of preference.
     pub protocols: Vec<Protocol>,
-    /// What the client gives as its reason; only logged.
+    /// The client's reason for joining, which is only logged.
     pub reason: Option<String>,
 }
 
-/// The member is in the generation.
+/// A successful `JoinGroup` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
-    /// The generation's number, which its members name in every request.
+    /// The generation id, which the member sends in its later requests.
     pub generation: i32,
     /// The protocol type of the group.
     pub protocol_type: Arc<str>,
     /// The protocol that was chosen.
     pub protocol: Arc<str>,
-    /// The member that computes the assignment for all.
+    /// The member that computes the group's assignment.
     pub leader: MemberId,
-    /// The leader need not assign (KIP-814).
+    /// Whether the leader should skip computing an assignment (KIP-814).
     pub skip_assignment: bool,
-    /// The id of the member that is answered.
+    /// The id of the member that receives this response.
     pub member: MemberId,
-    /// For the leader: everybody, with what they say of themselves. Empty for others.
+    /// All members with their metadata. Empty unless the response goes to the leader.
     pub members: Vec<JoinedMember>,
 }
 
@@ -259,115 +259,115 @@ pub struct Joined {
 pub struct JoinedMember {
     /// The member id.
     pub member: MemberId,
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
-    /// What it says of itself in the chosen protocol.
+    /// The member's metadata for the chosen protocol.
     pub metadata: Bytes,
 }
 
-/// A member of a generation, as it shows itself with every request.
+/// The fields with which a member identifies itself in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The member id.
     pub member: MemberId,
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
-    /// Its generation or member epoch; -1 if it has none.
+    /// The generation or the member epoch, or -1 if the client has none.
     pub generation: i32,
 }
 
 impl Identity {
-    /// Whether it claims to be no member.
+    /// Whether the request has no member id, no instance id and no generation.
     pub fn is_anonymous(&self) -> bool {
         self.member.is_empty() && self.instance.is_none() && self.generation < 0
     }
 }
 
-/// A member waits for its assignment; the leader brings everybody's.
+/// A `SyncGroup` request.
 #[derive(Clone, Debug)]
 pub struct Sync {
     /// The group's id.
     pub group: GroupId,
-    /// The member that asks.
+    /// The member that sent the request.
     pub by: Identity,
-    /// What the member thinks was chosen; `None` before version 5.
+    /// The protocol type that the member expects. `None` before version 5.
     pub protocol_type: Option<Arc<str>>,
-    /// Likewise.
+    /// The protocol that the member expects. `None` before version 5.
     pub protocol: Option<Arc<str>>,
-    /// What each member is to read; only the leader sends it.
+    /// The assignment of each member. Only the leader sends this.
     pub assignments: Vec<(MemberId, Bytes)>,
 }
 
-/// What the member is to read.
+/// A successful `SyncGroup` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synced {
     /// The group's protocol type.
     pub protocol_type: Arc<str>,
     /// The protocol that was chosen.
     pub protocol: Arc<str>,
-    /// As the leader gave it; empty if it gave none.
+    /// The member's encoded assignment. Empty if the leader sent none for this member.
     pub assignment: Bytes,
 }
 
-/// A member is still there.
+/// A `Heartbeat` request of the classic protocol.
 #[derive(Clone, Debug)]
 pub struct Heartbeat {
     /// The group's id.
     pub group: GroupId,
-    /// The member that shows itself.
+    /// The member that sent the request.
     pub by: Identity,
 }
 
-/// Members leave.
+/// A `LeaveGroup` request.
 #[derive(Clone, Debug)]
 pub struct Leave {
     /// The group's id.
     pub group: GroupId,
-    /// Who; a static member may be named by its instance id alone.
+    /// The members to remove. A static member may be named by its instance id alone.
     pub members: Vec<Leaving>,
 }
 
 /// A member that leaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaving {
-    /// Who; may be empty with an instance id.
+    /// The member id. It may be empty if `instance` is set.
     pub member: MemberId,
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
-    /// What the client gives as its reason; only logged.
+    /// The client's reason for leaving, which is only logged.
     pub reason: Option<String>,
 }
 
-/// Everything that a member of the new protocol says. `None` means: as before.
+/// A `ConsumerGroupHeartbeat` request. A protocol field that is `None` has not changed since the last heartbeat.
 #[derive(Clone, Debug)]
 pub struct ConsumerHeartbeat {
     /// The group's id.
     pub group: GroupId,
-    /// Who. Never empty: a client that has no id is given one before it comes here.
+    /// The member id. The handler generates one for a client that joins with version 0 and has none.
     pub member: MemberId,
-    /// 0 joins, -1 leaves, -2 leaves for a while (static members), else the member's epoch.
+    /// The member's epoch, or 0 to join, -1 to leave, and -2 for a static member to leave temporarily.
     pub epoch: i32,
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
     /// `client.rack`.
     pub rack: Option<Arc<str>>,
-    /// How long it may take to give up partitions that it has to; then it is fenced.
+    /// How long the member may take to revoke partitions before it is fenced.
     pub rebalance_timeout: Option<Duration>,
-    /// The topics that it subscribes to by name.
+    /// The topics that the member subscribes to by name.
     pub topics: Option<BTreeSet<Arc<str>>>,
-    /// What it reads, as a pattern (RE2); empty: none any more.
+    /// The regular expression (RE2) that the member subscribes to. An empty string removes the pattern.
     pub topics_regex: Option<Arc<str>>,
-    /// The server-side assignor that it asks for.
+    /// The server-side assignor that the member asks for.
     pub assignor: Option<Arc<str>>,
-    /// The partitions that it has now.
+    /// The partitions that the member currently owns.
     pub owned: Option<Partitions>,
     /// The client's name and address, for descriptions of the group.
     pub client: Client,
-    /// Which topics the client may see; `None`: all.
+    /// The topics that the client is authorized to see. `None` means all topics.
     pub sight: Option<Sight>,
 }
 
-/// Says of a topic's name whether a client may see it.
+/// A predicate that tells whether a client is authorized to see the topic with a given name.
 #[derive(Clone)]
 pub struct Sight(Arc<dyn Fn(&str) -> bool + Send + core::marker::Sync>);
 
@@ -387,53 +387,53 @@ impl core::fmt::Debug for Sight {
     }
 }
 
-/// What a member of the new protocol is told.
+/// A successful response to a heartbeat in a consumer group or a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerHeard {
-    /// Who it is.
+    /// The member id.
     pub member: MemberId,
-    /// Its epoch.
+    /// The member epoch.
     pub epoch: i32,
     /// How long to wait before the next heartbeat.
     pub heartbeat_interval: Duration,
-    /// What it is to read, if that is new or it asked for all.
+    /// The member's assignment. `None` if it is unchanged and the member already knows it.
     pub assignment: Option<Partitions>,
 }
 
 /// An offset that a client commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewOffset {
-    /// Of which partition.
+    /// The partition that the offset belongs to.
     pub of: TopicPartition,
-    /// The next record to read.
+    /// The offset of the next record to consume.
     pub offset: i64,
     /// The leader epoch of the last record that was read; -1 if not known.
     pub leader_epoch: i32,
-    /// Whatever the client wants to find again.
+    /// An opaque string that the client stores with the offset.
     pub metadata: Arc<str>,
 }
 
-/// A member, or someone outside of the group, says how far the group has come.
+/// An `OffsetCommit` or `TxnOffsetCommit` request, from a member or from a client outside the group.
 #[derive(Clone, Debug)]
 pub struct CommitOffsets {
     /// The group's id.
     pub group: GroupId,
-    /// Who. Neither member nor instance, and generation -1: a simple consumer or an admin.
+    /// The sender. An admin tool, or a consumer with a manual assignment, sends no ids and the generation -1.
     pub by: Identity,
-    /// Whether the version tells an unknown group from an old generation (version 9).
+    /// Whether the request's version has separate errors for an unknown group and a wrong generation (from version 9).
     pub knows_unknown_group: bool,
-    /// How long to keep them, if the client says so (versions 2 to 4).
+    /// How long to keep the offsets, if the client specifies that (versions 2 to 4).
     pub retention: Option<Duration>,
     /// The offsets, one for each partition.
     pub offsets: Vec<NewOffset>,
-    /// The transaction that decides whether they count.
+    /// The transaction that the offsets belong to, if any. They take effect only if it commits.
     pub transaction: Option<InTransaction>,
 }
 
 /// A transaction that offsets are committed in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InTransaction {
-    /// The producer that it belongs to.
+    /// The transaction's producer id.
     pub producer: ProducerId,
     /// The epoch that the producer claims; the log checks it.
     pub epoch: ProducerEpoch,
@@ -441,89 +441,89 @@ pub struct InTransaction {
     pub context: TxnContext,
 }
 
-/// How far has the group come?
+/// An `OffsetFetch` request for one group.
 #[derive(Clone, Debug)]
 pub struct FetchOffsets {
     /// The group's id.
     pub group: GroupId,
-    /// Who asks, if it says so (version 9).
+    /// The sender, if it identifies itself (from version 9).
     pub by: Option<Identity>,
-    /// Of which partitions; `None`: of all.
+    /// The partitions to fetch. `None` means all partitions.
     pub of: Option<Vec<TopicPartition>>,
-    /// Wait for commits that are on their way, and tell which partitions an open transaction has committed for (KIP-447).
+    /// Whether to wait for in-flight commits, and to mark the partitions that have an offset in an open transaction (KIP-447).
     pub require_stable: bool,
 }
 
-/// Offsets of a group.
+/// A successful `OffsetFetch` response for one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchedOffsets {
-    /// In the order that was asked for, or by topic and partition.
+    /// The offsets in the order of the request. If the request is for all offsets, they are sorted by topic and partition.
     pub offsets: Vec<FetchedOffset>,
 }
 
-/// How far a group has come in a partition.
+/// The result of an offset fetch for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedOffset {
-    /// Which partition.
+    /// The partition that the offset belongs to.
     pub of: TopicPartition,
-    /// The offset; `None`: none was committed.
+    /// The committed offset, or `None` if there is none.
     pub committed: Option<CommittedOffset>,
-    /// Whether an open transaction has an offset for it, and the request asks for stable ones.
+    /// Whether the client must retry because of an open transaction or a running restore. Set only if it asked for stable offsets.
     pub is_unstable: bool,
 }
 
-/// An offset that was committed, as it is told.
+/// A committed offset as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The next record to read.
+    /// The offset of the next record to consume.
     pub offset: i64,
     /// The leader epoch of the last record that was read; -1 if not known.
     pub leader_epoch: i32,
-    /// Whatever the client wanted to find again.
+    /// The opaque string that the client stored with the offset.
     pub metadata: Arc<str>,
 }
 
-/// Forget how far a group has come in partitions.
+/// An `OffsetDelete` request.
 #[derive(Clone, Debug)]
 pub struct DeleteOffsets {
     /// The group's id.
     pub group: GroupId,
-    /// Which partitions.
+    /// The partitions whose offsets are deleted.
     pub of: Vec<TopicPartition>,
 }
 
-/// A group in the classic words.
+/// The description of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Described {
-    /// As Kafka writes it: `Stable`, `PreparingRebalance`, `CompletingRebalance`, `Empty`, `Dead`.
+    /// Kafka's name for the state: `Stable`, `PreparingRebalance`, `CompletingRebalance`, `Empty` or `Dead`.
     pub state: &'static str,
-    /// `consumer`, ...; empty for a simple group.
+    /// The protocol type, such as `consumer`. Empty for a group that only stores offsets.
     pub protocol_type: Arc<str>,
     /// The chosen protocol; empty unless the group is stable.
     pub protocol: Arc<str>,
-    /// Who is in it.
+    /// The group's members.
     pub members: Vec<DescribedMember>,
 }
 
-/// A member in the classic words.
+/// The description of a classic group's member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
     /// The member id.
     pub member: MemberId,
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
     /// The client's name and address, for descriptions of the group.
     pub client: Client,
-    /// What it says of itself in the chosen protocol; empty unless the group is stable.
+    /// The member's metadata for the chosen protocol. Empty unless the group is stable.
     pub metadata: Bytes,
-    /// What it reads, or read last.
+    /// The member's most recent assignment.
     pub assignment: Bytes,
 }
 
-/// A group of the new protocol.
+/// The description of a consumer group (KIP-848).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerDescribed {
-    /// As Kafka writes it: `Empty`, `Assigning`, `Reconciling`, `Stable`, `Dead`.
+    /// Kafka's name for the state: `Empty`, `Assigning`, `Reconciling`, `Stable` or `Dead`.
     pub state: &'static str,
     /// The group's epoch.
     pub epoch: i32,
@@ -531,52 +531,52 @@ pub struct ConsumerDescribed {
     pub assignment_epoch: i32,
     /// The assignor's name.
     pub assignor: Arc<str>,
-    /// Who is in it.
+    /// The group's members.
     pub members: Vec<ConsumerDescribedMember>,
 }
 
-/// A member of the new protocol.
+/// The description of a consumer group's member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerDescribedMember {
     /// The member id.
     pub member: MemberId,
-    /// `group.instance.id`, of a static member.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
     /// `client.rack`.
     pub rack: Option<Arc<str>>,
-    /// Its epoch.
+    /// The member epoch.
     pub epoch: i32,
     /// The client's name and address, for descriptions of the group.
     pub client: Client,
-    /// What it subscribed to by name.
+    /// The topics that the member subscribes to by name.
     pub topics: BTreeSet<Arc<str>>,
-    /// What it subscribed to by pattern.
+    /// The regular expression that the member subscribes to.
     pub topics_regex: Option<Arc<str>>,
-    /// The partitions that it has now.
+    /// The partitions that the member owns, including those that it is revoking.
     pub assigned: Partitions,
-    /// The partitions that it is to have once others have given them up.
+    /// The member's target assignment.
     pub target: Partitions,
-    /// Whether it speaks the classic protocol.
+    /// Whether the member uses the classic protocol.
     pub is_classic: bool,
 }
 
-/// Which groups to list; an empty set takes all.
+/// Selects the groups to list. An empty set matches all groups.
 #[derive(Clone, Debug, Default)]
 pub struct ListFilter {
-    /// States, lower case.
+    /// The states to list, in lower case.
     pub states: BTreeSet<String>,
-    /// Types, lower case: `classic`, `consumer`, `share`.
+    /// The group types to list, in lower case: `classic`, `consumer` or `share`.
     pub types: BTreeSet<String>,
 }
 
-/// A group in a list.
+/// A group's entry in a `ListGroups` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Which.
+    /// The group's id.
     pub group: GroupId,
-    /// `consumer`, ...; empty for a simple group.
+    /// The protocol type, such as `consumer`. Empty for a group that only stores offsets.
     pub protocol_type: Arc<str>,
-    /// As Kafka writes it.
+    /// Kafka's name for the group's state.
     pub state: &'static str,
     /// `classic`, `consumer` or `share`.
     pub kind: &'static str,
@@ -587,14 +587,14 @@ pub struct Listed {
 pub struct Surveyed {
     pub listed: Listed,
     pub member_count: usize,
-    /// Its generation or group epoch: rises with each rebalance.
+    /// The generation or the group epoch, which rises with each rebalance.
     pub epoch: i32,
-    /// By topic and partition.
+    /// The committed offsets, or a share group's start offsets, sorted by topic and partition.
     pub offsets: Vec<(TopicPartition, i64)>,
 }
 
 impl Request {
-    /// Whether it could add a member to a group.
+    /// Whether the request could add a member to a group.
     pub(super) const fn joins(&self) -> bool {
         match self {
             Self::Join(_) => true,
@@ -604,8 +604,9 @@ impl Request {
         }
     }
 
-    /// Whether it adds to what is on the way into the log. What a heartbeat of somebody who is in the group leads to has an
-    /// end with the members, and one that is not heard costs the member its place.
+    /// Whether the request counts as a write, which the shard rejects while too many records are uncommitted. The heartbeats of
+    /// existing members do not count. Their writes are bounded by the number of members, and rejecting them would end the members'
+    /// sessions.
     pub fn writes(&self) -> bool {
         match self {
             Self::ConsumerHeartbeat(heartbeat) => heartbeat.epoch == 0,
@@ -634,7 +635,7 @@ impl Request {
         }
     }
 
-    /// What its own words take in the log, about: a group's name is in the key of each of its records.
+    /// Estimates the size of the request's data in the log. The group id counts once for each record, because it is in every key.
     pub fn bytes(&self) -> usize {
         let of = |group: &GroupId, of: &TopicPartition| {
             RECORD_BYTES + group.as_str().len() + of.topic.len()
@@ -672,26 +673,27 @@ impl Request {
 }
 
 impl Protocol {
-    /// What it takes in the log, about.
+    /// The protocol's approximate size in the log.
     pub fn bytes(&self) -> usize {
         FIELD_BYTES + self.name.len() + self.metadata.len()
     }
 
-    /// What a member's protocols take in the record of a classic group, at most. It stores only the chosen one.
+    /// The size of the largest of a member's protocols. A classic group's record stores only the chosen protocol, so this is an upper
+    /// bound.
     pub(super) fn largest_bytes(protocols: &[Self]) -> usize {
         protocols.iter().map(Self::bytes).max().unwrap_or(0)
     }
 }
 
 impl Client {
-    /// What it takes in the log, about.
+    /// The approximate size of the id and the address in the log.
     pub fn bytes(&self) -> usize {
         FIELD_BYTES + self.id.len() + self.host.len()
     }
 }
 
 impl Join {
-    /// What the member takes in the log, about.
+    /// The joining member's approximate size in the log.
     pub fn bytes(&self) -> usize {
         let names = self.group.as_str().len() + self.new_member.as_str().len();
         let protocols = self.protocols.iter().map(Protocol::bytes);
@@ -700,7 +702,7 @@ impl Join {
 }
 
 impl Sync {
-    /// What its assignments take in the log, about.
+    /// The approximate size of the assignments in the log.
     pub fn bytes(&self) -> usize {
         let parts = self.assignments.iter();
         parts.map(|(_, part)| FIELD_BYTES + part.len()).sum()
@@ -720,29 +722,29 @@ impl ConsumerHeartbeat {
 
 /// A request with the type of its answer.
 pub trait Question {
-    /// What the coordinator says if it does not refuse.
+    /// The type of a successful response.
     type Answer;
 
-    /// The request.
+    /// Wraps the value in its `Request` variant.
     fn into_request(self) -> Request;
 
-    /// The answer, out of the response to that request.
+    /// Extracts the typed answer from the response to this request.
     ///
     /// # Errors
-    /// The coordinator's refusal.
+    /// The coordinator has rejected the request.
     fn answer(response: Response) -> Result<Self::Answer, GroupError>;
 }
 
-/// [`Request::DeleteGroup`].
+/// The typed form of [`Request::DeleteGroup`].
 #[derive(Clone, Debug)]
 pub struct DeleteGroup(pub GroupId);
-/// [`Request::Describe`].
+/// The typed form of [`Request::Describe`].
 #[derive(Clone, Debug)]
 pub struct Describe(pub GroupId);
-/// [`Request::DescribeConsumer`].
+/// The typed form of [`Request::DescribeConsumer`].
 #[derive(Clone, Debug)]
 pub struct DescribeConsumer(pub GroupId);
-/// [`Request::Survey`].
+/// The typed form of [`Request::Survey`].
 #[derive(Clone, Debug)]
 pub struct Survey;
 

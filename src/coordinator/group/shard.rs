@@ -1,18 +1,17 @@
-//! One partition of `__consumer_offsets` as its coordinator has it: its groups, what is on the way into the log, and who
-//! waits for that.
+//! The state machine for one partition of `__consumer_offsets`. It passes events to the groups, collects their records into batches,
+//! and holds their responses until those batches are committed.
 //!
-//! - An answer leaves when everything that it rests on is committed: what its own event wrote, and what was written about
-//!   the members of its group before. So no member acts on a generation that a move of the coordinator could undo, and no
-//!   commit is acknowledged that one could lose (C2).
-//! - Batches are appended in the order of their numbers. One that was refused for certain is in nobody's log, but in this
-//!   memory: then the whole shard is thrown away and read from the log again. One whose fate is not known stays: this
-//!   leader's log has it or this leader is none any more.
-//! - What is decided while a batch is on its way shares the next one (group commit).
-//! - The offsets of a transaction, and its marker, have a batch each. The log decides whether their producer is fenced, and
-//!   nothing rests on them before they are committed: if it refuses one, only that request fails.
-//! - Work that concerns all groups is done in slices. The next one waits until the records of the last one are committed, so it
-//!   never fills the log's queue or the memory.
-//! - A read-only cluster has no members. They could not commit their work, and would keep a mirror from storing offsets.
+//! - A response waits for the records of its own event, and for all earlier records about its group's members. So no member acts on a
+//!   generation that a failover could undo, and no acknowledged commit can be lost (C2).
+//! - Batches are appended in the order of their ids. If the log definitely rejects a batch, the memory no longer matches the log, so
+//!   the runtime discards the shard and reloads it. A batch with an unknown outcome needs no rollback: either it is in this leader's
+//!   log, or this broker is no longer the leader.
+//! - The records of all events between two flushes share a batch (group commit).
+//! - Each transactional offset commit and each marker has its own batch, because the log checks whether the producer is fenced. Nothing
+//!   depends on such a batch before it is committed, so its rejection fails only its own request.
+//! - Work on all groups is done in slices. Each slice waits until the previous slice's records are committed, so this work never fills
+//!   the log's queue or the memory.
+//! - Groups in a read-only cluster have no members. Members could not commit their work, and would keep a mirror from storing offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,33 +28,33 @@ use super::request::{AskId, InTransaction, ListFilter, Listed, Request, Response
 pub use crate::core::BatchId;
 use crate::core::uncommitted::Uncommitted;
 
-/// What happens to a shard of groups.
+/// An input to a shard of groups.
 pub type Event = crate::core::Event<Request>;
 
-/// What a shard wants.
+/// An action that the shard asks its caller to carry out.
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// The records at the end of the log, in one batch.
+    /// Append the records in one batch.
     Append(BatchId, Vec<Record>),
-    /// The same, as a part of a transaction.
+    /// Append the records in one batch that belongs to the transaction.
     AppendInTransaction(BatchId, InTransaction, Vec<Record>),
-    /// A marker at the end of the log.
+    /// Append a transaction marker.
     AppendMarker(BatchId, MarkerAppend),
-    /// The answer to who asked.
+    /// Send the response to a request.
     Answer(AskId, Response),
-    /// What the operator may want to know of a group.
+    /// Write a message about a group to the node's log.
     Note(GroupId, String),
 }
 
-/// What one batch may hold, about: the records of one event are never divided.
+/// The limits of one batch. A batch can exceed them, because the records of one event are never split.
 const BATCH_RECORDS_MAX: usize = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Records that may be on their way; who would write more is told to come again.
+/// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
 const RECORDS_MAX: usize = 20_000;
-/// Groups whose timers are seen to before requests have their turn.
+/// The maximum number of groups whose timers one tick handles, so that requests do not wait long.
 const DUE_COUNT_MAX: usize = 64;
 
-/// What counts once a batch is committed.
+/// The changes that take effect when a batch is committed.
 #[derive(Clone, Debug)]
 enum Contents {
     Offsets(Vec<Record>),
@@ -63,11 +62,12 @@ enum Contents {
     Marker(MarkerAppend),
 }
 
-/// An answer that waits.
+/// A response or a request that waits for a batch to be committed.
 #[derive(Clone, Debug)]
 enum Held {
     Answer(Response),
-    /// Decided once everything before is committed: a fetch of what is stable, or the rest of a large group's deletion.
+    /// A request that is handled once all earlier batches are committed: a fetch of stable offsets, or the rest of a large group's
+    /// deletion.
     Question(Request),
 }
 
@@ -75,20 +75,20 @@ enum Held {
 #[derive(Clone, Debug, Default)]
 pub struct Shard {
     groups: Groups,
-    /// What the next batch holds.
+    /// The records for the next batch.
     open: Vec<Record>,
     open_bytes: usize,
-    /// The transaction that they belong to.
+    /// The transaction that the records in `open` belong to, if any.
     open_in: Option<InTransaction>,
     uncommitted: Uncommitted<Contents, (AskId, Held)>,
-    /// The last batch that says something about the members of a group.
+    /// For each group, the last uncommitted batch with a record about its members.
     about_members: BTreeMap<GroupId, BatchId>,
     /// The batch that the next slice waits for.
     last_slice: Option<BatchId>,
 }
 
 impl Shard {
-    /// How many groups it has.
+    /// The number of groups.
     pub fn group_count(&self) -> usize {
         self.groups.count()
     }
@@ -97,7 +97,7 @@ impl Shard {
         &self.groups
     }
 
-    /// The groups that may have changed, appeared or gone since the last call.
+    /// Returns the groups that may have been changed, created or deleted since the last call.
     pub(crate) fn take_touched(&mut self) -> BTreeSet<GroupId> {
         self.groups.take_touched()
     }
@@ -107,12 +107,13 @@ impl Shard {
         self.groups.list(filter)
     }
 
-    /// A record of the log, in its order, before [`Shard::start`].
+    /// Applies the next record of the log. Must be called before [`Shard::start`].
     pub fn replay(&mut self, record: Record) {
         self.groups.replay(record);
     }
 
-    /// The same with the record's timestamp. Without it, an empty consumer group counts as empty only since the start.
+    /// Like `replay`, but also takes the record's timestamp. Without the timestamp, a consumer group counts as empty only from the time
+    /// at which the shard starts.
     pub(crate) fn replay_at(&mut self, record: Record, at: WallMillis) {
         let changed = record.is_about_members().then(|| record.group.clone());
         self.groups.replay(record);
@@ -121,22 +122,22 @@ impl Shard {
         }
     }
 
-    /// The expiries that the operator's log is to name now. The last call returns all that are left.
+    /// Returns a log message about expired offsets, if one is due. With `is_last_call`, it covers all expiries not reported yet.
     pub(crate) fn take_expiries(&mut self, is_last_call: bool) -> Option<String> {
         self.groups.take_expiries(is_last_call)
     }
 
-    /// A record of a producer's transaction, in the order of the log.
+    /// Applies the next record of the log when that record belongs to a transaction.
     pub fn replay_pending(&mut self, producer: ProducerId, record: Record) {
         self.groups.add_pending(producer, record);
     }
 
-    /// The same for a marker.
+    /// Applies a transaction marker from the log.
     pub fn replay_marker(&mut self, producer: ProducerId, is_commit: bool) {
         self.groups.end_transaction(producer, is_commit);
     }
 
-    /// Everything in the log was replayed, and is committed.
+    /// Starts the shard. The whole log must have been replayed, and must be committed.
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         let outcomes = self.groups.start(cx);
         self.settle(cx, outcomes, actions);
@@ -144,7 +145,7 @@ impl Shard {
         self.flush(actions);
     }
 
-    /// Decides about one event. What it wants to append waits for [`Shard::flush`], for others to share the batch.
+    /// Handles one event. Its records normally wait for [`Shard::flush`], so that several events share a batch.
     pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
         match event {
             Event::Ask(ask, request) => self.ask(cx, ask, request, actions),
@@ -190,7 +191,7 @@ impl Shard {
         both.into_iter().flatten().min()
     }
 
-    /// Does a slice of the work that concerns all groups.
+    /// Runs one slice of the background work on all groups.
     fn slice(
         &mut self,
         cx: &Cx<'_>,
@@ -214,7 +215,7 @@ impl Shard {
             let refused = request.refused(GroupError::NotAvailable);
             return actions.push(Action::Answer(ask, refused));
         }
-        // Afterwards would be too late: a batch that the log can't take costs all groups here their memory.
+        // Check the size before changing any state. If the log rejected the batch, all groups of this shard would have to be reloaded.
         if request.bytes() > cx.settings.event_bytes_max {
             let refused = request.refused(GroupError::TooLarge);
             return actions.push(Action::Answer(ask, refused));
@@ -318,13 +319,15 @@ impl Shard {
         for (ask, held) in reached.waiters {
             match held {
                 Held::Answer(response) => actions.push(Action::Answer(ask, response)),
-                // Not held again by what others have committed meanwhile: in a busy group it would never be told.
+                // Call `decide` instead of `ask`, so that a fetch does not wait again for newer commits. In a busy group it would
+                // starve.
                 Held::Question(request) => self.decide(cx, ask, request, actions),
             }
         }
     }
 
-    /// Takes over what an event led to: records into the open batch, and answers to whoever need not wait.
+    /// Adds the outcomes' records to the open batch. Sends each response, or holds it until the records that it depends on are
+    /// committed.
     fn settle(&mut self, cx: &Cx<'_>, outcomes: Outcomes, actions: &mut Vec<Action>) {
         for (group, fx) in outcomes {
             let Effects {
@@ -365,7 +368,7 @@ impl Shard {
         self.uncommitted.wait(id, until, (ask, held));
     }
 
-    /// The last batch that has anything in it, or will have.
+    /// The id of the newest batch. This is the open batch, unless that is empty and an earlier batch is uncommitted.
     fn last_batch(&self) -> BatchId {
         let last = self.uncommitted.last().filter(|_| self.open.is_empty());
         last.unwrap_or_else(|| self.uncommitted.next())

@@ -1,6 +1,6 @@
 //! A share group at its coordinator: its members, their assignment, and its progress in each partition (decision 0041).
 //!
-//! By default every member gets all partitions of its topics, so a member that hangs or is gone keeps no partition from the others.
+//! By default every member gets all partitions of its topics, so a stuck or dead member cannot block a partition for the others.
 //! A new assignment takes effect with a member's next heartbeat, and nothing is revoked first.
 
 mod assignor;
@@ -39,12 +39,12 @@ pub(super) struct ShareGroup {
     partitions: BTreeMap<SharePartition, Logged>,
     /// How many members subscribe to each topic.
     subscribed: Counts<Arc<str>>,
-    /// Only a group that divides its partitions uses it.
+    /// The target assignment. It is used only if the group divides its partitions among the members.
     division: Division,
-    /// Whether topics have come, gone or grown since the last heartbeat.
+    /// Whether topics were created, deleted or expanded since the last heartbeat.
     are_topics_stale: bool,
     sessions: Deadlines<MemberId>,
-    /// The memory of the members' subscriptions and assignments, and the spans of all partitions. `replay` counts both.
+    /// The estimated memory use of the members' subscriptions and assignments. `replay` keeps this and `span_count` up to date.
     member_bytes: usize,
     span_count: usize,
 }

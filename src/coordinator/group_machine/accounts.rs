@@ -1,6 +1,6 @@
-//! The groups of one shard in the ledger of clients' state (decision 0053).
+//! Charges the memory of one shard's groups to clients, in the ledger of clients' state (decision 0053).
 //!
-//! A group belongs to the first client that uses it on this coordinator. All its members belong to the client of the first one.
+//! A group is charged to the first client that uses it on this coordinator. All its members are charged to the first member's client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl Accounts {
         }
     }
 
-    /// Whether the caller may add this to the group. A new member is judged by the client that would hold it.
+    /// Checks that `growth` is within the limits. A new member counts towards the limits of the client that is charged for the members.
     pub(super) fn admit(
         &self,
         id: &GroupId,
@@ -65,7 +65,7 @@ impl Accounts {
         Ok(())
     }
 
-    /// Counts a group as it is now. `None` means that it is gone.
+    /// Updates the group's size in the ledger. `None` means that the group no longer exists.
     pub(super) fn update(&mut self, id: &GroupId, footprint: Option<&Footprint>) {
         let Some(footprint) = footprint else {
             self.all.remove(id);
@@ -91,7 +91,7 @@ impl Accounts {
         });
     }
 
-    /// Gives the caller those parts of a group that no client holds yet.
+    /// Charges the group and its members to the caller, unless they are already charged to a client.
     pub(super) fn claim(&mut self, id: &GroupId, caller: &Caller) {
         let Some(account) = self.all.get_mut(id) else {
             return;

@@ -1,4 +1,4 @@
-//! Records of a group coordinator as they stand in its log, byte for byte as Kafka's, except for those of share groups.
+//! Encodes and decodes the records of `__consumer_offsets`. The formats are identical to Kafka's, except for those of share groups.
 
 mod share;
 
@@ -60,7 +60,7 @@ impl LogRecord for Record {
     }
 }
 
-/// Key and value; a tombstone has no value.
+/// Returns the key and the value. A tombstone has no value.
 fn encode(record: &Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
     let group = record.group.as_str();
     let key = key_of(group, &record.fact)?;
@@ -221,7 +221,7 @@ fn encode_current(value: &ConsumerCurrentValue) -> Result<Bytes, EncodeError> {
     })
 }
 
-/// Reads a record; `None` if it is of a kind that says nothing here: a newer node may have written it.
+/// Decodes a record. Returns `None` for a record type that this release does not use, such as one from a newer release.
 fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let (group, fact) = match Key::decode(key)? {
         Key::OffsetCommit(key) => {
@@ -288,7 +288,7 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
                 Fact::ConsumerCurrent(member, read(value, consumer_current)?),
             )
         }
-        // What topics were like is in the metadata.
+        // The coordinator takes the topics' metadata from the image, so it does not need this record.
         Key::ConsumerGroupPartitionMetadata(_) => return Ok(None),
         Key::Unknown(key) => return share::decode(key, value),
     };
@@ -354,7 +354,7 @@ fn classic(value: &GroupMetadataValue<'_>) -> ClassicValue {
 }
 
 fn consumer_member(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemberValue {
-    // Where the field is left out it reads as one that says nothing, not as null.
+    // An absent field decodes as a default value without protocols, not as null.
     let classic = value
         .classic_member_metadata
         .as_ref()

@@ -1,19 +1,19 @@
-//! Answers to many who waited for one thing: the members of a large group.
+//! Spreads a burst of responses over time, such as the responses to a large group's members at the end of a rebalance.
 //!
-//! Each of them asks again at once, on cores that others use, too. All at once they would hold those up for as long as it takes to
-//! serve all of them, so they get their answers in parts, with a pause after each.
+//! Each member sends its next request as soon as it is answered. If all did so together, they would delay the other clients of the data
+//! cores. The responses are therefore sent in chunks, with a pause after each chunk.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use ottla_storage::time::MonoMillis;
 
-/// A part. Fewer answers than this never wait.
+/// The number of responses in a chunk. A burst of at most this size is never delayed.
 const AT_ONCE: usize = 25;
-/// Longer than a part keeps the cores busy.
+/// The pause between chunks. It is longer than the data cores need for the requests that one chunk triggers.
 const PAUSE: Duration = Duration::from_millis(4);
 
-/// What waits for its turn.
+/// The queue of delayed responses.
 #[derive(Debug)]
 pub(super) struct Crowd<T> {
     waiting: VecDeque<T>,
@@ -30,7 +30,7 @@ impl<T> Default for Crowd<T> {
 }
 
 impl<T> Crowd<T> {
-    /// Takes answers that belong together, and gives those whose turn it is.
+    /// Accepts a burst of responses, and returns the responses to send now.
     pub(super) fn pass(&mut self, now: MonoMillis, mut together: Vec<T>) -> Vec<T> {
         if together.len() > AT_ONCE {
             self.waiting.extend(together.drain(..));
@@ -43,12 +43,12 @@ impl<T> Crowd<T> {
         together
     }
 
-    /// When the next part has its turn.
+    /// When the next chunk is due.
     pub(super) fn next(&self) -> Option<MonoMillis> {
         (!self.waiting.is_empty()).then_some(self.next)
     }
 
-    /// All that waits.
+    /// Returns all responses that are still queued.
     pub(super) fn rest(self) -> VecDeque<T> {
         self.waiting
     }
@@ -64,7 +64,7 @@ mod tests {
         let at = |millis| MonoMillis::ZERO.saturating_add(Duration::from_millis(millis));
         assert_eq!(crowd.pass(at(10), (0..120).collect()).len(), AT_ONCE);
         assert_eq!(crowd.next(), Some(at(14)));
-        // Those of a small group do not wait behind it.
+        // A small group's responses do not wait behind the large burst.
         assert_eq!(crowd.pass(at(11), vec![500, 501, 502]), [500, 501, 502]);
         let second = crowd.pass(at(14), Vec::new());
         assert_eq!(second, (25..50).collect::<Vec<_>>());

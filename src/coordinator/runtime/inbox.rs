@@ -1,8 +1,8 @@
-//! What the coordinator's thread has to see to.
+//! The inbox through which requests and notifications reach the coordinator's thread.
 //!
-//! - Requests are bounded: one that finds no room is refused at once. Everything else is the end of work that the thread
-//!   began, or is kept once however often it is said.
-//! - Whoever tells never waits: a partition's writer tells under its lock.
+//! - The number of requests is limited, and further requests are rejected immediately. Notifications need no limit, because they either
+//!   complete work that the thread has started or are merged when they repeat.
+//! - A sender never waits for room, because a partition's writer sends notifications while it holds its lock.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -18,10 +18,10 @@ use super::{Job, Machine};
 use crate::caller::Caller;
 use crate::core::{BatchId, Unserved};
 
-/// Requests that may wait for the thread.
+/// The maximum number of requests that wait for the thread.
 const ASKS_MAX: usize = 10_000;
 
-/// Where the answer to a request goes.
+/// The channel for the response to a request.
 pub(super) type ReplyTo<M> = oneshot::Sender<Result<<M as Machine>::Response, Unserved>>;
 
 /// A client's request.
@@ -35,43 +35,43 @@ pub(super) struct Asked<M: Machine> {
 
 impl<M: Machine> Asked<M> {
     pub(super) fn refuse(self, why: Unserved) {
-        // Who does not wait any more needs no answer.
+        // Sending fails only if the caller has stopped waiting.
         let _ = self.to.send(Err(why));
     }
 }
 
-/// A batch is appended, or was refused.
+/// The result of appending a batch.
 #[derive(Debug)]
 pub(super) struct Appended {
     pub(super) partition: PartitionIndex,
-    /// Of the shard that wrote it: what an earlier one began means nothing.
+    /// Shows whether the shard that wrote the batch is still loaded. If not, the result is ignored.
     pub(super) life: Weak<()>,
     pub(super) batch: BatchId,
-    /// Where it ends in the log.
+    /// The offset after the batch's last record, or the reason why the append failed.
     pub(super) end: Result<Offset, RequestError>,
 }
 
-/// The cluster's metadata, and which topics are no more since the last time.
+/// A metadata update, with the topics that were deleted since the previous update.
 #[derive(Debug)]
 pub(super) struct News<M: Machine> {
     pub(super) image: Arc<MetadataImage>,
     pub(super) deleted: Vec<Arc<str>>,
-    /// Whether topics came, went or grew, the feature level fell, or the cluster became read-only or writable.
+    /// Whether topics were created, deleted or expanded, the feature level fell, or the cluster became read-only or writable.
     pub(super) concerns_shards: bool,
     pub(super) settings: M::Settings,
 }
 
-/// Everything there was to see to.
+/// The contents of the inbox, which the thread takes all at once.
 #[derive(Debug, Default)]
 pub(super) struct Mail<M: Machine> {
     pub(super) asked: VecDeque<Asked<M>>,
     pub(super) appended: Vec<Appended>,
     pub(super) done: Vec<Job<M>>,
-    /// Partitions to look at.
+    /// The partitions whose replica has changed, or that have more of their log to load.
     pub(super) changed: BTreeSet<PartitionIndex>,
     pub(super) news: Option<News<M>>,
     pub(super) is_stopping: bool,
-    /// The requests that the thread has left undecided in its last turn.
+    /// The number of requests that the thread has taken but did not handle in its last turn. They count towards `ASKS_MAX`.
     taken_count: usize,
 }
 
@@ -86,12 +86,12 @@ impl<M: Machine> Mail<M> {
     }
 }
 
-/// Where the thread's work comes in.
+/// The thread's input queue.
 #[derive(Debug)]
 pub(super) struct Inbox<M: Machine> {
     mail: Mutex<Mail<M>>,
     came: Condvar,
-    /// Where its shards' work goes out.
+    /// The outgoing channel for the shards' jobs.
     pub(super) jobs: mpsc::UnboundedSender<Job<M>>,
 }
 
@@ -110,7 +110,7 @@ impl<M: Machine> Inbox<M> {
     }
 
     /// # Errors
-    /// There is no room for it, or the thread stops.
+    /// The inbox is full, or the thread is stopping.
     pub(super) fn ask(&self, asked: Asked<M>) -> Result<(), Unserved> {
         let mut mail = self.mail.lock();
         if mail.is_stopping {
@@ -130,7 +130,7 @@ impl<M: Machine> Inbox<M> {
     }
 
     pub(super) fn job_done(&self, job: Job<M>) {
-        // A job holds the inbox, so one that nobody takes out would keep it for ever.
+        // A job holds an `Arc` of the inbox. Queueing it after the thread has stopped would leak both in a reference cycle.
         self.put(|mail| mail.done.extend((!mail.is_stopping).then_some(job)));
     }
 
@@ -160,7 +160,8 @@ impl<M: Machine> Inbox<M> {
         !self.mail.lock().is_empty()
     }
 
-    /// Everything that came, as soon as something has or after `wait`. The thread still has `undecided` requests from before.
+    /// Takes the contents of the inbox, waiting up to `wait` while it is empty. `undecided` is the number of requests that the thread
+    /// has taken earlier and not handled yet.
     pub(super) fn take(&self, wait: Duration, undecided: usize) -> Mail<M> {
         let mut mail = self.mail.lock();
         mail.taken_count = undecided;

@@ -1,4 +1,4 @@
-//! Reading a shard back from its log, some of it at a time.
+//! Loads a shard by replaying its log in chunks.
 
 use ottla_storage::batch::{BatchError, BatchView};
 use ottla_storage::{LogView, Offset, ReadError, ReadLimits};
@@ -6,10 +6,10 @@ use ottla_storage::{LogView, Offset, ReadError, ReadLimits};
 use super::Machine;
 use crate::batch::UnreadableError;
 
-/// Bytes that are read before anybody else has a turn; one batch is read whatever its size.
+/// The number of bytes to read before the thread turns to other work. At least one batch is read, whatever its size.
 const CHUNK_BYTES: u64 = 1 << 17;
 
-/// Why a log can't be read back.
+/// Why a log cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
     #[error("cannot read the log at offset {at}")]
@@ -22,7 +22,7 @@ pub(super) enum LoadError {
     Contents { at: Offset, source: UnreadableError },
 }
 
-/// A log that is being read.
+/// The progress of replaying a log.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     next: Offset,
@@ -40,7 +40,7 @@ impl Load {
         self.next
     }
 
-    /// Reads on, and returns whether everything below `end` has been read.
+    /// Replays the next chunk, and returns whether all records below `end` have been replayed.
     pub(super) fn read(
         &mut self,
         log: &LogView,
@@ -65,7 +65,7 @@ impl Load {
             let at = self.next;
             let batch = match BatchView::parse(rest) {
                 Ok(batch) => batch,
-                // The chunk ends here; the batch is the next one's first.
+                // The chunk ends inside this batch, so the next chunk starts with it.
                 Err(error) if error.is_truncation() && rest.len() < bytes.len() => break,
                 Err(source) => return Err(LoadError::Batch { at, source }),
             };
@@ -74,7 +74,7 @@ impl Load {
             self.next = batch.header().last_offset().next();
             rest = rest.get(batch.bytes().len()..).unwrap_or_default();
         }
-        // Nothing to read although the end is not reached: the rest was compacted away.
+        // An empty read before `end` means that compaction has removed the remaining records.
         Ok(bytes.is_empty() || self.next >= end)
     }
 }

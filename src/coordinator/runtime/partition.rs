@@ -1,9 +1,9 @@
-//! One partition of a coordinator's topic that this broker leads: from the election over the load to the answers.
+//! Drives the shard of one partition that this broker leads: loads it from the log, passes events to it, and appends its batches.
 //!
-//! - A shard lives in one leader epoch. It serves once everything that was in the log at the election is replayed and committed:
-//!   what it then tells nobody can take back. Only listings are answered before the log is committed.
-//! - What it decides is appended in the order of its decisions. A batch follows once the one before it is in the log: what
-//!   rests on a batch that was refused is never written. Nothing rests on a producer's batch, so its refusal ends no shard.
+//! - A shard is valid for one leader epoch. It serves requests once all records that the log had at the election are replayed and
+//!   committed, so no later leader can contradict its responses. Only listings are answered before those records are committed.
+//! - Batches are appended one at a time and in order, so a batch that depends on a rejected batch is never written. Nothing depends on
+//!   a producer's transactional batch, so the shard continues if the log rejects that producer.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -33,13 +33,13 @@ use super::{Encoded, Job, Machine, Output};
 use crate::core::{AskId, BatchId, Cx, Event, Unserved};
 use crate::may_serve;
 
-/// How long a log is left alone that could not be read back although it is not damaged, as for want of file descriptors.
+/// The delay before retrying a load that failed for a reason other than damage, such as a lack of file descriptors.
 const LOAD_PAUSE: Duration = Duration::from_secs(10);
-/// How long a log that is full or busy is left alone.
+/// The delay before retrying an append when the disk is full or the log is busy.
 const APPEND_PAUSE: Duration = Duration::from_millis(500);
-/// An open log takes a batch at once, so this never matters.
+/// The timeout of an append. It is never reached in practice, because an open log accepts a batch immediately.
 const APPEND_WITHIN: Duration = Duration::from_mins(1);
-/// The shard of a log with fewer records than this is freed at once.
+/// A shard whose log has fewer records than this is freed on the coordinator's thread instead of a separate thread.
 const SMALL_RECORD_COUNT: u64 = 2000;
 /// The table of waiting requests is not shrunk below this.
 const ASKED_CAPACITY: usize = 256;
@@ -50,7 +50,7 @@ pub(super) struct Partition<M: Machine> {
     index: PartitionIndex,
     replica: Arc<Replica>,
     inbox: Arc<Inbox<M>>,
-    /// Told of every change until it is dropped.
+    /// Keeps the subscription to the replica's changes alive.
     _watching: Watching,
     waker: Waker,
     state: State<M>,
@@ -64,18 +64,18 @@ pub(super) struct Partition<M: Machine> {
 
 #[derive(Debug)]
 enum State<M: Machine> {
-    /// Another broker coordinates.
+    /// No shard is loaded, usually because another broker is the coordinator.
     Elsewhere,
-    /// The log is being opened; when to ask again.
+    /// The log is being opened. Contains the time at which to ask the replica again.
     Opening(MonoMillis),
-    /// The log is being read, as it was at the election.
+    /// The log is being replayed up to the end that it had at the election.
     Loading(LeaderEpoch, Arc<LogView>, Box<M>),
-    /// Everything is read and not everything is committed yet.
+    /// The shard waits for the log to be committed up to this offset.
     Settling(LeaderEpoch, Offset, Box<M>),
     Serving(Box<Serving<M>>),
-    /// The log is read again as soon as it has been repaired.
+    /// The log is damaged. It is loaded again as soon as it has been repaired.
     Damaged(LeaderEpoch),
-    /// The log can't be read back in this leader epoch; when to try again.
+    /// A load or a write has failed in this leader epoch. Contains the time at which to load the log again.
     Broken(LeaderEpoch, MonoMillis),
 }
 
@@ -83,30 +83,30 @@ enum State<M: Machine> {
 struct Serving<M: Machine> {
     epoch: LeaderEpoch,
     shard: M,
-    /// Whatever the shard begins holds a weak reference.
+    /// The shard's appends and jobs hold weak references to this, which show whether the shard is still loaded.
     life: Arc<()>,
     asked: HashMap<AskId, ReplyTo<M>>,
     next_ask: u64,
-    /// Batches that are not in the log, in their order. The first one may be with the partition.
+    /// The batches that are not in the log yet, in order. The first may already have been submitted to the replica.
     unsent: VecDeque<Encoded>,
     sending: Sending,
 }
 
-/// How far the first batch is.
+/// The state of the first batch in `Serving::unsent`.
 #[derive(Debug, Default)]
 enum Sending {
-    /// It is not with the partition.
+    /// The batch has not been submitted.
     #[default]
     Not,
-    /// It waits for room in the partition's queue.
+    /// The batch waits for room in the replica's queue.
     Queueing(Submission),
-    /// The partition has it.
+    /// The replica is appending the batch.
     Appending,
-    /// The log did not take it, and may soon: when to try again.
+    /// The append has failed with a transient error, and is retried at this time.
     Again(MonoMillis),
 }
 
-/// Told when the partition changes, or has room for more.
+/// Wakes the thread when the replica changes, or when the replica's queue has room again.
 #[derive(Debug)]
 struct Watcher<M: Machine> {
     index: PartitionIndex,
@@ -125,7 +125,7 @@ impl<M: Machine> Wake for Watcher<M> {
     }
 }
 
-/// Told of one batch.
+/// Forwards the result of one append to the inbox.
 #[derive(Debug)]
 struct Appending<M: Machine> {
     index: PartitionIndex,
@@ -172,7 +172,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Whether it is this replica that it coordinates for.
+    /// Whether this partition uses exactly this replica object.
     pub(super) fn is_of(&self, replica: &Arc<Replica>) -> bool {
         Arc::ptr_eq(&self.replica, replica)
     }
@@ -196,7 +196,7 @@ impl<M: Machine> Partition<M> {
             State::Elsewhere => Unserved::NotCoordinator,
             State::Settling(_, _, shard) => {
                 if let Some(listing) = shard.list(cx, &asked.request) {
-                    // Who does not wait any more needs no answer.
+                    // Sending fails only if the caller has stopped waiting.
                     let _ = asked.to.send(Ok(listing));
                     return;
                 }
@@ -237,7 +237,7 @@ impl<M: Machine> Partition<M> {
             Err(RequestError::Prepare(PrepareError::Producer(error))) => {
                 Event::Refused(appended.batch, error)
             }
-            // Nothing was decided in vain. Who waits for too long is refused by the shard.
+            // Keep the shard's state and retry the batch. The shard itself times out the requests that wait too long.
             Err(error) if may_pass(&error) => {
                 serving.sending = Sending::Again(cx.now.saturating_add(APPEND_PAUSE));
                 return;
@@ -249,7 +249,8 @@ impl<M: Machine> Partition<M> {
         serving.shard.handle(cx, event);
     }
 
-    /// Does what requests wait for: takes over what is committed, answers, and appends. Returns when [`Self::work`] is due.
+    /// Does the work that requests wait for: applies the high watermark, sends responses and appends batches. Returns the time at which
+    /// [`Self::work`] is due.
     pub(super) fn serve(&mut self, cx: &Cx<'_, M::Settings>) -> Option<MonoMillis> {
         let view = self.replica.view_owned();
         match (&self.state, &*view) {
@@ -260,15 +261,15 @@ impl<M: Machine> Partition<M> {
                 self.act(cx);
                 return self.next_deadline();
             }
-            // This cannot wait for a turn, because the shard would go on answering meanwhile.
+            // The leadership has changed. Unload now instead of in `work`, because the outdated shard would keep answering until then.
             (State::Serving(_), _) => self.unload(Unserved::NotCoordinator),
             _ => {}
         }
         Some(cx.now)
     }
 
-    /// Goes on as far as possible: follows the partition, reads some of its log, sees to what is due, and appends what was
-    /// decided. When to come again, if nothing happens before.
+    /// Does the background work: follows the replica's state, loads a chunk of the log, handles due timers and appends batches. Returns
+    /// the time at which the next call is due.
     pub(super) fn work(&mut self, cx: &Cx<'_, M::Settings>) -> Option<MonoMillis> {
         self.follow(cx);
         if let State::Serving(serving) = &mut self.state {
@@ -293,12 +294,12 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// This broker coordinates no more.
+    /// Unloads the shard, because this broker is no longer the coordinator.
     pub(super) fn end(&mut self) {
         self.unload(Unserved::NotCoordinator);
     }
 
-    /// Sees what the partition shows now.
+    /// Opens, loads or unloads the shard according to the replica's current state.
     fn follow(&mut self, cx: &Cx<'_, M::Settings>) {
         let view = self.replica.view_owned();
         match &*view {
@@ -334,7 +335,7 @@ impl<M: Machine> Partition<M> {
             State::Serving(serving) => serving.epoch == epoch,
         };
         let high_watermark = led.high_watermark();
-        // The reversal of a mirror cuts a log within its epoch.
+        // The reversal of a mirror can truncate a log without changing its leader epoch.
         let was_cut = M::FOLLOWS_LOG && high_watermark < self.load.next();
         if !is_of_epoch || was_cut {
             self.unload(Unserved::NotCoordinator);
@@ -363,7 +364,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Reads on, and returns whether the shard has everything that it is to have now.
+    /// Replays the next chunk of the log if necessary, and returns whether the shard has caught up.
     fn load(&mut self, now: MonoMillis, led: &Led) -> bool {
         let (epoch, committed) = (led.state.leader_epoch, led.high_watermark());
         let read = match &mut self.state {
@@ -412,13 +413,13 @@ impl<M: Machine> Partition<M> {
         read_damaged_view || is_damaged(&led.log)
     }
 
-    /// Forgets the shard; whoever waits for it is refused.
+    /// Discards the shard, and rejects its waiting requests with `why`.
     fn unload(&mut self, why: Unserved) {
         let state = std::mem::replace(&mut self.state, State::Elsewhere);
         let is_large = self.log_end >= Offset::ZERO.saturating_add(SMALL_RECORD_COUNT);
         match state {
             State::Serving(mut serving) => {
-                // Whatever the shard has begun must stop counting at once.
+                // Invalidate the shard's appends and jobs now, because another thread may drop the shard only later.
                 serving.life = Arc::default();
                 free(is_large, move || serving.refuse_all(why));
             }
@@ -429,7 +430,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Carries out what the shard wants.
+    /// Flushes the shard and carries out its outputs.
     fn act(&mut self, cx: &Cx<'_, M::Settings>) {
         let State::Serving(serving) = &mut self.state else {
             return;
@@ -442,13 +443,13 @@ impl<M: Machine> Partition<M> {
             match output {
                 Output::Answer(ask, response) => {
                     if let Some(to) = serving.asked.remove(&ask) {
-                        // Who does not wait any more needs no answer.
+                        // Sending fails only if the caller has stopped waiting.
                         let _ = to.send(Ok(response));
                     }
                 }
                 Output::Append(batch) => serving.unsent.push_back(batch),
                 Output::Work(work) => {
-                    // Nobody takes jobs while the node stops; the next coordinator gives them out again.
+                    // Sending fails while the node is stopping. The next coordinator requests the work again.
                     let _ = self.inbox.jobs.send(Job {
                         work,
                         coordinator_epoch: serving.epoch,
@@ -465,7 +466,7 @@ impl<M: Machine> Partition<M> {
         self.send(cx.now);
     }
 
-    /// Appends the next batch, if it is time.
+    /// Submits the next batch, unless an append is in progress or a retry is not due yet.
     fn send(&mut self, now: MonoMillis) {
         let State::Serving(serving) = &mut self.state else {
             return;
@@ -493,7 +494,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// What was decided is not in the log: the shard is again what the log says.
+    /// Discards the shard after a failed write and schedules a reload, because its memory no longer matches the log.
     fn read_again(&mut self, now: MonoMillis, error: &(dyn std::error::Error + 'static)) {
         self.warn("a write to this partition of the internal topic failed, so the coordinator's state is read back from the log", error);
         let State::Serving(serving) = &self.state else {
@@ -527,7 +528,7 @@ impl<M: Machine> Serving<M> {
         }
     }
 
-    /// Who was answered gets the answer, and all others this error.
+    /// Sends the responses that are ready, and rejects all other waiting requests with `why`.
     fn refuse_all(mut self, why: Unserved) {
         for (ask, response) in self.shard.end() {
             if let Some(to) = self.asked.remove(&ask) {
@@ -540,14 +541,14 @@ impl<M: Machine> Serving<M> {
     }
 }
 
-/// Ends a shard. Freeing a large one takes time in proportion to its size, so another thread does that if one can be started.
+/// Runs `end`, which drops a shard. Freeing a large shard is slow, so a separate thread does that if one can be started.
 fn free<F: FnOnce() + Send + 'static>(is_large: bool, end: F) {
     if !is_large {
         return end();
     }
     let (sender, receiver) = mpsc::sync_channel::<F>(1);
     let thread = std::thread::Builder::new().name("free-shard".to_owned());
-    // If the thread does not start, the receiver is dropped and the work comes back.
+    // If the thread cannot start, the receiver is dropped, so `send` fails and returns the closure.
     let _ = thread.spawn(move || receiver.recv().map(|end| end()));
     if let Err(mpsc::SendError(end)) = sender.send(end) {
         end();
@@ -558,7 +559,7 @@ fn is_damaged(log: &LogView) -> bool {
     log.is_suspect() || log.holes().next().is_some()
 }
 
-/// Whether a log that did not take a batch may take it a moment later, with nothing else in between.
+/// Whether the error is transient, so that the same batch can be retried without reloading the shard.
 fn may_pass(error: &RequestError) -> bool {
     use PrepareError::{DiskFull, Truncating};
     match error {
@@ -580,7 +581,7 @@ fn produce(batch: &Encoded, epoch: LeaderEpoch, now: MonoMillis, asker: Arc<dyn 
             topic_deleted_at: None,
             holding: None,
         },
-        // The shard sees for itself when it is committed.
+        // The shard learns of the commit from the high watermark.
         acks: Acks::None,
         deadline: now.saturating_add(APPEND_WITHIN),
         by: AskedBy { asker, part: 0 },

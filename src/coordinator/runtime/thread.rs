@@ -1,7 +1,8 @@
-//! The thread of the coordinators: takes what came, has each partition decide, and sleeps until something is due.
+//! The coordinator's thread. It takes the contents of its inbox, passes them to the partitions, and sleeps until more work is due.
 //!
-//! A turn has three parts: requests, their appends and answers, and the partitions' own work (timers, slices and loading). The first
-//! and the last end after [`SHARE`], and in both the partitions take turns. So no amount of one kind of work holds up the others.
+//! Each turn of its loop has three phases: handling requests, sending their appends and responses, and background work (timers, slices
+//! and loading). The first and the last phase serve the partitions round-robin, and stop after [`SHARE`]. So no kind of work can starve
+//! the others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,11 +19,12 @@ use super::turns::Turns;
 use crate::core::deadlines::Deadlines;
 use crate::core::{Cx, Unserved};
 
-/// Without a deadline the thread still looks up from time to time: that costs nothing.
+/// The longest time that the thread sleeps, even without a deadline. Such rare wake-ups cost almost nothing.
 const NAP_MAX: Duration = Duration::from_mins(1);
-/// After this long, a part of a turn begins nothing new.
+/// The time budget of one phase of a turn. Once it is used up, the phase starts no further work.
 const SHARE: Duration = Duration::from_millis(1);
-/// How long the partitions' own work may wait while there is mail. A commit takes several turns, and each would add a share to it.
+/// How long background work may be postponed while the thread has input. An offset commit takes several turns, and background work in
+/// each of them would add to its latency.
 const WORK_WAITS_MAX: Duration = Duration::from_millis(5);
 
 pub(super) struct Worker<M: Machine> {
@@ -34,9 +36,9 @@ pub(super) struct Worker<M: Machine> {
     partitions: BTreeMap<PartitionIndex, Partition<M>>,
     deadlines: Deadlines<PartitionIndex>,
     asked: Turns<Asked<M>>,
-    /// The partitions whose deadline has passed, in the order in which they get to work.
+    /// The partitions whose deadline has passed, in the order in which their background work runs.
     due: VecDeque<PartitionIndex>,
-    /// When the partitions last had a share for their own work.
+    /// When the phase for background work last ran.
     worked_at: Duration,
 }
 
@@ -72,7 +74,7 @@ impl<M: Machine> Worker<M> {
         }
     }
 
-    /// How long the thread may wait for mail.
+    /// How long the thread may sleep while its inbox is empty.
     fn nap(&self) -> Duration {
         if self.asked.count() > 0 || !self.due.is_empty() {
             return Duration::ZERO;
@@ -98,7 +100,7 @@ impl<M: Machine> Worker<M> {
             image: &image,
             settings: &self.settings,
         };
-        // What was appended comes before what was asked since: a fetch sees what was acknowledged.
+        // Handle finished appends before new requests, so that a fetch sees every acknowledged commit.
         for appended in mail.appended {
             touched.insert(appended.partition);
             if let Some(partition) = self.partitions.get_mut(&appended.partition) {
@@ -149,7 +151,7 @@ impl<M: Machine> Worker<M> {
         self.worked_at = clock::uptime();
     }
 
-    /// Takes up the partitions that this broker leads now, and gives up the others.
+    /// Applies a metadata update. Adds the partitions that this broker now leads, and unloads all others.
     fn news(&mut self, news: &News<M>, touched: &mut BTreeSet<PartitionIndex>) {
         self.image = news.image.clone();
         self.settings = news.settings.clone();

@@ -1,14 +1,14 @@
-//! A queue in which partitions take turns, so that a busy one delays each request of the others by one of its own at most.
+//! A round-robin queue over partitions. A busy partition gets only one request handled before each other partition has its turn.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_metadata::PartitionIndex;
 
-/// The items of each partition keep their order.
+/// One FIFO queue for each partition.
 #[derive(Debug)]
 pub(super) struct Turns<T> {
     queues: BTreeMap<PartitionIndex, VecDeque<T>>,
-    /// The partitions that have a queue, the next one first.
+    /// The partitions with queued items, in the order in which they are served.
     order: VecDeque<PartitionIndex>,
     count: usize,
 }

@@ -1,14 +1,14 @@
-//! Checks the form of what a member acknowledges in one partition, before any record's state is consulted.
+//! Parses and validates a member's acknowledgements for one partition, without looking at the records' states.
 
 use std::ops::Range;
 
-/// No member can hold this many records of a partition.
+/// The limit on acknowledged ranges. No member can hold this many records of a partition.
 const RANGES_MAX: usize = 1 << 15;
 
-/// What a member says about a record.
+/// The type of an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It has processed the record, or has found none at the offset.
+    /// The member has processed the record, or has found a gap at the offset.
     Accept,
     Release,
     Reject,
@@ -18,16 +18,16 @@ pub(super) enum Verdict {
 /// Why none of a member's acknowledgements for a partition took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
-    /// `INVALID_REQUEST`.
+    /// The ranges or their types are invalid (`INVALID_REQUEST`).
     #[error("{0}")]
     Malformed(&'static str),
-    /// `INVALID_RECORD_STATE`.
+    /// The member does not hold the record at this offset (`INVALID_RECORD_STATE`).
     #[error(
         "The member does not hold the record at offset {0}. Its lock has expired, it was already \
          acknowledged, or it was never lent to this member."
     )]
     NotHeld(i64),
-    /// `INVALID_RECORD_STATE`.
+    /// The group does not allow renewing locks (`INVALID_RECORD_STATE`).
     #[error(
         "The group does not allow renewing locks. Set share.renew.acknowledge.enable=true to allow it."
     )]

@@ -9,43 +9,43 @@ pub enum Cause {
     DeliveryLimit,
 }
 
-/// What the next leader has to do with a record.
+/// The durable state of a record, which tells the next leader how to continue with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It has to be delivered.
+    /// The record must be delivered.
     Open,
-    /// Its dead letter has to be written.
+    /// The record is dead, and its dead letter must still be written.
     Dying(Cause),
     Finished,
-    /// It has to be delivered after its retry delay, which the next leader starts again.
+    /// The record must be delivered after its retry delay. A new leader restarts that delay.
     Delayed,
 }
 
-/// Neighbouring offsets in the same state.
+/// A range of consecutive offsets in the same state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The offset after the last one. A span starts where the previous one ends.
+    /// The span's exclusive end offset. A span starts where the previous span ends.
     pub end: i64,
     pub fate: Fate,
-    /// The deliveries that have failed.
+    /// The number of failed deliveries of each record.
     pub failures: i8,
 }
 
-/// What has gone wrong in a partition since the last reset. The coordinator stores it from feature level 17 on.
+/// Counts the delivery problems in a partition since the last reset. The coordinator stores the counts from feature level 17 on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tally {
-    /// The deliveries that followed a failed one.
+    /// The number of deliveries that followed a failed delivery.
     pub redelivered: i64,
-    /// The deliveries whose lock expired.
+    /// The number of deliveries whose lock expired.
     pub timed_out: i64,
-    /// The offsets that were deleted from the log while they were waiting.
+    /// The number of offsets that were deleted from the log while they were waiting for delivery.
     pub expired: i64,
-    /// The dead letters that should have a copy of their record and lack it.
+    /// The number of dead letters that should contain a copy of their record but do not.
     pub incomplete_letters: i64,
 }
 
-/// How far a group has come in a partition. Locks are not a part of it.
+/// A share group's durable progress in one partition. It does not include locks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// Every offset below this one is finished.
@@ -71,8 +71,8 @@ impl Progress {
         }
     }
 
-    /// The same progress for another log, which has the same records up to `end`. It says nothing about later offsets, and names no
-    /// leader epoch. Records that are only lent leave no trace, so two results are equal if a leader would treat them alike.
+    /// Copies the progress for another log that has the same records up to `end`. The copy omits later offsets and the leader epoch. It
+    /// also omits a final span of open records without failures, so that merely lending records does not change the copy.
     #[must_use]
     pub fn copied_up_to(&self, end: i64) -> Self {
         let start = self.start.min(end);
@@ -99,7 +99,7 @@ impl Progress {
         self.count(log_start..log_end, |fate| fate != Fate::Finished)
     }
 
-    /// The number of offsets in a range, from the start offset on, whose fate is wanted.
+    /// Counts the offsets in `range` whose fate satisfies `is_wanted`. Offsets below `start` are not counted.
     pub fn count(&self, range: Range<i64>, is_wanted: impl Fn(Fate) -> bool) -> i64 {
         let spans = self.spans.iter().map(|span| (span.end, span.fate));
         let (mut first, mut count) = (self.start, 0);
@@ -133,12 +133,12 @@ pub struct Claim {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Revision(pub(crate) i64);
 
-/// What the coordinator stores for a partition, and what a leader asks it to store.
+/// The state that the coordinator stores for a partition. A leader's requests to load or save it have the same form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
     pub claim: Claim,
     pub revision: Revision,
-    /// The coordinator has none until a start offset is chosen. A leader sends none in order to load it.
+    /// In the stored state, `None` until a start offset is chosen. In a leader's request, `None` asks to load the progress.
     pub progress: Option<Progress>,
 }
 
@@ -151,7 +151,7 @@ impl Stored {
         }
     }
 
-    /// The state after a leader's request, or `None` if that request is fenced or was overtaken (C4).
+    /// The state after a leader's request, or `None` if the request's claim is fenced or its revision is outdated (C4).
     pub(crate) fn after(&self, request: Self) -> Option<Self> {
         if request.progress.is_some() {
             return (request.claim == self.claim && request.revision > self.revision)
@@ -163,7 +163,8 @@ impl Stored {
         })
     }
 
-    /// The state after an operator or a mirror has replaced the progress. No revision is higher, so the leader has to load it.
+    /// The state after an operator or a mirror has replaced the progress. It has the highest possible revision, so the leader's next
+    /// save fails and the leader must load the progress again.
     pub(crate) fn reset(&self, progress: Option<Progress>) -> Self {
         Self {
             claim: self.claim,

@@ -1,19 +1,20 @@
 //! Splits a partition's state into the two records that the coordinator logs: a snapshot, and a supplement to it.
 //!
 //! - A supplement holds all changes since its snapshot, so compaction needs to keep only the latest record of each kind.
-//! - A supplement follows its snapshot in the log and names it. A new snapshot therefore voids it, whichever release writes that.
+//! - A supplement follows its snapshot in the log and refers to its revision. A new snapshot therefore invalidates the supplement, even
+//!   if an older release writes that snapshot.
 
 use super::progress::{Revision, Span, Stored, Tally};
 
-/// A supplement replaces a snapshot only if that saves more than this many spans.
+/// A supplement is written instead of a new snapshot only if that saves more than this many spans.
 const SAVING_MIN: usize = 16;
 
 /// The tally of a partition, and the changes to its progress since a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Supplement {
-    /// The revision of the snapshot. Both have the same claim.
+    /// The revision of the snapshot that this supplement applies to. Both have the same claim.
     pub(crate) base: Revision,
-    /// The ascending ends of the snapshot's spans that no longer apply.
+    /// The end offsets of the snapshot's spans that no longer apply, in ascending order.
     pub(crate) removed: Vec<i64>,
     /// The current state, with only those spans that the snapshot lacks.
     pub(crate) state: Stored,
@@ -50,12 +51,13 @@ impl Supplement {
     }
 }
 
-/// What the log holds about a partition.
+/// A partition's latest snapshot and supplement in the log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Logged {
     snapshot: Stored,
     supplement: Option<Supplement>,
-    /// The spans in all supplements since the snapshot. Once they have cost as much as a snapshot, a new one is written.
+    /// The number of spans written in supplements since the snapshot. Once they have cost as much as a snapshot, a new snapshot is
+    /// written.
     spent: usize,
 }
 
@@ -98,8 +100,8 @@ impl Logged {
         state
     }
 
-    /// The new snapshot, if one is due, and the supplement that together make `next` the current state. Unless the feature level
-    /// allows a supplement, the tally is dropped.
+    /// Returns the records that make `next` the current state: a snapshot, a supplement, or both. Only a supplement stores the tally,
+    /// so the tally is lost if `may_supplement` is false.
     pub(crate) fn plan(
         &self,
         next: &Stored,
@@ -132,7 +134,7 @@ mod tests {
     use super::*;
     use crate::share::{Fate, Progress};
 
-    /// Each number but 0 is the failure count of a span that ends at its position.
+    /// Builds a state with one span for each non-zero entry of `failures`. The span ends at the entry's position, counted from 1.
     fn state(revision: i64, failures: &[i8]) -> Stored {
         let mut progress = Progress::at(0);
         let spans = (1..).zip(failures).filter(|it| *it.1 > 0);
@@ -164,7 +166,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(16))]
 
-        /// Every save used to write all spans.
+        /// Regression: every save wrote all spans.
         #[test]
         fn small_changes_to_a_large_state_are_cheap_and_lose_nothing(edits in prop::collection::vec((0..1000_usize, 0..3_i8), 100)) {
             let (mut logged, mut failures, mut written) = (Logged::default(), [1; 1000], 0);

@@ -1,4 +1,4 @@
-//! The rules of a window that the simulator's checks leave open: how much is lent, and which error an acknowledgement gets.
+//! Tests the rules of a window that the simulator does not check: how many records are lent, and which error an acknowledgement gets.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ fn limits_end_at_a_batch_unless_they_are_strict_and_a_slow_record_stalls_nothing
     assert_eq!(queue.fetch(500, true), [(24, 42, 1)]);
 }
 
-/// With a limit of 2, the whole batch used to die.
+/// Regression: with a delivery limit of 2, one bad record made all records of its batch reach the limit.
 #[test]
 fn c6_a_record_that_crashes_its_consumer_takes_no_neighbour_along() {
     for limit in 2..=25 {

@@ -1,9 +1,10 @@
-//! The records of one partition that a share group is working on, as the partition's leader sees them.
+//! Tracks the records of one partition that a share group is working on. The partition's leader keeps this *window* in memory, as a
+//! list of *runs*: ranges of offsets in the same state.
 //!
-//! - Every change takes effect here at once and has a [`Revision`]. Nobody learns of it before that revision is saved. A save that
-//!   fails is repeated and never undone, because it may have reached the log.
+//! - Every change takes effect here immediately and has a [`Revision`]. No client learns of the change before that revision is saved. A
+//!   failed save is retried and never undone, because it may have reached the log.
 //! - Lending has two steps. A fetch reserves records, and gets them once a later save has shown that this leader is not fenced (C5).
-//! - The runs are contiguous and neighbours differ, so there are at most two for each unfinished record.
+//! - The runs are contiguous, and equal neighbours are merged, so there are at most two runs for each unfinished record.
 
 use std::ops::Range;
 
@@ -19,7 +20,7 @@ use crate::group::names::MemberId;
 const OVERSHOOT_MAX: i64 = 10_000;
 /// This many delayed records do not count towards the limit on locks, so that they do not hold up new records.
 const DELAYED_MAX: i64 = 10_000;
-/// How many records are lent together in the delivery before they are lent alone.
+/// The maximum number of failed records that are lent together, in the last delivery before each is lent alone.
 const SMALL_RATION: i64 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +28,7 @@ enum State {
     Available,
     Reserved(Revision),
     Lent(MemberId, MonoMillis),
-    /// The record has waited for its retry delay since this time. The next [`Window::expire`] fills in a missing time.
+    /// The record's retry delay started at this time. If the time is `None`, the next [`Window::expire`] sets it.
     Delayed(Option<MonoMillis>),
     Dying(Cause),
     Finished,
@@ -72,7 +73,7 @@ impl Run {
         };
     }
 
-    /// When the retry delay ends. It follows the current rules, so that an operator can shorten it.
+    /// When the retry delay ends. This is computed from the current settings, so that an operator can shorten a running delay.
     fn retry_time(&self, rules: &ShareRules) -> Option<MonoMillis> {
         let State::Delayed(since) = self.state else {
             return None;
@@ -92,7 +93,7 @@ impl Run {
     }
 }
 
-/// A batch of the log, or neighbouring records of a compacted one.
+/// The offsets of a batch in the log, or of consecutive records within a compacted batch.
 #[derive(Clone, Debug)]
 pub struct Extent {
     pub offsets: Range<i64>,
@@ -104,9 +105,9 @@ pub struct Extent {
 #[derive(Clone, Copy, Debug)]
 pub struct Appetite {
     pub records: i64,
-    /// Whether the limit also holds in the middle of a batch.
+    /// Whether the fetch must stop at `records` even in the middle of a batch.
     pub is_strict: bool,
-    /// Whether the fetch already has records of another partition. It then gets no rationed ones.
+    /// Whether the fetch already has records of another partition. If so, it gets no records that must be isolated (see `ration`).
     pub has_records: bool,
 }
 
@@ -114,7 +115,7 @@ pub struct Appetite {
 #[derive(Clone, Debug)]
 pub struct Reservation {
     pub revision: Revision,
-    /// From the first reserved offset to the last.
+    /// The range from the first reserved offset to the last. It may include offsets that are not reserved.
     pub offsets: Range<i64>,
     pub count: i64,
     /// Whether these records have failed so often that the fetch must get no others, from any partition.
@@ -151,8 +152,8 @@ pub struct Window {
 impl Window {
     /// Continues from the progress that `claim` has loaded.
     ///
-    /// `valid_end` is where the log that the progress refers to ends in this leader's log. After an unclean election, later offsets
-    /// belong to other records, which have to be delivered (C6).
+    /// `valid_end` is the offset up to which this leader's log matches the log that the progress refers to. After an unclean election,
+    /// later offsets belong to different records, which must be delivered (C6).
     pub fn new(claim: Claim, progress: &Progress, valid_end: i64) -> Self {
         let start = progress.start.min(valid_end);
         let (mut first, mut runs) = (start, Vec::new());
@@ -208,8 +209,8 @@ impl Window {
         count
     }
 
-    /// Reserves available records of `batches`, which are all that the log has from the offset `from` up to their end. Offsets
-    /// without a deliverable record are finished on the way.
+    /// Reserves available records for a fetch. `batches` must list the log's contents from the offset `from` on, without omissions.
+    /// Offsets without a deliverable record are marked as finished.
     pub fn reserve(
         &mut self,
         from: i64,
@@ -223,7 +224,7 @@ impl Window {
         let mut available = runs.filter(|run| run.state == State::Available).peekable();
         let overshoot = if appetite.is_strict { 0 } else { OVERSHOOT_MAX };
         let (mut room, mut count, mut at) = (self.room(rules), 0, from.max(self.start));
-        // All records of a fetch have the same ration, which the first one decides.
+        // All records of a fetch must have the same `ration` as its first record.
         let (mut edits, mut fetch_ration) = (Vec::new(), None);
         'batches: for Extent {
             offsets,
@@ -384,7 +385,7 @@ impl Window {
         Ok(self.touch())
     }
 
-    /// Takes back everything that a member holds.
+    /// Releases all records that the member holds. This counts as a failed delivery.
     pub fn release(&mut self, member: &MemberId, rules: &ShareRules) {
         if self.runs.iter().any(|run| run.is_held_by(member)) {
             for run in self.runs.iter_mut().filter(|run| run.is_held_by(member)) {
@@ -418,7 +419,7 @@ impl Window {
         }
     }
 
-    /// A member from which [`Window::expire`] would take records back, with the first of their offsets.
+    /// Returns a member with an expired lock, which [`Window::expire`] would release, and the first offset under that lock.
     pub fn overdue(&self, now: MonoMillis) -> Option<(MemberId, i64)> {
         self.runs
             .iter()
@@ -430,20 +431,20 @@ impl Window {
         self.runs.iter().any(|run| run.is_held_by(member))
     }
 
-    /// Whether the record at [`Window::next_offset`] is lent alone.
+    /// Whether the record at [`Window::next_offset`] has failed so often that it must be lent alone.
     pub fn is_next_alone(&self, rules: &ShareRules) -> bool {
         let next = self.runs.iter().find(|run| run.state == State::Available);
         next.is_some_and(|run| ration(run.failures, rules) == Some(1))
     }
 
-    /// Whether a reservation is the last delivery of its record.
+    /// Whether the reservation contains a record on its last permitted delivery.
     pub fn is_last_delivery(&self, reservation: Revision, rules: &ShareRules) -> bool {
         self.runs.iter().any(|run| {
             run.state == State::Reserved(reservation) && run.failures >= rules.delivery_limit - 1
         })
     }
 
-    /// Whether a member holds a record that is lent alone.
+    /// Whether the member holds a record that has failed so often that it is lent alone.
     pub fn isolates(&self, member: &MemberId, rules: &ShareRules) -> bool {
         self.runs
             .iter()
@@ -508,7 +509,7 @@ impl Window {
             .sum()
     }
 
-    /// Whether the window can be dropped, because the coordinator has all of it and no work is left.
+    /// Whether the window can be dropped, because all its changes are saved and no work is left.
     pub fn is_at_rest(&self) -> bool {
         self.is_saved(self.revision)
             && self
@@ -517,13 +518,13 @@ impl Window {
                 .all(|run| matches!(run.state, State::Available | State::Finished))
     }
 
-    /// Asks for a save, which fails if the claim is fenced.
+    /// Starts a new revision, which forces a save. That save fails if this leader's claim is fenced.
     pub fn touch(&mut self) -> Revision {
         self.revision.0 += 1;
         self.revision
     }
 
-    /// What to send to the coordinator, if anything is unsaved. Every attempt has a revision of its own.
+    /// Returns the state to send to the coordinator, or `None` if everything is saved. Every attempt gets a new revision.
     pub fn next_save(&mut self) -> Option<Stored> {
         if self.is_saved(self.revision) {
             return None;
@@ -620,7 +621,7 @@ impl Window {
         self.tidy();
     }
 
-    /// Joins equal neighbours, and moves the start over what is finished.
+    /// Merges equal neighbouring runs, and advances the start offset past finished records.
     fn tidy(&mut self) {
         self.runs.dedup_by(|next, run| {
             let is_same = run.state == next.state && run.failures == next.failures;
@@ -639,10 +640,11 @@ impl Window {
     }
 }
 
-/// How many records are lent together, and without any others, after this many failures. The groups get smaller, so that a record
-/// which crashes its consumer does not use up the deliveries of its neighbours.
+/// The maximum number of records in a fetch whose records have failed this often, or `None` if no such limit applies. The number falls
+/// as failures grow, so that a record which crashes its consumer does not use up the deliveries of its neighbours.
 ///
-/// If the limit leaves room for it, a record is alone twice, because a client may merge the responses of two brokers into one poll.
+/// If the delivery limit allows it, a record is lent alone twice, because a client may merge the responses of two brokers into one
+/// poll.
 fn ration(failures: i8, rules: &ShareRules) -> Option<i64> {
     let limit = rules.delivery_limit;
     let alone_from = if limit > 3 { limit - 2 } else { limit - 1 };

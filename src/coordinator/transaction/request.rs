@@ -1,4 +1,4 @@
-//! What is asked of a transaction coordinator, and what it answers.
+//! The requests and responses of the transaction coordinator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,34 +12,34 @@ use crate::core::{TopicPartition, Unserved};
 /// `transactional.id`.
 pub type TransactionalId = Arc<str>;
 
-/// What a client or a broker asks.
+/// A request from a client or a broker to the transaction coordinator.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// Something about one transactional id.
+    /// An operation on one transactional id.
     Of(TransactionalId, Operation),
-    /// Which ids are there? This looks at all of them in one step, so a node uses [`Request::ListPage`] instead.
+    /// Lists the ids that pass the filter. This scans all ids in one step, so the node itself uses [`Request::ListPage`] instead.
     List(ListFilter),
-    /// The same for a limited number of ids, from the first one or after this one. Answered with [`Answer::Page`].
+    /// Lists one page of ids, starting after the given id or else at the first. Answered with [`Answer::Page`].
     ListPage(ListFilter, Option<TransactionalId>),
 }
 
-/// What is asked about one transactional id.
+/// An operation on one transactional id.
 #[derive(Clone, Debug)]
 pub enum Operation {
-    /// A producer takes the id over, or asks for its next epoch. Answered with [`Answer::Producer`].
+    /// Registers a new producer for the id, or raises the current producer's epoch. Answered with [`Answer::Producer`].
     Init(Init),
-    /// The partitions become part of the open transaction, or begin one. Answered with [`Answer::Done`].
+    /// Adds partitions to the open transaction, and starts a transaction if none is open. Answered with [`Answer::Done`].
     Add(Partitions, TxnVersion),
-    /// Are the partitions part of the open transaction? Answered with [`Answer::Missing`].
+    /// Checks whether the partitions are part of the open transaction. Answered with [`Answer::Missing`].
     Verify(Partitions),
-    /// Commit or abort. Answered with [`Answer::Producer`].
+    /// Commits or aborts the transaction. Answered with [`Answer::Producer`].
     End(End),
-    /// Answered with [`Answer::Described`].
+    /// Returns the id's state. Answered with [`Answer::Described`].
     Describe,
 }
 
 impl Operation {
-    /// Gives it the producer id that [`TxnError::NeedsProducerId`] asked for.
+    /// Adds an unused producer id to the operation, so that it can be retried after [`TxnError::NeedsProducerId`].
     pub fn supply(&mut self, producer_id: i64) {
         if let Self::Init(Init { spare_id, .. }) | Self::End(End { spare_id, .. }) = self {
             *spare_id = Some(producer_id);
@@ -47,77 +47,77 @@ impl Operation {
     }
 }
 
-/// `InitProducerId`.
+/// An `InitProducerId` request.
 #[derive(Clone, Copy, Debug)]
 pub struct Init {
-    /// `transaction.timeout.ms`, as the client wrote it.
+    /// `transaction.timeout.ms`, as the client sent it.
     pub timeout_ms: i32,
-    /// Who the producer was so far, if it only wants a new epoch (KIP-360).
+    /// The producer's current id and epoch, if it only wants a new epoch (KIP-360).
     pub continues: Option<Producer>,
-    /// A producer id that nobody has, for a new transactional id or one whose epochs are used up.
+    /// An unused producer id. It is needed if the transactional id is new or its epochs are exhausted.
     pub spare_id: Option<i64>,
 }
 
 /// Partitions that a producer writes to.
 #[derive(Clone, Debug)]
 pub struct Partitions {
-    /// Who it claims to be.
+    /// The producer id and epoch in the request.
     pub producer: Producer,
-    /// All of them exist.
+    /// The partitions. The caller has checked that they exist.
     pub partitions: BTreeSet<TopicPartition>,
 }
 
-/// `EndTxn`.
+/// An `EndTxn` request.
 #[derive(Clone, Copy, Debug)]
 pub struct End {
-    /// Who the producer claims to be.
+    /// The producer id and epoch in the request.
     pub producer: Producer,
-    /// Commit, or abort.
+    /// True to commit, false to abort.
     pub is_commit: bool,
-    /// The protocol that the request's version stands for.
+    /// The version of the transaction protocol, which follows from the request's version.
     pub version: TxnVersion,
-    /// A producer id that nobody has, for when the epochs are used up.
+    /// An unused producer id. It is needed if the producer's epochs are exhausted.
     pub spare_id: Option<i64>,
 }
 
-/// Which ids to list; `None` takes all.
+/// Selects the transactional ids to list. A field that is `None` matches all ids.
 #[derive(Clone, Debug, Default)]
 pub struct ListFilter {
-    /// Those in one of these states.
+    /// Matches the ids in one of these states.
     pub states: Option<Vec<State>>,
-    /// Those with one of these producer ids.
+    /// Matches the ids that have one of these producer ids.
     pub producer_ids: Option<Arc<BTreeSet<i64>>>,
-    /// Those whose last transaction began more than so many milliseconds ago.
+    /// Matches the ids whose last transaction started more than this many milliseconds ago.
     pub older_than_ms: Option<i64>,
-    /// Those whose name matches.
+    /// A regular expression that the id must match.
     pub pattern: Option<Pattern>,
 }
 
-/// A transactional id in a list.
+/// An entry in a `ListTransactions` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Its name.
+    /// The transactional id.
     pub id: TransactionalId,
-    /// The producer id that it has now.
+    /// The current producer id.
     pub producer_id: i64,
-    /// How far its last transaction is.
+    /// The state of the latest transaction.
     pub state: State,
 }
 
-/// What a coordinator says if it does not refuse.
+/// A successful response of the transaction coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It is in the log, and committed.
+    /// The change is committed in the log.
     Done,
-    /// Who the producer is from now on.
+    /// The id and epoch that the producer must use from now on.
     Producer(Producer),
     /// The partitions that are not part of the open transaction.
     Missing(BTreeSet<TopicPartition>),
-    /// All that is known of the id.
+    /// The full state of the transactional id.
     Described(Box<Transaction>),
     /// The ids that pass the filter.
     Listed(Vec<Listed>),
-    /// The ids of one page that pass the filter, and the id after which the next page starts, if there may be one.
+    /// One page of the ids that pass the filter, and the id after which the next page starts. `None` marks the last page.
     Page(Vec<Listed>, Option<TransactionalId>),
 }
 
@@ -127,13 +127,13 @@ pub type Response = Result<Answer, TxnError>;
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxnError {
-    /// There is no shard to ask, or what it decided was not committed in time.
+    /// No shard is available, or its write was not committed in time.
     Unserved(Unserved),
-    /// Ask again with a spare producer id. No client hears of this.
+    /// The broker must repeat the request with an unused producer id. Clients never see this error.
     NeedsProducerId,
     /// The transactional id is empty.
     EmptyId,
-    /// Nothing is known of the id that is to be described.
+    /// The transactional id to describe does not exist.
     NotFound,
     /// The timeout is not positive, or above `transaction.max.timeout.ms`.
     InvalidTimeout,
@@ -141,11 +141,11 @@ pub enum TxnError {
     WrongProducerId,
     /// The producer's epoch is not the current one.
     Fenced,
-    /// There is no such transaction to end, or it has ended the other way.
+    /// There is no transaction to end, or it has already ended with the opposite outcome.
     InvalidState,
     /// The markers of the last transaction are still being written.
     Concurrent,
-    /// The transaction has more partitions than one batch of the log may name.
+    /// The transaction has so many partitions that its record would not fit in one batch.
     TooLarge,
     /// The client holds too much state to add a transactional id.
     NoRoom,

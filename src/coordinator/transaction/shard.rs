@@ -1,10 +1,11 @@
-//! One partition of `__transaction_state` as its coordinator has it: its transactional ids, what is on the way into the log,
-//! and who waits.
+//! The state machine for one partition of `__transaction_state`. It holds the transactional ids, collects their records into batches,
+//! and holds responses until those batches are committed.
 //!
-//! - A request is decided on everything that was decided before it. Its answer leaves when the last record of its id is
-//!   committed, so nobody hears of what a move of the coordinator could undo. That holds for refusals, too.
-//! - C3: markers are asked for when the outcome is committed, not earlier.
-//! - A request that comes while markers are written waits for them a moment. Kafka refuses it, and the client sleeps.
+//! - A request sees all earlier changes, including uncommitted ones. Its response waits until the latest record of its id is committed,
+//!   so no client sees a state that a failover could undo. This applies to errors too.
+//! - C3: the shard requests a transaction's markers only after the record with its outcome is committed.
+//! - A request that arrives while markers are being written waits briefly for them. Kafka rejects such a request, which makes the
+//!   client back off.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Bound;
@@ -23,64 +24,64 @@ use crate::core::deadlines::Deadlines;
 use crate::core::uncommitted::Uncommitted;
 use crate::core::{self, AskId, BatchId, TopicPartition, Unserved};
 
-/// What a decision may look at besides the shard.
+/// The clocks, metadata and settings for the shard's decisions.
 pub type Cx<'a> = core::Cx<'a, TransactionConfig>;
-/// What happens to a shard of transactions.
+/// An input to a shard of transactions.
 pub type Event = core::Event<Request>;
 
 /// How long an answer waits for its record to be committed.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
-/// How long a request waits for markers. Answers to other requests of its connection wait behind it.
+/// How long a request waits for markers. The wait is short, because it delays later responses on the same connection.
 const MARKERS_WITHIN: Duration = Duration::from_millis(100);
-/// Requests of one id that may wait for markers.
+/// The maximum number of requests for one id that wait for markers.
 const WAITING_MAX: usize = 64;
-/// What one batch may hold, about.
+/// The approximate limit on the size of one batch.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Records that may be on their way; who would write more is told to come again.
+/// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
 const RECORDS_MAX: usize = 20_000;
-/// Timeouts and expiries that are seen to before requests have their turn.
+/// The maximum number of timeouts and expiries that one tick handles, so that requests do not wait long.
 const DUE_COUNT_MAX: usize = 64;
-/// Timeouts and expiries wait while this many records are on their way, so that they leave room for requests.
+/// Timeouts and expiries are postponed while this many records are uncommitted, to leave room for requests.
 const DUE_RECORDS_MAX: usize = RECORDS_MAX / 4;
-/// Loaded ids that get their deadline in one step.
+/// The maximum number of ids whose deadlines are set in one step.
 const SCHEDULE_COUNT_MAX: usize = 256;
-/// Ids that one page of a listing looks at.
+/// The number of ids that one page of a listing scans.
 const PAGE_COUNT_MAX: usize = 1024;
 
-/// What is true of a transactional id from now on.
+/// A record of `__transaction_state`, which holds the new state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The key.
     pub id: TransactionalId,
-    /// `None`: the id has expired.
+    /// The new state, or `None` if the id has expired.
     pub value: Option<Transaction>,
 }
 
 /// The markers of one transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Markers {
-    /// For [`Shard::markers_written`].
+    /// The transactional id, which the caller passes to [`Shard::markers_written`].
     pub id: TransactionalId,
-    /// What stands in their headers.
+    /// The producer id and epoch for the markers' batch headers.
     pub producer: Producer,
-    /// Committed, or aborted.
+    /// True for a commit, false for an abort.
     pub is_commit: bool,
-    /// Whether their epoch is higher than the transaction's.
+    /// The version of the transaction protocol. In version 2, the markers have a higher epoch than the transaction's records.
     pub version: TxnVersion,
-    /// Each gets one.
+    /// The partitions that need a marker.
     pub partitions: BTreeSet<TopicPartition>,
 }
 
-/// What a shard wants.
+/// An action that the shard asks its caller to carry out.
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// The records at the end of the log, in one batch.
+    /// Append the records in one batch.
     Append(BatchId, Vec<Record>),
-    /// The answer to who asked.
+    /// Send the response to a request.
     Answer(AskId, Response),
-    /// A committed marker in each partition, however long that takes; then [`Shard::markers_written`].
+    /// Write the markers, retrying until each is committed in its partition. Then call [`Shard::markers_written`].
     WriteMarkers(Markers),
-    /// The transaction of this id was open for longer than its timeout, and is aborted.
+    /// Log that this id's transaction has exceeded its timeout and is being aborted.
     TimedOut(TransactionalId),
 }
 
@@ -90,25 +91,25 @@ pub struct Shard {
     all: BTreeMap<TransactionalId, Transaction>,
     /// When each open transaction times out, and each idle id expires.
     deadlines: Deadlines<TransactionalId>,
-    /// While ids wait for a new deadline: when the last step was, and the last id that it has reached.
+    /// The progress of `schedule` while it is unfinished: the time of its last step, and the last id that it has handled.
     scheduling: Option<(MonoMillis, TransactionalId)>,
-    /// The expiration of idle ids that the deadlines follow.
+    /// The value of the setting for idle ids' expiration from which the deadlines were computed.
     expiration: Duration,
-    /// Until the start: the ids whose markers are being written according to the log.
+    /// The ids that are in the state `Prepare` during the replay. `start` requests their markers again.
     prepared: BTreeSet<TransactionalId>,
-    /// What the next batch holds.
+    /// The records for the next batch.
     open: Vec<Record>,
     open_bytes: usize,
     uncommitted: Uncommitted<Vec<Markers>, (AskId, Response)>,
     /// The last batch about each id, until it is committed.
     last_batch: BTreeMap<TransactionalId, BatchId>,
-    /// Requests that wait for markers, in their order.
+    /// The requests that wait for each id's markers, in order of arrival.
     waiting: BTreeMap<TransactionalId, Vec<(AskId, Operation)>>,
     waiting_until: Deadlines<TransactionalId>,
 }
 
 impl Shard {
-    /// How many transactional ids it has.
+    /// The number of transactional ids.
     pub fn id_count(&self) -> usize {
         self.all.len()
     }
@@ -117,7 +118,7 @@ impl Shard {
         self.all.get(id)
     }
 
-    /// A record of the log, in its order, before [`Shard::start`].
+    /// Applies the next record of the log. Must be called before [`Shard::start`].
     pub fn replay(&mut self, Record { id, value }: Record) {
         let state = value.as_ref().map(|it| it.state);
         if matches!(state, Some(State::Prepare { .. })) {
@@ -131,7 +132,7 @@ impl Shard {
         };
     }
 
-    /// Everything in the log was replayed, and is committed: what was decided is driven on.
+    /// Starts the timers, and requests the markers of all prepared transactions. The whole log must be replayed and committed.
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         for id in std::mem::take(&mut self.prepared) {
             let markers = self.all.get(&id).and_then(|it| markers_of(&id, it));
@@ -140,7 +141,8 @@ impl Shard {
         self.schedule(cx, None);
     }
 
-    /// Gives the next ids their deadlines, after a load or a change of the expiration. A timeout that is running stays as it is.
+    /// Sets the deadlines of the next chunk of ids, after a load or a change of the expiration setting. The running timeout of an open
+    /// transaction is not changed.
     fn schedule(&mut self, cx: &Cx<'_>, after: Option<&str>) {
         self.expiration = cx.settings.id_expiration;
         let mut ids = ids_after(&self.all, after);
@@ -162,7 +164,7 @@ impl Shard {
         self.records_on_their_way() < DUE_RECORDS_MAX
     }
 
-    /// Decides about one event. What it wants to append waits for [`Shard::flush`], for others to share the batch.
+    /// Handles one event. Its records normally wait for [`Shard::flush`], so that several events share a batch.
     pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
         if self.expiration != cx.settings.id_expiration {
             self.schedule(cx, None);
@@ -181,12 +183,13 @@ impl Shard {
             Event::Tick => self.tick(cx, actions),
             Event::Appended(batch, end) => self.uncommitted.appended(batch, end),
             Event::Committed(high_watermark) => self.committed(high_watermark, actions),
-            // A deleted partition needs no marker, which whoever writes them finds out. No batch here has a producer.
+            // Deleted topics need no handling here, because the sender of the markers skips them. `Refused` cannot occur, because this
+            // shard's batches have no producer.
             Event::Metadata(_) | Event::Refused(..) => {}
         }
     }
 
-    /// [`Action::WriteMarkers`] is done.
+    /// Completes the transaction once [`Action::WriteMarkers`] is done, and handles the requests that were waiting for that.
     pub fn markers_written(
         &mut self,
         cx: &Cx<'_>,
@@ -286,7 +289,8 @@ impl Shard {
         }
     }
 
-    /// Refuses what the log may not take: afterwards that would cost all ids here their memory.
+    /// Rejects a write if too many records are uncommitted or its record is too large. If the log rejected the batch instead, all ids
+    /// of this shard would have to be reloaded.
     fn check_room(&self, cx: &Cx<'_>, id: &str, step: Step) -> Result<Step, TxnError> {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
             return Ok(step);
@@ -346,7 +350,7 @@ impl Shard {
             Some(value) => self.all.insert(id.clone(), value.clone()),
             None => self.all.remove(id),
         };
-        // A timeout runs on the monotonic clock from the transaction's beginning.
+        // An open transaction keeps its deadline, so that its timeout runs from its start on the monotonic clock.
         let is_open =
             |it: &Option<Transaction>| it.as_ref().is_some_and(|it| it.state == State::Ongoing);
         if !(is_open(&before) && is_open(&value)) {
@@ -406,7 +410,7 @@ impl Shard {
         Answer::Listed(passing(self.all.iter(), filter, now))
     }
 
-    /// The same for the next ids after this one.
+    /// Like `list`, but scans only one page of the ids that follow `after`.
     pub(crate) fn list_page(
         &self,
         filter: &ListFilter,
@@ -465,7 +469,7 @@ fn awaits_marker(cx: &Cx<'_>, add: &Partitions) -> bool {
         Some(topic) => deletions
             .find(topic.id())
             .is_some_and(|it| it.lacks_marker(add.producer.id)),
-        // This image is behind the handler's, in which any kept topic may have got this name.
+        // This image is older than the handler's. Any deleted topic may have been restored under this name in the meantime.
         None => deletions.iter().any(|it| it.lacks_marker(add.producer.id)),
     };
     !deletions.is_empty() && add.partitions.iter().any(is_waiting)
@@ -475,7 +479,8 @@ fn millis(count: impl TryInto<u64>) -> Duration {
     Duration::from_millis(count.try_into().unwrap_or(0))
 }
 
-/// When an open transaction times out, or an idle id expires. A wall clock that went back makes neither later than its whole time.
+/// When an open transaction times out, or an idle id expires. Even if the wall clock has jumped back, the deadline is at most one full
+/// timeout or expiration period away.
 fn deadline(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
     let (now, since, whole) = match transaction.state {
         State::Ongoing => (

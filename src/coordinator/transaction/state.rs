@@ -1,12 +1,13 @@
-//! One transactional id: its state, and what each request makes of it.
+//! The state of one transactional id, and the transitions that requests cause.
 //!
 //! ```text
 //! Empty, Complete --add--> Ongoing --end, timeout, another producer--> Prepare --markers--> Complete
 //! ```
 //!
-//! - An abort that the producer did not ask for raises its epoch, and so does every end in version 2 (KIP-890).
-//! - The last epoch, 32767, is never given to a producer: it is for the markers that fence the one before. After it the
-//!   transactional id goes on with a new producer id.
+//! - The producer's epoch rises when the coordinator aborts a transaction by itself. In version 2 of the protocol, it rises at the end
+//!   of every transaction (KIP-890).
+//! - The highest epoch, 32767, is never given to a producer. It is reserved for the markers that fence epoch 32766. After that, the
+//!   transactional id continues with a new producer id.
 
 use std::collections::BTreeSet;
 
@@ -18,39 +19,39 @@ use crate::core::TopicPartition;
 
 /// The highest epoch that a producer is given.
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
-/// What a record takes in the log besides its names, at most; and so does each of its topics.
+/// An upper bound on the size of a record without its names and partitions. Each topic in the record is counted with the same overhead.
 const RECORD_BYTES: usize = 96;
 
-/// A producer id with its epoch, as clients write them.
+/// A producer id with its epoch, as clients send them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Producer {
-    /// Unique in the cluster.
+    /// The producer id, which is unique in the cluster.
     pub id: i64,
-    /// Rises whenever an earlier producer or transaction is to be fenced.
+    /// The epoch, which the coordinator raises to fence an earlier producer or transaction.
     pub epoch: i16,
 }
 
-/// How far the last transaction of an id is.
+/// The state of an id's latest transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// The producer has not begun one.
+    /// The producer has not started a transaction.
     Empty,
-    /// It is open.
+    /// The transaction is open.
     Ongoing,
-    /// Its outcome is decided, and markers are being written.
+    /// The outcome is decided, and the markers are being written.
     Prepare {
-        /// Committed, or aborted.
+        /// True for a commit, false for an abort.
         is_commit: bool,
     },
     /// Every partition has its marker.
     Complete {
-        /// Committed, or aborted.
+        /// True for a commit, false for an abort.
         is_commit: bool,
     },
 }
 
 impl State {
-    /// In the order of Kafka's numbers for them.
+    /// All states, indexed by Kafka's codes for them.
     pub const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
@@ -60,7 +61,7 @@ impl State {
         Self::Complete { is_commit: false },
     ];
 
-    /// As Kafka writes it.
+    /// Kafka's name for the state.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -73,44 +74,44 @@ impl State {
     }
 }
 
-/// What a coordinator knows of one transactional id: the value of its record.
+/// The state of one transactional id, which is also the value of its record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// Who may write. While markers are written, the epoch that they carry.
+    /// The current producer id and epoch. In the state `Prepare`, this is the epoch of the markers.
     pub producer: Producer,
     /// The producer id before the last change.
     pub previous_id: Option<i64>,
-    /// The producer id to go on with once the markers are written, if the epochs are used up.
+    /// The producer id to use once the markers are written. Set only if the current id's epochs are exhausted.
     pub next_id: Option<i64>,
-    /// The epoch of a producer that may have missed being told of the current one. Not in the log.
+    /// The previous epoch, if the producer may not have learned the current one. The log does not store this field.
     pub last_epoch: Option<i16>,
     /// How long a transaction may stay open.
     pub timeout_ms: i32,
-    /// How far the last transaction is.
+    /// The state of the latest transaction.
     pub state: State,
-    /// Those that get a marker.
+    /// The transaction's partitions, each of which gets a marker.
     pub partitions: BTreeSet<TopicPartition>,
     /// When the last transaction began; [`WallMillis::NONE`] if there was none.
     pub started_at: WallMillis,
-    /// When anything last changed; expiry counts from it.
+    /// The time of the last change, from which the id's expiration is counted.
     pub updated_at: WallMillis,
-    /// The protocol of the last transaction.
+    /// The protocol version of the latest transaction.
     pub version: TxnVersion,
 }
 
-/// What a request leads to.
+/// The result of applying a request to a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing changes.
+    /// Answer without changing the state.
     Answer(Answer),
-    /// This is written, and then the request is answered.
+    /// Write the new state, and then answer.
     Write(Transaction, Answer),
-    /// The request is decided again when the markers are written. Before that, this is written.
+    /// Write the new state, if there is one, and handle the request again once the markers are written.
     Wait(Option<Transaction>),
 }
 
 impl Transaction {
-    /// The first producer of a transactional id.
+    /// Creates the state of a new transactional id for its first producer.
     ///
     /// # Errors
     /// [`TxnError::NeedsProducerId`].
@@ -131,7 +132,7 @@ impl Transaction {
         Ok(Step::Write(first, Answer::Producer(producer)))
     }
 
-    /// The same with what the log leaves out and the state implies.
+    /// Derives `last_epoch`, which the log does not store, for a state that was read from the log.
     #[must_use]
     pub fn restored(mut self) -> Self {
         let has_ended = matches!(self.state, State::Prepare { .. } | State::Complete { .. });
@@ -145,7 +146,7 @@ impl Transaction {
         self
     }
 
-    /// What its record takes in the log, about.
+    /// The approximate size of the record in the log.
     pub fn bytes(&self) -> usize {
         let mut last = None;
         let sizes = self.partitions.iter().map(|of| {
@@ -173,7 +174,7 @@ impl Transaction {
         }
     }
 
-    /// A new producer takes the id over, or the current one gets its next epoch. An open transaction is aborted first.
+    /// Registers a new producer for the id, or raises the current producer's epoch. An open transaction is aborted first.
     ///
     /// # Errors
     /// [`TxnError::Fenced`], [`TxnError::NeedsProducerId`].
@@ -232,14 +233,14 @@ impl Transaction {
         version: TxnVersion,
         now: WallMillis,
     ) -> Result<Step, TxnError> {
-        // Before the check: the producer may have been told its next producer id already.
+        // Wait before checking the producer, because it may already be using the producer id in `next_id`.
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }
         self.check(add.producer)?;
         let is_open = self.state == State::Ongoing;
-        // In version 1 the epoch does not tell transactions apart. Only a write shows that this coordinator is not deposed, and does
-        // not answer for an earlier one.
+        // Only version 2 can skip the write. In version 1, consecutive transactions have the same epoch, so a deposed coordinator could
+        // answer from an earlier transaction's state. A committed write proves that this coordinator is current.
         if is_open && version == TxnVersion::V2 && add.partitions.is_subset(&self.partitions) {
             return Ok(Step::Answer(Answer::Done));
         }
@@ -252,7 +253,7 @@ impl Transaction {
         Ok(Step::Write(next, Answer::Done))
     }
 
-    /// Which of the partitions are not part of the open transaction.
+    /// Finds the requested partitions that are not part of the open transaction.
     ///
     /// # Errors
     /// [`TxnError::WrongProducerId`], [`TxnError::Fenced`].
@@ -266,7 +267,7 @@ impl Transaction {
         )))
     }
 
-    /// Commits or aborts.
+    /// Commits or aborts the transaction.
     ///
     /// # Errors
     /// [`TxnError::WrongProducerId`], [`TxnError::Fenced`], [`TxnError::InvalidState`], [`TxnError::NeedsProducerId`].
@@ -284,7 +285,8 @@ impl Transaction {
             State::Ongoing => State::Prepare { is_commit },
             _ if self.outcome() != Some(is_commit) => return Err(TxnError::InvalidState),
             State::Prepare { .. } => return Ok(Step::Wait(None)),
-            // Written again, so that a deposed coordinator can't answer: to it the end of a later transaction looks like a repeat.
+            // Write the state again, so that a deposed coordinator cannot answer. It would mistake the end of a later transaction for a
+            // retry.
             _ => return Ok(Step::Write(self.clone(), answer)),
         };
         let next = Self {
@@ -319,7 +321,7 @@ impl Transaction {
         Ok(Step::Write(next, Answer::Producer(told)))
     }
 
-    /// Answers a request for the end that the transaction has had already.
+    /// Answers an `EndTxn` request for a transaction that has already ended with the same outcome.
     fn end_again(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
         let told = self
             .next_id
@@ -327,7 +329,7 @@ impl Transaction {
         if told.epoch <= LAST_EPOCH {
             return Ok(Step::Answer(Answer::Producer(told)));
         }
-        // The coordinator aborted it, and had no producer id at hand.
+        // The coordinator aborted the transaction in the last epoch, and had no unused producer id at that time.
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }
@@ -347,7 +349,7 @@ impl Transaction {
         }
     }
 
-    /// Whether `producer` is who it was before the end of the last transaction raised its epoch.
+    /// Whether `producer` has the id and epoch that were current before the end of the last transaction raised the epoch.
     fn was_ended_by(&self, producer: Producer) -> bool {
         let was = if self.has_new_id() {
             self.previous_id.map(|id| (id, LAST_EPOCH))
@@ -368,13 +370,13 @@ impl Transaction {
         next
     }
 
-    /// The open transaction is aborted against its producer's will, which fences that producer.
+    /// The state after the coordinator has aborted the open transaction by itself. The raised epoch fences the producer.
     #[must_use]
     pub fn aborted(&self, now: WallMillis) -> Self {
         self.prepared_with_next_epoch(false, now)
     }
 
-    /// Every partition has its marker. `None` unless markers were being written.
+    /// The state after all markers have been written. `None` unless the current state is `Prepare`.
     pub fn completed(&self, now: WallMillis) -> Option<Self> {
         let State::Prepare { is_commit } = self.state else {
             return None;
@@ -396,7 +398,7 @@ impl Producer {
         Ok(Self { id, epoch: 0 })
     }
 
-    /// Itself if a producer may have its epoch, and otherwise a new one.
+    /// Returns `self` if its epoch can be given to a producer, and otherwise `spare_id` with epoch 0.
     fn usable(self, spare_id: Option<i64>) -> Result<Self, TxnError> {
         if self.epoch <= LAST_EPOCH {
             Ok(self)

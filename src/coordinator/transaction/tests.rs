@@ -1,4 +1,4 @@
-//! The coordinator's state machine as a table, and what its shard waits for.
+//! Tests the transaction coordinator's state transitions, and how its shard waits for commits and markers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const PID: i64 = 7;
 const SPARE: i64 = 8;
 const TIMEOUT_MS: i32 = 10_000;
 
-/// A shard, its log, and what it has asked for.
+/// A shard with its log, and the markers and responses that it has produced.
 #[derive(Default)]
 struct World {
     shard: Shard,
@@ -37,7 +37,7 @@ struct World {
 }
 
 impl World {
-    /// The id has a producer in this epoch, and no transaction so far.
+    /// Creates a transactional id whose producer has this epoch and has not started a transaction.
     fn at_epoch(epoch: i16) -> Self {
         let mut world = Self::default();
         world.ask(init(None, Some(PID))).unwrap();
@@ -82,7 +82,7 @@ impl World {
         AskId(self.asked)
     }
 
-    /// What was decided is in the log, and committed.
+    /// Appends and commits all batches that the shard has requested.
     fn commit(&mut self) {
         for (id, records) in std::mem::take(&mut self.unwritten) {
             self.log.extend(records);
@@ -105,7 +105,7 @@ impl World {
         self.commit();
     }
 
-    /// The answer while no markers are written.
+    /// Sends a request and returns its response. This writes no markers, so a request that waits for them times out.
     fn ask(&mut self, operation: Operation) -> Response {
         let ask = self.begin(ID, operation);
         self.commit();
@@ -115,7 +115,7 @@ impl World {
         self.answers.remove(&ask).unwrap()
     }
 
-    /// Another broker takes over with what is in the log.
+    /// Simulates a failover by rebuilding the shard from the log.
     fn move_on(&mut self) {
         self.shard = Shard::default();
         self.unwritten.clear();
@@ -169,13 +169,13 @@ fn end(producer: Producer, is_commit: bool, version: TxnVersion) -> Operation {
     })
 }
 
-/// How a transactional id whose producer had epoch 5 came to its state.
+/// The initial state of a test case. It is reached with a producer that starts at epoch 5.
 #[derive(Clone, Copy, Debug)]
 enum Start {
     Unknown,
     Empty,
     Ongoing,
-    /// Committed, or aborted; the markers are not written.
+    /// The transaction is committed (true) or aborted (false), but its markers are not written yet.
     Prepared(bool, TxnVersion),
     Completed(bool, TxnVersion),
     TimedOut,
@@ -218,7 +218,7 @@ fn c4_every_request_in_every_state() {
             spare_id: Some(PID),
         })
     };
-    // The state, the request, its answer, and the state that it writes if it writes any.
+    // Columns: initial state, request, expected response, state that is written (if any).
     #[rustfmt::skip]
     let table: Vec<(Start, Operation, Response, Option<&str>)> = vec![
         (Unknown, init(None, None), Err(NeedsProducerId), None),
@@ -308,7 +308,7 @@ fn c4_every_request_in_every_state() {
         (TimedOut, end(p(5), true, V2), Err(InvalidState), None),
         (TimedOut, end(p(5), false, V2), told(6), None),
     ];
-    // A coordinator that has just taken over answers alike.
+    // The results must be the same after a failover.
     for has_moved in [false, true] {
         for (from, operation, expected, state) in table.clone() {
             let mut world = from.world();
@@ -338,7 +338,7 @@ fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
         panic!("{:?}", world.markers)
     };
     assert_eq!((markers.producer, markers.is_commit), (producer(6), true));
-    // The next coordinator can't know whether they were written.
+    // The next coordinator cannot know whether the markers were written, so it requests them again.
     let expected = world.markers.clone();
     world.move_on();
     assert_eq!(world.markers, expected);
@@ -473,7 +473,7 @@ fn is_due(world: &World) -> bool {
     world.shard.next_deadline().is_some_and(|at| at <= now)
 }
 
-/// The start set the deadline of every id in one step.
+/// Regression: `start` set the deadlines of all ids in one step.
 #[test]
 fn loaded_ids_get_their_deadlines_in_several_steps() {
     let mut world = with_idle_ids(2_000);
@@ -491,7 +491,8 @@ fn loaded_ids_get_their_deadlines_in_several_steps() {
     assert_eq!(world.shard.id_count(), 0);
 }
 
-/// The setting that counts changes during a rolling restart. Ids that were loaded before its end kept their old deadlines.
+/// Regression: the effective expiration setting changes during a rolling restart, but ids that were loaded before the change kept their
+/// old deadlines.
 #[test]
 fn idle_ids_follow_a_changed_expiration() {
     let day = Duration::from_hours(24);
@@ -513,7 +514,8 @@ fn idle_ids_follow_a_changed_expiration() {
     }
 }
 
-/// Expiries were decided faster than the log took them. They filled the queue, and every producer was then refused.
+/// Regression: the shard expired ids faster than the log committed the tombstones. They filled the queue, so all producers were
+/// rejected.
 #[test]
 fn a_mass_expiry_waits_for_the_log_and_leaves_room_for_producers() {
     let mut world = with_idle_ids(21_000);

@@ -1,4 +1,4 @@
-//! The transactional ids of one shard in the ledger of clients' state (decision 0053).
+//! Charges the memory of one shard's transactional ids to clients, in the ledger of clients' state (decision 0053).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use crate::Caller;
 use crate::transaction::request::{TransactionalId, TxnError};
 use crate::transaction::state::Transaction;
 
-/// The memory of an id without its name: its state, its deadline and its hold.
+/// The memory use of an id's state, deadline and ledger entry, without its name.
 const ID_BYTES: usize = 550;
-/// The state and the deadline may have their names from different requests.
+/// An id's name may be in memory twice, because its state and its deadline can keep the strings of different requests.
 const NAME_COPIES: usize = 2;
 /// The memory of each partition of an open transaction.
 const PARTITION_BYTES: usize = 64;
@@ -37,7 +37,7 @@ impl Accounts {
         admitted.map_err(|_| TxnError::NoRoom)
     }
 
-    /// Counts an id as it is now. `None` means that it has expired.
+    /// Updates the id's size in the ledger. `None` means that the id does not exist or has expired.
     pub(super) fn update(&mut self, id: &TransactionalId, transaction: Option<&Transaction>) {
         let Some(transaction) = transaction else {
             self.all.remove(id);
@@ -51,7 +51,7 @@ impl Accounts {
         hold.resize(size(id, transaction.partitions.len()));
     }
 
-    /// Gives the id to the caller, unless a client holds it already.
+    /// Charges the id to the caller, unless it is already charged to a client.
     pub(super) fn claim(&mut self, id: &str, caller: &Caller) {
         if let Some(hold) = self.all.get_mut(id).filter(|it| it.is_unknown()) {
             hold.move_to(&caller.holder(&self.holdings));

@@ -1,4 +1,4 @@
-//! Records of a transaction coordinator as they stand in its log, in Kafka's format (docs/formats/transaction-state.md).
+//! Encodes and decodes the records of `__transaction_state` in Kafka's format (docs/formats/transaction-state.md).
 
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue<'_> {
     }
 }
 
-/// `None` for Kafka's state `Dead`, which means what a tombstone does.
+/// Returns `None` for a state that is not in `State::ALL`, such as Kafka's `Dead`. The record then acts as a tombstone.
 fn transaction_of(value: &TransactionLogValue<'_>) -> Option<Transaction> {
     let given = |id: i64| (id >= 0).then_some(id);
     let topics = value.transaction_partitions.iter().flatten();

@@ -1,4 +1,4 @@
-//! What a group has to say to offsets: who may commit, when they expire, what may be deleted.
+//! A classic group's rules for committing, expiring and deleting offsets.
 
 use super::state::State;
 use super::{CONSUMER, ClassicGroup};
@@ -8,11 +8,11 @@ use crate::group::offsets::Expiry;
 use crate::group::request::Identity;
 
 impl ClassicGroup {
-    /// Whether offsets may be committed by whom. A member that may has shown itself, as with a heartbeat.
+    /// Checks that `by` may commit offsets. An accepted commit refreshes the member's session, as a heartbeat does.
     ///
     /// # Errors
-    /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`; `RebalanceInProgress` for a member that has joined
-    /// and does not know yet what it reads.
+    /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`, or `RebalanceInProgress` while the group waits for its leader's
+    /// assignment.
     pub fn check_commit(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
         self.check_generation(by)?;
         if self.state == State::Completing {
@@ -24,13 +24,13 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Whether `by` is a member of this generation. That is all that is asked of a commit in a transaction (KIP-447).
+    /// Checks that `by` is a member of the current generation. A transactional commit needs only this check (KIP-447).
     ///
     /// # Errors
     /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`.
     pub fn check_generation(&self, by: &Identity) -> Result<(), GroupError> {
         if self.is_empty() && by.generation < 0 {
-            // Whoever assigns itself its partitions, or an operator; and nobody it could be in the way of.
+            // The client is a consumer with a manual assignment, or an admin tool. The group has no members that it could disturb.
             return Ok(());
         }
         if by.is_anonymous() {
@@ -52,10 +52,10 @@ impl ClassicGroup {
         is_empty.then_some(()).ok_or(GroupError::NonEmptyGroup)
     }
 
-    /// Whether offsets of the group may be deleted, those of topics that it is subscribed to aside.
+    /// Checks that the group allows deleting offsets. The caller must still protect the offsets of subscribed topics.
     ///
     /// # Errors
-    /// `NonEmptyGroup`, if nobody can tell what the members are subscribed to.
+    /// `NonEmptyGroup` if the members are not consumers, because their subscriptions are then unknown.
     pub fn check_delete_offsets(&self) -> Result<(), GroupError> {
         if self.is_empty() || self.is_of_consumers() {
             return Ok(());
@@ -63,20 +63,20 @@ impl ClassicGroup {
         Err(GroupError::NonEmptyGroup)
     }
 
-    /// When the group's offsets expire.
+    /// The rule by which the group's offsets expire in its current state.
     pub fn offsets_expire(&self) -> Expiry {
         if self.protocol_type.is_empty() {
             return Expiry::SinceCommit;
         }
         match self.state {
             State::Empty => Expiry::SinceEmpty(self.state_since),
-            // Members that joined anew may yet say that they are subscribed.
+            // Nothing expires during a rebalance, because a joining member may still subscribe to any topic.
             State::Stable if self.is_of_consumers() => Expiry::SinceCommit,
             State::Stable | State::Preparing(_) | State::Completing => Expiry::Never,
         }
     }
 
-    /// Whether the members are consumers: what they are subscribed to can be read, and KIP-848 can take them over.
+    /// Whether the members are consumers. Only then can the coordinator decode their subscriptions, or upgrade the group (KIP-848).
     pub fn is_of_consumers(&self) -> bool {
         &*self.protocol_type == CONSUMER
     }

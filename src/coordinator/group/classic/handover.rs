@@ -1,4 +1,4 @@
-//! From the classic protocol to KIP-848 and back, while the members go on.
+//! The classic group's part in an online conversion to or from a consumer group (KIP-848).
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::group::error::GroupError;
 use crate::group::names::{GroupId, MemberId};
 
 impl ClassicGroup {
-    /// The members, for a consumer group that takes them over at the group's [generation](Self::generation). Those that
-    /// wait are told to join again, and do that with the new group.
+    /// Returns the members for the consumer group that replaces this group and continues from its [generation](Self::generation).
+    /// Waiting requests fail with `RebalanceInProgress`, so their members rejoin with the new group.
     pub fn into_members(mut self, fx: &mut Effects) -> Vec<ClassicMember> {
         self.refuse_returns(fx);
         let members = self.members.iter();
@@ -26,7 +26,8 @@ impl ClassicGroup {
             .collect()
     }
 
-    /// Whether a consumer group can take the members over in one batch. It stores all protocols that they offer.
+    /// Checks that the members fit in one batch after an upgrade. Unlike a classic group, a consumer group stores every protocol that a
+    /// member offers.
     pub(in crate::group) fn check_handover(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
         if self.members.bytes() > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
@@ -39,10 +40,10 @@ impl ClassicGroup {
         self.protocol.as_ref()
     }
 
-    /// A stable group of consumers that a consumer group has left, at its epoch, and written as such. `assign` says
-    /// what each member, by its id and its subscription in the common protocol, reads. The group is to be
-    /// [started](Self::start), and to [rebalance](Self::rebalance) if a member has left with whom it was a consumer
-    /// group.
+    /// Creates and writes the classic group that replaces a consumer group. It is stable, or empty if `members` is empty.
+    ///
+    /// `assign` gets a member's id and its subscription in the chosen protocol, and returns its assignment. If there are members, the
+    /// caller must [start](Self::start) the group, and [rebalance](Self::rebalance) it if the consumer group had further members.
     pub fn of_members(
         cx: &Cx<'_>,
         id: GroupId,

@@ -1,4 +1,4 @@
-//! `Heartbeat`: a member shows itself, and hears whether it is to join again.
+//! Handles `Heartbeat`, which keeps a member's session alive and tells the member when it must rejoin.
 
 use super::ClassicGroup;
 use super::state::State;
@@ -7,7 +7,7 @@ use crate::group::error::GroupError;
 use crate::group::request::{AskId, Heartbeat, Identity, Response};
 
 impl ClassicGroup {
-    /// A member is still there.
+    /// Answers a `Heartbeat` request.
     pub fn heartbeat(&mut self, cx: &Cx<'_>, ask: AskId, heartbeat: &Heartbeat, fx: &mut Effects) {
         let outcome = self.heard(cx, &heartbeat.by);
         fx.answer(ask, Response::Heartbeat(outcome));

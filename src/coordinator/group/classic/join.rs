@@ -1,6 +1,6 @@
-//! `JoinGroup`: who may be in the next generation, and whether there is to be one.
+//! Handles `JoinGroup`: admits members to the next generation, and starts a rebalance when one is needed.
 //!
-//! The answer to a member without an id names `Join::new_member`, whatever it says.
+//! A member that joins without an id gets the id in `Join::new_member`, which the broker's handler has generated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use crate::group::error::GroupError;
 use crate::group::names::MemberId;
 use crate::group::request::{AskId, Join, Joined, JoinedMember, Response};
 
-/// How long a member may wait to join its first generation. It cannot send heartbeats meanwhile, and one without an id
-/// that lost its connection comes again as somebody else: this is what ends its former self. Kafka's constant.
+/// How long a new member may wait for its first generation, as in Kafka. It cannot send heartbeats while it waits. If it loses its
+/// connection before it learns its id, it joins again as another member, and this timeout removes the abandoned entry.
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// Who may be about to join, having been given an id: whoever never comes with it is remembered for a whole session.
+/// The maximum number of pending members. An id that its client never uses stays in memory for a whole session timeout.
 const PENDING_MAX: usize = 10_000;
 
 impl ClassicGroup {
-    /// A member wants to be in the next generation. It is answered now, or when that begins.
+    /// Handles a `JoinGroup` request. The member is answered immediately, or when the next generation starts.
     pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
         let outcome = if let Err(error) = self.check_room(cx, join) {
             self.turn_away(cx, join, &error, fx);
@@ -38,9 +38,10 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the group has room for who joins. Who has a place keeps it; while members join again, places are those
-    /// of the first that come, which is how a group that is too large shrinks. Unlike Kafka we let a static member
-    /// that comes back without its id have its own place. The group as a whole must fit a batch of the log.
+    /// Checks that the joining member keeps the group within `group.max.size`, and the group's record within one batch.
+    ///
+    /// Outside a rebalance, the limit on members applies only to new members. During a rebalance, members are admitted in the order of
+    /// their joins, so an oversized group shrinks. Unlike in Kafka, a static member that returns without its id does not count as new.
     pub(super) fn check_room(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
         let own = match &join.instance {
             Some(instance) if join.member.is_empty() => self.members.of_instance(instance),
@@ -71,8 +72,8 @@ impl ClassicGroup {
             .ok_or(GroupError::GroupMaxSizeReached)
     }
 
-    /// Who finds no room is in the group no more, if it was too late to join again or had but an id. A member of a running generation
-    /// stays until its session ends, because only a rebalance gives its partitions to others.
+    /// Logs that a member does not fit, and removes the member if it is pending or the group is preparing a rebalance. A member of a
+    /// running generation stays until its session ends, because only a rebalance gives its partitions to other members.
     fn turn_away(&mut self, cx: &Cx<'_>, join: &Join, error: &GroupError, fx: &mut Effects) {
         fx.note(format_args!("a member was refused: {error}"));
         let id = &join.member;
@@ -84,7 +85,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether who joins has the group's protocol type, and a protocol in common with everybody in it.
+    /// Whether the joining member has the group's protocol type, and offers a protocol that all members support.
     pub(super) fn can_speak_with(&self, join: &Join) -> bool {
         if self.is_empty() {
             return !join.protocol_type.is_empty() && !join.protocols.is_empty();
@@ -111,10 +112,10 @@ impl ClassicGroup {
             return self.add(cx, ask, &id, join, fx);
         }
         if self.members.pending() >= PENDING_MAX {
-            // Clients retry after this error, and the ids are free as soon as their members have come.
+            // Clients retry after this error, and there is room again as soon as pending members have joined.
             return Err(GroupError::NotAvailable);
         }
-        // Were it a member now, and its request repeated because the answer was lost, it would be there twice (KIP-394).
+        // The client must join again with its new id (KIP-394). Otherwise a retry after a lost response would add a second member.
         let end = cx.now.saturating_add(join.session_timeout);
         self.timers.set(Timer::Session(id.clone()), end);
         self.members.add_pending(id);
@@ -137,9 +138,9 @@ impl ClassicGroup {
         let is_as_before = member.known.protocols == join.protocols;
         let is_leader = self.members.is_leader(&join.member);
         let needs_no_generation = match self.state {
-            // It missed the answer.
+            // The member has missed the response to its previous join.
             State::Completing => is_as_before,
-            // A leader that joins has seen something that asks for another assignment.
+            // The leader rejoins when it has noticed a change that requires a new assignment.
             State::Stable => is_as_before && !is_leader,
             State::Empty | State::Preparing(_) => false,
         };
@@ -156,7 +157,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// A member that was none.
+    /// Adds a new member, and starts a rebalance unless one is being prepared.
     fn add(
         &mut self,
         cx: &Cx<'_>,
@@ -181,14 +182,15 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// The member's earlier request that waits, if there is one, has lost its connection.
+    /// Holds the member's join until the next generation starts. If an earlier join of the member is still waiting, the client has lost
+    /// that connection, so the earlier join is rejected.
     pub(super) fn park_join(&mut self, id: &MemberId, ask: AskId, fx: &mut Effects) {
         if let Some(before) = self.members.park_join(id, ask) {
             fx.answer(before, Response::Join(Err(GroupError::RebalanceInProgress)));
         }
     }
 
-    /// What a member is told of the generation.
+    /// Builds a member's `JoinGroup` response for the current generation.
     pub(super) fn joined(&self, id: &MemberId, with_members: bool) -> Joined {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = self.members.iter().map(|member| JoinedMember {
@@ -215,7 +217,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A member goes: what it waited for does not come.
+    /// Removes a member or a pending member, and rejects its waiting requests.
     pub(super) fn remove(&mut self, id: &MemberId, fx: &mut Effects) {
         self.timers.cancel(&Timer::Session(id.clone()));
         if let Some(member) = self.members.remove(id) {
@@ -224,7 +226,7 @@ impl ClassicGroup {
     }
 }
 
-/// Refuses what the member waits for.
+/// Answers the member's waiting `JoinGroup` and `SyncGroup` requests with `error`.
 pub(super) fn answer_parked(member: &Member, error: &GroupError, fx: &mut Effects) {
     if let Some(ask) = member.joining {
         fx.answer(ask, Response::Join(Err(error.clone())));

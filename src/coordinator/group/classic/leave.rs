@@ -1,4 +1,4 @@
-//! `LeaveGroup`: members go by themselves, or an operator removes static ones.
+//! Handles `LeaveGroup`, with which members leave or an operator removes static members.
 
 use super::ClassicGroup;
 use crate::group::effects::{Cx, Effects, Said};
@@ -6,7 +6,7 @@ use crate::group::error::GroupError;
 use crate::group::request::{AskId, Leave, Leaving, Response};
 
 impl ClassicGroup {
-    /// Members leave; each is answered by itself. The others are to join again, once for all that left.
+    /// Removes the named members, and answers with one result for each. The whole request causes at most one rebalance.
     pub fn leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
         let members = leave.members.iter();
         let answers: Vec<_> = members.map(|it| self.leave_one(it, fx)).collect();
@@ -24,7 +24,7 @@ impl ClassicGroup {
     fn leave_one(&mut self, leaving: &Leaving, fx: &mut Effects) -> Result<Left, GroupError> {
         let instance = leaving.instance.as_ref();
         let id = if leaving.member.is_empty() {
-            // An operator knows the instance id alone.
+            // An operator may know only the instance id.
             let id = instance.and_then(|instance| self.members.of_instance(instance));
             id.cloned().ok_or(GroupError::UnknownMemberId)?
         } else if self.members.is_pending(&leaving.member) {
@@ -41,11 +41,11 @@ impl ClassicGroup {
     }
 }
 
-/// Who left.
+/// The kind of member that has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Left {
-    /// One of the group.
+    /// A member that had joined the group.
     Member,
-    /// One that had but an id.
+    /// A client that had received a member id but had not joined with it yet.
     Pending,
 }

@@ -8,27 +8,27 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::record::ClassicMemberValue;
 use crate::group::request::{AskId, Client, Join, Protocol};
 
-/// What is known of a member: what a consumer group that takes it over needs, and what makes one again.
+/// A member's identity, settings and assignment. A conversion to or from a consumer group carries these over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMember {
-    /// Who.
+    /// The member id.
     pub member: MemberId,
-    /// If it is a static one.
+    /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
-    /// Who asks for it.
+    /// The client's id and address.
     pub client: Client,
-    /// How long it may be silent.
+    /// How long the member may go without a heartbeat.
     pub session_timeout: Duration,
-    /// How long it may take to join again.
+    /// How long the member may take to rejoin in a rebalance.
     pub rebalance_timeout: Duration,
-    /// In the order of preference.
+    /// The protocols that the member supports, in order of preference.
     pub protocols: Vec<Protocol>,
-    /// What it reads.
+    /// The member's assignment, as the group's leader encoded it.
     pub assignment: Bytes,
 }
 
 impl ClassicMember {
-    /// Who joins, under this id.
+    /// Creates a member with this id from its `JoinGroup` request.
     pub(super) fn joining(member: MemberId, join: &Join) -> Self {
         Self {
             member,
@@ -41,7 +41,7 @@ impl ClassicMember {
         }
     }
 
-    /// Who is in the log. That tells of the chosen protocol alone: the member is one that names no other.
+    /// Rebuilds a member from the log. The log stores only the chosen protocol, so the rebuilt member supports no other.
     pub(super) fn restored(value: ClassicMemberValue, protocol: std::sync::Arc<str>) -> Self {
         Self {
             member: value.member,
@@ -57,13 +57,13 @@ impl ClassicMember {
         }
     }
 
-    /// What it takes in memory, about.
+    /// The member's approximate size in memory.
     pub(super) fn bytes(&self) -> usize {
         let protocols = self.protocols.iter().map(Protocol::bytes).sum::<usize>();
         self.name_bytes() + protocols + self.assignment.len()
     }
 
-    /// What it takes in the group's record without its assignment, whichever protocol is chosen.
+    /// The member's size in the group's record, without its assignment and assuming that its largest protocol is chosen.
     pub(super) fn unassigned_bytes(&self) -> usize {
         self.name_bytes() + Protocol::largest_bytes(&self.protocols)
     }
@@ -73,13 +73,13 @@ impl ClassicMember {
         self.member.as_str().len() + instance + self.client.bytes()
     }
 
-    /// What it says of itself in a protocol; nothing if it does not speak it.
+    /// The member's metadata for a protocol. Empty if the member does not support that protocol.
     pub fn metadata(&self, protocol: &str) -> Bytes {
         let protocol = self.protocols.iter().find(|own| &*own.name == protocol);
         protocol.map_or_else(Bytes::new, |own| own.metadata.clone())
     }
 
-    /// What the log keeps of it.
+    /// The member's entry in the group's record.
     pub(super) fn value(&self, protocol: &str) -> ClassicMemberValue {
         ClassicMemberValue {
             member: self.member.clone(),
@@ -93,22 +93,20 @@ impl ClassicMember {
     }
 }
 
-/// A member, and what it waits for.
+/// A member together with its waiting requests.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
-    /// What is known of it.
     pub(super) known: ClassicMember,
-    /// It has joined no generation yet. It may not know its own id, so nobody would notice if it went: the time it may
-    /// wait to join has an end.
+    /// Whether the member has not been in any generation yet. Such a member may not know its id, so the coordinator would not notice if
+    /// the client abandoned the join. Its wait therefore has a timeout.
     pub(super) is_new: bool,
-    /// It waits for the next generation.
+    /// The `JoinGroup` request that waits for the next generation.
     pub(super) joining: Option<AskId>,
-    /// It waits for its assignment.
+    /// The `SyncGroup` request that waits for the leader's assignment.
     pub(super) syncing: Option<AskId>,
 }
 
 impl Member {
-    /// One that waits for nothing.
     pub(super) fn new(known: ClassicMember, is_new: bool) -> Self {
         Self {
             known,
@@ -118,7 +116,8 @@ impl Member {
         }
     }
 
-    /// Whether it is gone when its session ends: who waits for the coordinator cannot send heartbeats.
+    /// Whether the member is removed when its session ends. A member with a waiting request cannot send heartbeats, so it is exempt
+    /// unless it is new.
     pub(super) fn can_expire(&self) -> bool {
         self.is_new || (self.joining.is_none() && self.syncing.is_none())
     }

@@ -1,8 +1,8 @@
-//! Who is in a classic group, who is about to be, and who leads.
+//! The members of a classic group, its pending members, and its leader.
 //!
-//! - An instance id is that of one member, and only that member may use it.
-//! - The leader is a member; a group with members has one.
-//! - `joining`, the sums of bytes, `votes` and `statics` follow from the members: only this file changes those.
+//! - An instance id belongs to one member, and only that member may use it.
+//! - A group with members always has a leader, which is one of the members.
+//! - `joining`, the byte totals, `votes` and `statics` are derived from the members. Only this file updates them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,28 +14,27 @@ use crate::group::error::GroupError;
 use crate::group::names::{InstanceId, MemberId};
 use crate::group::request::{AskId, Protocol};
 
-/// The members of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Members {
     by_id: BTreeMap<MemberId, Member>,
     statics: BTreeMap<InstanceId, MemberId>,
-    /// Ids that were given to who is to join with them (KIP-394).
+    /// The pending members: ids that clients have received but have not joined with yet (KIP-394).
     pending: BTreeSet<MemberId>,
-    /// Who has not yet asked for its assignment in this generation.
+    /// The members that have not sent `SyncGroup` in this generation.
     unsynced: BTreeSet<MemberId>,
     leader: Option<MemberId>,
-    /// How many wait for the next generation.
+    /// The number of members with a waiting `JoinGroup` request.
     joining: usize,
-    /// What is known of all of them takes, about.
+    /// The approximate size of all members in memory.
     bytes: usize,
-    /// What they take in the group's record without their assignments, at most.
+    /// An upper bound on the members' size in the group's record, without their assignments.
     unassigned_bytes: usize,
     votes: Votes,
 }
 
 impl Members {
-    /// A member comes, which is no longer pending. The first one leads. `false`, and nothing changes, if its id or its
-    /// instance id is taken.
+    /// Adds a member, which is then no longer pending. The first member becomes the leader. Returns `false` and changes nothing if the
+    /// member id or the instance id is already in use.
     pub(super) fn insert(&mut self, member: Member) -> bool {
         let id = member.known.member.clone();
         let instance = member.known.instance.clone();
@@ -58,7 +57,7 @@ impl Members {
         true
     }
 
-    /// A member goes, or who was about to be one.
+    /// Removes a member or a pending member. Returns the member unless it was pending or unknown.
     pub(super) fn remove(&mut self, id: &MemberId) -> Option<Member> {
         self.pending.remove(id);
         self.unsynced.remove(id);
@@ -76,7 +75,7 @@ impl Members {
         Some(member)
     }
 
-    /// A static member comes back under a new id, and takes the place of its former self, which is returned.
+    /// Replaces a static member that has returned under a new id, keeping its assignment and its role. Returns the replaced member.
     pub(super) fn replace(&mut self, old: &MemberId, mut new: ClassicMember) -> Option<Member> {
         let led = self.is_leader(old);
         let was_unsynced = self.unsynced.contains(old);
@@ -93,7 +92,7 @@ impl Members {
         Some(former)
     }
 
-    /// A member says of itself something new; what it reads stays.
+    /// Updates a member that has rejoined. Its assignment and its instance id stay the same.
     pub(super) fn update(&mut self, mut known: ClassicMember) {
         let Some(member) = self.by_id.get_mut(&known.member) else {
             return;
@@ -108,7 +107,7 @@ impl Members {
         member.known = known;
     }
 
-    /// A member waits for the next generation; the earlier request of it that did is returned.
+    /// Stores the member's waiting `JoinGroup` request, and returns the request that this replaces, if any.
     pub(super) fn park_join(&mut self, id: &MemberId, ask: AskId) -> Option<AskId> {
         let member = self.by_id.get_mut(id)?;
         let before = member.joining.replace(ask);
@@ -116,19 +115,19 @@ impl Members {
         before
     }
 
-    /// A member need not wait for the next generation any more.
+    /// Removes and returns the member's waiting `JoinGroup` request.
     pub(super) fn take_join(&mut self, id: &MemberId) -> Option<AskId> {
         let ask = self.by_id.get_mut(id)?.joining.take()?;
         self.joining -= 1;
         Some(ask)
     }
 
-    /// A member waits for its assignment; the earlier request of it that did is returned.
+    /// Stores the member's waiting `SyncGroup` request, and returns the request that this replaces, if any.
     pub(super) fn park_sync(&mut self, id: &MemberId, ask: AskId) -> Option<AskId> {
         self.by_id.get_mut(id)?.syncing.replace(ask)
     }
 
-    /// Those that wait for their assignment need not any more.
+    /// Removes and returns all waiting `SyncGroup` requests.
     pub(super) fn take_syncs(&mut self) -> Vec<(MemberId, AskId)> {
         let waiting = self.by_id.iter_mut();
         waiting
@@ -136,7 +135,7 @@ impl Members {
             .collect()
     }
 
-    /// Everybody is to ask for its assignment, and is new no more.
+    /// Marks all members as no longer new, and expects a `SyncGroup` request from each.
     pub(super) fn begin_generation(&mut self) {
         for member in self.by_id.values_mut() {
             member.is_new = false;
@@ -144,17 +143,17 @@ impl Members {
         self.unsynced = self.by_id.keys().cloned().collect();
     }
 
-    /// A member has asked for its assignment.
+    /// Records that the member has sent `SyncGroup`.
     pub(super) fn set_synced(&mut self, id: &MemberId) {
         self.unsynced.remove(id);
     }
 
-    /// Nobody is to ask for an assignment.
+    /// Stops expecting `SyncGroup` requests.
     pub(super) fn end_generation(&mut self) {
         self.unsynced.clear();
     }
 
-    /// Gives each member what `assign` has for it.
+    /// Sets each member's assignment to the result of `assign`.
     pub(super) fn assign(&mut self, mut assign: impl FnMut(&ClassicMember) -> bytes::Bytes) {
         for member in self.by_id.values_mut() {
             self.bytes -= member.known.bytes();
@@ -163,7 +162,7 @@ impl Members {
         }
     }
 
-    /// The leader is one that has joined: the same if it has, else any. `false` if nobody has.
+    /// Keeps the leader if it has rejoined, and otherwise elects a member that has. Returns `false` if no member has rejoined.
     pub(super) fn elect_joined(&mut self) -> bool {
         let has_joined = |member: &Member| member.joining.is_some();
         if self.leader().is_some_and(has_joined) {
@@ -177,21 +176,21 @@ impl Members {
         true
     }
 
-    /// Makes a member the leader, if it is one.
+    /// Makes `id` the leader. Does nothing if there is no such member.
     pub(super) fn set_leader(&mut self, id: MemberId) {
         if self.by_id.contains_key(&id) {
             self.leader = Some(id);
         }
     }
 
-    /// An id is given to who is to join with it.
+    /// Records a member id that a client has received and must now join with.
     pub(super) fn add_pending(&mut self, id: MemberId) {
         if !self.by_id.contains_key(&id) {
             self.pending.insert(id);
         }
     }
 
-    /// Whether a request with these ids is the member's: KIP-345 has the instance id decide.
+    /// Checks that a request with these ids comes from a current member. The instance id is checked first (KIP-345).
     ///
     /// # Errors
     /// `UnknownMemberId`, or `FencedInstanceId` if the instance id is another member's.
@@ -218,7 +217,7 @@ impl Members {
         self.by_id.values()
     }
 
-    /// The ids of those for which `matches` is true.
+    /// The ids of the members for which `matches` is true.
     pub(super) fn ids_of(&self, matches: impl Fn(&Member) -> bool) -> Vec<MemberId> {
         let matching = self.iter().filter(|member| matches(member));
         matching.map(|member| member.known.member.clone()).collect()
@@ -233,22 +232,22 @@ impl Members {
         self.pending.contains(id)
     }
 
-    /// How many are about to be members.
+    /// The number of pending members.
     pub(super) fn pending(&self) -> usize {
         self.pending.len()
     }
 
-    /// What is known of all members takes, about.
+    /// The approximate size of all members in memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// What the members take in the group's record without their assignments, at most.
+    /// An upper bound on the members' size in the group's record, without their assignments.
     pub(super) fn unassigned_bytes(&self) -> usize {
         self.unassigned_bytes
     }
 
-    /// Who has not yet asked for its assignment in this generation.
+    /// The members that have not sent `SyncGroup` in this generation.
     pub(super) fn unsynced(&self) -> &BTreeSet<MemberId> {
         &self.unsynced
     }
@@ -273,29 +272,29 @@ impl Members {
         self.by_id.is_empty()
     }
 
-    /// How many wait for the next generation.
+    /// The number of members with a waiting `JoinGroup` request.
     pub(super) fn joining(&self) -> usize {
         self.joining
     }
 
-    /// Whether nobody is missing, of the members and of those about to be.
+    /// Whether every member has rejoined and no member is pending.
     pub(super) fn have_all_joined(&self) -> bool {
         self.joining == self.len() && self.pending.is_empty()
     }
 
-    /// How long the group waits for its slowest member.
+    /// The longest rebalance timeout of any member.
     pub(super) fn rebalance_timeout(&self) -> Duration {
         let timeouts = self.iter().map(|member| member.known.rebalance_timeout);
         timeouts.max().unwrap_or_default()
     }
 
-    /// Whether who speaks `protocols` has one in common with everybody.
+    /// Whether at least one of `protocols` is supported by all members.
     pub(super) fn can_agree_with(&self, protocols: &[Protocol]) -> bool {
         let mut own = protocols.iter();
         own.any(|protocol| self.votes.are_all_for(&protocol.name, self.len()))
     }
 
-    /// The protocol that the members take; `None` without members.
+    /// The protocol that wins the members' vote. `None` if there are no members.
     pub(super) fn choose_protocol(&self) -> Option<Arc<str>> {
         let ballots = self.iter().map(|member| member.known.protocols.as_slice());
         self.votes.choose(self.len(), ballots)

@@ -1,4 +1,4 @@
-//! From one generation to the next, and what time alone brings about.
+//! Moves a classic group from one generation to the next, and handles its timeouts.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use crate::group::error::GroupError;
 use crate::group::names::MemberId;
 use crate::group::request::Response;
 
-/// A group of static members of which none has come back looks again after their rebalance timeout, but not more often
-/// than this, whatever the members say.
+/// If only static members remain and none has rejoined, the group waits for another rebalance timeout. Clients choose that timeout, so
+/// the wait has this minimum.
 const JOIN_RETRY_MIN: Duration = Duration::from_secs(1);
 
 impl ClassicGroup {
-    /// Does all that is due. Afterwards the next deadline, if there is one, is in the future.
+    /// Handles all timers that are due. Afterwards the next deadline, if there is one, is in the future.
     pub fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         while let Some(timer) = self.timers.pop_due(cx.now) {
             match timer {
@@ -27,7 +27,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The members are to join again.
+    /// Starts a rebalance, in which all members must rejoin. `why` is logged.
     pub fn rebalance(&mut self, cx: &Cx<'_>, why: fmt::Arguments<'_>, fx: &mut Effects) {
         let generation = self.generation;
         fx.note(format_args!(
@@ -52,7 +52,7 @@ impl ClassicGroup {
         self.complete_join_if_all_are_there(cx, fx);
     }
 
-    /// After something has changed that the next generation has to know of.
+    /// Reacts to a change of the members. Starts a rebalance, or completes the current join phase if all members have now joined.
     pub(super) fn rebalance_or_go_on(
         &mut self,
         cx: &Cx<'_>,
@@ -76,7 +76,8 @@ impl ClassicGroup {
         self.complete_join(cx, fx);
     }
 
-    /// An initial rebalance lasts as long as it does: those that are there are not all that come.
+    /// Starts the next generation early if all members have rejoined. The initial rebalance delay is never cut short, because more
+    /// members may still arrive.
     pub(super) fn complete_join_if_all_are_there(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let is_rebalance = self.state == State::Preparing(Preparing::Again);
         if is_rebalance && self.members.have_all_joined() {
@@ -102,8 +103,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The next generation begins, with those that have joined. Static members that have not stay until their sessions
-    /// end: not to move partitions while they restart is what they are for.
+    /// Starts the next generation, and removes the dynamic members that have not rejoined. Static members stay until their sessions
+    /// end, so that their partitions do not move while they restart.
     fn complete_join(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::Join);
         let is_late =
@@ -136,7 +137,7 @@ impl ClassicGroup {
     fn announce_generation(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.members.begin_generation();
         let mut ids = self.members.ids_of(|_| true);
-        // The leader comes first: everybody waits for what it assigns.
+        // Answer the leader first, because all other members wait for its assignment.
         ids.sort_by_key(|id| !self.members.is_leader(id));
         for id in ids {
             if let Some(ask) = self.members.take_join(&id) {
@@ -149,7 +150,7 @@ impl ClassicGroup {
         self.timers.set(Timer::Sync, end);
     }
 
-    /// Nobody gets what the leader would have assigned. What they have stays theirs: cooperative members read on.
+    /// Rejects the waiting `SyncGroup` requests. The old assignments are kept, because cooperative members continue to consume them.
     fn refuse_syncs(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for (id, ask) in self.members.take_syncs() {
             fx.answer(ask, Response::Sync(Err(GroupError::RebalanceInProgress)));
@@ -157,7 +158,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Those that have not asked for their assignment have gone, or will read nothing.
+    /// Removes the members that have not sent `SyncGroup` in time. They are dead, or would never consume their partitions.
     fn sync_time_is_over(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let late = self.members.unsynced().clone();
         if late.is_empty() {
@@ -183,7 +184,7 @@ impl ClassicGroup {
     }
 }
 
-/// Generations are positive, because a member without one says -1; after the last comes the first.
+/// Wraps around to 1. Generations must stay positive, because clients send -1 to mean "no generation".
 fn next_generation(generation: i32) -> i32 {
     match generation.checked_add(1) {
         Some(next) if next > 0 => next,

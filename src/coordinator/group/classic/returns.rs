@@ -1,4 +1,4 @@
-//! Static members that come back without their ids (KIP-345). Their former selves are fenced.
+//! Handles static members that return after a restart, without their member ids (KIP-345). Their old member ids are fenced.
 //!
 //! Each return to a stable group rewrites the record of the whole group, so a fleet that restarts would write it once for each member.
 //! In a large group, the joins that follow a return are therefore held back for a short time, and are then stored in one record.
@@ -17,7 +17,7 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::pace;
 use crate::group::request::{AskId, Join, Joined, Response};
 
-/// Writing so many bytes is about as much work as assigning a partition.
+/// Writing this many bytes costs about as much as assigning one partition, which is the unit of work in `pace`.
 const BYTES_PER_WORK: usize = 200;
 
 /// The joins that are held back. Only a stable group has any.
@@ -27,7 +27,7 @@ pub(super) struct Returns {
     pause_end: MonoMillis,
 }
 
-/// A member that has taken the place of its former self, and is not answered yet.
+/// A returning member that has replaced the member `old` and has not been answered yet.
 struct Returned {
     ask: AskId,
     join: Join,
@@ -35,7 +35,7 @@ struct Returned {
 }
 
 impl ClassicGroup {
-    /// A join for an instance that the group has.
+    /// Handles a join without a member id, for an instance id that is already in the group.
     pub(super) fn come_back(
         &mut self,
         cx: &Cx<'_>,
@@ -58,7 +58,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Gives all that wait their places. The generation goes on, unless it is over anyway or they change its protocol.
+    /// Admits all joins that were held back. The current generation continues if the group is stable and its chosen protocol stays the
+    /// same. Otherwise the members take part in a rebalance.
     pub(super) fn admit_returns(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::Returns);
         let led_before = self.members.leader_id().cloned();
@@ -93,7 +94,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The generation ends, so those that wait must join again.
+    /// Rejects the joins that were held back, because the generation is ending. Their clients must join again.
     pub(super) fn refuse_returns(&mut self, fx: &mut Effects) {
         self.timers.cancel(&Timer::Returns);
         for (ask, _) in std::mem::take(&mut self.returns.waiting).into_values() {
@@ -101,7 +102,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Returns the id that the instance had.
+    /// Replaces the instance's member with the joining member, and returns the old member id.
     fn take_place(
         &mut self,
         cx: &Cx<'_>,
@@ -109,7 +110,7 @@ impl ClassicGroup {
         join: &Join,
         fx: &mut Effects,
     ) -> Result<MemberId, GroupError> {
-        // Others may have come back since the request was checked.
+        // Check again, because other members may have returned while this request was held back.
         self.check_room(cx, join)?;
         if !self.can_speak_with(join) {
             return Err(GroupError::InconsistentGroupProtocol);
@@ -131,13 +132,14 @@ impl ClassicGroup {
         Ok(old)
     }
 
-    /// What a member is told that is back in the running generation.
+    /// Builds the `JoinGroup` response for a static member that has returned without a rebalance.
     fn joined_again(&self, join: &Join, led_before: Option<&MemberId>) -> Joined {
         let skip_assignment =
             self.members.is_leader(&join.new_member) && join.knows_skipped_assignment;
         let mut answer = self.joined(&join.new_member, skip_assignment);
         answer.skip_assignment = skip_assignment;
-        // An older client would assign if it heard that it leads, and nobody would hear of that: the others are not to join.
+        // If an older client learned that it is the leader, it would compute an assignment that no member fetches, because there is no
+        // rebalance. Such a client gets the leader's old member id instead.
         if !join.knows_skipped_assignment
             && let Some(leader) = led_before
         {

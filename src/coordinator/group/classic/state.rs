@@ -1,46 +1,46 @@
-//! Where a group is between two generations.
+//! The states of a classic group.
 //!
-//! Empty -> Preparing -> Completing -> Stable; from everywhere back to Preparing; from Preparing to Empty. A group that
-//! is no more is in nobody's memory, so `Dead` is no state.
+//! A group moves from `Empty` through `Preparing` and `Completing` to `Stable`. A rebalance returns it to `Preparing` from any state,
+//! and leads to `Empty` if no member remains. Kafka's state `Dead` is not needed, because a deleted group is dropped from memory.
 
 use std::time::Duration;
 
 /// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Nobody is in it; there may be offsets.
+    /// The group has no members, but may have offsets.
     Empty,
-    /// Members are asked to join; those that did wait for the others.
+    /// The group waits for its members to join.
     Preparing(Preparing),
-    /// The generation is known; the members wait for what the leader assigns.
+    /// The new generation has started, and the members wait for the leader's assignment.
     Completing,
     /// Every member has its assignment, or can ask for it.
     Stable,
 }
 
-/// Until when members can join.
+/// The kind of join phase, which determines when the phase ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Preparing {
-    /// The group was empty: until a while has passed without a new member, so that a fleet that starts needs one
-    /// generation and not one per member.
+    /// The group was empty. It waits until no new member has arrived for a while, so that consumers that start together cause only one
+    /// rebalance.
     Initial(InitialDelay),
-    /// Until everybody is there, or the longest rebalance timeout has passed.
+    /// The group had members. It waits until all have rejoined, or the longest rebalance timeout has passed.
     Again,
 }
 
-/// How much longer an empty group waits for members.
+/// The state of the initial rebalance delay, during which a previously empty group waits for more members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct InitialDelay {
-    /// What it waits now.
+    /// The length of the current wait.
     pub(super) delay: Duration,
-    /// What it may wait on top of that.
+    /// The total time that is left for extensions of the wait.
     pub(super) remaining: Duration,
-    /// Whether another member came meanwhile.
+    /// Whether another member has joined during the current wait.
     pub(super) is_joined: bool,
 }
 
 impl InitialDelay {
-    /// The first wait, of `delay`, within the first member's rebalance timeout.
+    /// Starts with a wait of `delay`. The first member's rebalance timeout limits the extensions.
     pub(super) fn new(delay: Duration, rebalance_timeout: Duration) -> Self {
         Self {
             delay,
@@ -49,7 +49,7 @@ impl InitialDelay {
         }
     }
 
-    /// The next wait; `None` if it is over.
+    /// Returns the next wait, or `None` if no member has joined during this wait or no time is left.
     pub(super) fn extended(self, delay: Duration) -> Option<Self> {
         (self.is_joined && !self.remaining.is_zero()).then(|| Self {
             delay: delay.min(self.remaining),
@@ -60,7 +60,7 @@ impl InitialDelay {
 }
 
 impl State {
-    /// As Kafka writes it.
+    /// Kafka's name for the state.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",

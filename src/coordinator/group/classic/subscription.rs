@@ -1,4 +1,4 @@
-//! What the members of a group of consumers say that they read.
+//! Finds a classic group's subscribed topics by decoding its members' metadata.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -11,15 +11,14 @@ use super::ClassicGroup;
 /// The topics that a group is subscribed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subscribed {
-    /// To these.
+    /// The group subscribes to exactly these topics.
     To(BTreeSet<String>),
-    /// Nobody can tell, so it may be to any: a consumer says what no consumer of Kafka's says, or the members have no
-    /// protocol yet.
+    /// The group may subscribe to any topic, because a member's subscription cannot be decoded or no protocol has been chosen yet.
     ToAny,
 }
 
 impl Subscribed {
-    /// Whether the topic is, or may be, one of them.
+    /// Whether the group is, or may be, subscribed to the topic.
     pub fn contains(&self, topic: &str) -> bool {
         match self {
             Self::To(topics) => topics.contains(topic),
@@ -29,7 +28,7 @@ impl Subscribed {
 }
 
 impl ClassicGroup {
-    /// What the group is subscribed to. Members that are no consumers are subscribed to nothing.
+    /// The topics that the group subscribes to. Members that are not consumers subscribe to nothing.
     pub fn subscribed(&self) -> Subscribed {
         if !self.is_of_consumers() || self.members.is_empty() {
             return Subscribed::To(BTreeSet::new());
@@ -44,7 +43,7 @@ impl ClassicGroup {
             let mut previous = Vec::new();
             for subscription in &said {
                 let own = topics(subscription)?;
-                // Most members name the same topics as their neighbour.
+                // Most members subscribe to the same topics as the previous member.
                 if own != previous {
                     all.extend(own.iter().map(ToString::to_string));
                     previous = own;
@@ -56,7 +55,7 @@ impl ClassicGroup {
     }
 }
 
-/// The topics of a subscription of any version: each begins as the first does.
+/// Decodes the topics of a subscription. This works for any version, because all versions start with the fields of version 0.
 fn topics(subscription: &[u8]) -> Option<Vec<Cow<'_, str>>> {
     let mut reader = Reader::new(subscription);
     reader.i16().ok().filter(|version| *version >= 0)?;

@@ -1,4 +1,4 @@
-//! `SyncGroup`: the leader brings the assignment of its generation, everybody else gets it.
+//! Handles `SyncGroup`, with which the leader sends the generation's assignment and each member receives its part.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::group::names::MemberId;
 use crate::group::request::{AskId, Response, Sync, Synced};
 
 impl ClassicGroup {
-    /// A member asks for its assignment. It is answered now, or when the leader has brought it.
+    /// Handles a `SyncGroup` request. The member is answered immediately, or when the leader has sent the assignment.
     pub fn sync(&mut self, cx: &Cx<'_>, ask: AskId, sync: &Sync, fx: &mut Effects) {
         if let Err(error) = self.check_sync(cx, sync) {
             return fx.answer(ask, Response::Sync(Err(error)));
@@ -49,7 +49,7 @@ impl ClassicGroup {
         {
             return Err(GroupError::InconsistentGroupProtocol);
         }
-        // The new assignments replace the old ones. Only those of the leader are stored.
+        // The old assignments do not count, because the new ones replace them. Only the leader's request is stored.
         let settles = self.state == State::Completing && self.members.is_leader(&by.member);
         if settles && self.members.unassigned_bytes() + sync.bytes() > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
@@ -61,8 +61,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The generation has its assignment: written, and told to those that wait for it. A member that the leader has
-    /// forgotten reads nothing, and one that the group does not have is not written.
+    /// Stores the leader's assignment and answers the waiting members. A member that the leader has omitted gets an empty assignment,
+    /// and entries for unknown members are ignored.
     fn settle(&mut self, cx: &Cx<'_>, assignments: &[(MemberId, Bytes)], fx: &mut Effects) {
         let parts = assignments.iter().map(|(member, part)| (member, part));
         let parts: BTreeMap<_, _> = parts.collect();
@@ -73,7 +73,7 @@ impl ClassicGroup {
         self.write(fx);
         for (id, ask) in self.members.take_syncs() {
             fx.answer(ask, Response::Sync(self.synced(&id)));
-            // Its session may have ended while it waited, which did not count.
+            // The member's session timer may have fired, and been ignored, while the member was waiting.
             self.refresh_session(cx, &id);
         }
     }

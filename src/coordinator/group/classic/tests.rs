@@ -1,4 +1,4 @@
-//! A group with a clock: what its members see, rule by rule, and under any history.
+//! The fixture for testing a classic group with a simulated clock. The submodules test single rules and random histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +29,7 @@ const REBALANCE: u64 = 60_000;
 const INITIAL_DELAY: u64 = 3_000;
 const WALL_BEGIN: i64 = 1_000_000;
 
-/// A group, its clock, and what was asked of it.
+/// A group with its clock, and the responses and records that it has produced.
 struct World {
     group: ClassicGroup,
     now: u64,
@@ -63,7 +63,7 @@ impl World {
         world
     }
 
-    /// Members that are stable in generation 1; the first leads, and each reads what is called as it is.
+    /// Creates a stable group in generation 1. The first member is the leader, and each member's assignment is its own id.
     fn stable(members: &[&str]) -> Self {
         Self::stable_of(members.iter().map(|name| join_as(name)).collect())
     }
@@ -78,7 +78,7 @@ impl World {
         world
     }
 
-    /// Everybody asks for the assignment, the leader last.
+    /// Sends `SyncGroup` for all members, the leader last.
     fn settle(&mut self, members: &[MemberId]) {
         let leader = self.group.members.leader_id().unwrap().clone();
         for member in members.iter().filter(|member| **member != leader) {
@@ -169,7 +169,7 @@ impl World {
         self.with(|group, cx, _| group.check_commit(cx, by))
     }
 
-    /// Time passes, and what is due is done when it is.
+    /// Advances the clock, and fires each timer at its deadline.
     fn after(&mut self, millis: u64) {
         let end = self.now + millis;
         while let Some(next) = self.group.next_deadline() {
@@ -188,7 +188,7 @@ impl World {
         assert!(next.is_none_or(|next| next.as_millis() > self.now));
     }
 
-    /// Time passes, and these members show themselves.
+    /// Advances the clock while the members in `alive` send heartbeats.
     fn after_with(&mut self, millis: u64, alive: &[&str]) {
         let step = SESSION / 2;
         for _ in 0..millis / step {
@@ -243,7 +243,7 @@ fn protocol(name: &str, metadata: &'static [u8]) -> Protocol {
     }
 }
 
-/// A dynamic member without an id, of before KIP-394, that gets `name` as its id.
+/// The first join of a dynamic member that predates KIP-394. The member gets `name` as its id.
 fn join_as(name: &str) -> Join {
     Join {
         group: "g".into(),
@@ -264,7 +264,7 @@ fn join_as(name: &str) -> Join {
     }
 }
 
-/// A member that has its id.
+/// The join of a member that already has the id `name`.
 fn rejoin_as(name: &str) -> Join {
     Join {
         member: name.into(),
@@ -272,7 +272,7 @@ fn rejoin_as(name: &str) -> Join {
     }
 }
 
-/// A static member without an id, that gets `name` as its id.
+/// The join of a static member without a member id. The member gets `name` as its id.
 fn static_join_as(instance: &str, name: &str) -> Join {
     Join {
         instance: Some(instance.into()),
@@ -305,7 +305,7 @@ fn sync_as(member: &str, generation: i32) -> Sync {
     }
 }
 
-/// Each member is to read what is called as it is.
+/// Gives each member its own id as its assignment.
 fn assignments(members: &[MemberId]) -> Vec<(MemberId, Bytes)> {
     let members = members.iter();
     let named = |member: &MemberId| Bytes::copy_from_slice(member.as_str().as_bytes());

@@ -1,7 +1,7 @@
-//! Which protocols the members of a group have in common, and which one they take.
+//! Chooses a group's protocol by a vote of its members.
 //!
-//! - A protocol is a candidate if every member names it; a name twice counts once.
-//! - Whoever joins names a protocol that all others name, so a group with members always has a candidate.
+//! - A protocol is a candidate if every member supports it. A member that lists a protocol twice counts once.
+//! - A joining member must support one of the candidates, so a group with members always has a candidate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,34 +9,34 @@ use std::sync::Arc;
 use crate::group::counts::Counts;
 use crate::group::request::Protocol;
 
-/// How many members name each protocol.
+/// The number of members that support each protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::group) struct Votes {
     speakers: Counts<Arc<str>>,
 }
 
 impl Votes {
-    /// A member that speaks `protocols` comes.
+    /// Counts a member that supports `protocols`.
     pub(in crate::group) fn add(&mut self, protocols: &[Protocol]) {
         for name in names(protocols) {
             self.speakers.add(&name);
         }
     }
 
-    /// A member that spoke `protocols` goes.
+    /// Stops counting a member that supported `protocols`.
     pub(in crate::group) fn remove(&mut self, protocols: &[Protocol]) {
         for name in names(protocols) {
             self.speakers.remove(&name);
         }
     }
 
-    /// Whether all `members` members name the protocol.
+    /// Whether all members support the protocol. `members` is the number of members.
     pub(in crate::group) fn are_all_for(&self, name: &str, members: usize) -> bool {
         self.speakers.of(name) == members
     }
 
-    /// The protocol with the most votes, where each of the `members` votes for the first candidate that it names. Of
-    /// two with as many votes it is the first by name, so that every reader of the same log decides the same.
+    /// Returns the protocol with the most votes. Each member votes for the first candidate in its list. A tie goes to the name that
+    /// sorts first, so that every coordinator makes the same choice.
     pub(super) fn choose<'a>(
         &self,
         members: usize,
@@ -51,7 +51,7 @@ impl Votes {
                 *votes.entry(Arc::clone(&protocol.name)).or_default() += 1;
             }
         }
-        // The last of several greatest: in reverse order that is the first by name.
+        // `max_by_key` returns the last maximum, so iterate in reverse to get the first name.
         let winner = votes.into_iter().rev().max_by_key(|(_, votes)| *votes);
         winner.map(|(name, _)| name)
     }

@@ -1,8 +1,7 @@
-//! Who is to read what: the assignors of the broker.
+//! The server-side assignors, which compute a consumer group's target assignment.
 //!
-//! - Each partition of each subscribed topic goes to exactly one of the topic's subscribers, and nothing else goes
-//!   to anybody (C1).
-//! - The answer is a function of the question: maps and sets are ordered, ties are broken by name.
+//! - Each partition of a subscribed topic goes to exactly one of the topic's subscribers. No other partition is assigned (C1).
+//! - The result is deterministic: maps and sets are ordered, and ties are broken by name.
 
 mod mixed;
 mod range;
@@ -17,30 +16,29 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use crate::group::names::{InstanceId, MemberId};
 use crate::group::request::Partitions;
 
-/// What each member is to read.
+/// The partitions assigned to each member.
 pub(super) type Assignment = BTreeMap<MemberId, Partitions>;
 
-/// A member that wants to read.
+/// One member in an assignor's input.
 #[derive(Debug)]
 pub(super) struct Subscriber<'a> {
-    /// If it is a static one.
+    /// `group.instance.id`, if the member is static.
     pub(super) instance: Option<&'a InstanceId>,
-    /// What it subscribed to, as far as it exists.
+    /// The existing topics that the member subscribes to.
     pub(super) topics: Arc<BTreeSet<TopicId>>,
-    /// What it was to read so far.
+    /// The member's previous target assignment.
     pub(super) target: Option<&'a Partitions>,
 }
 
-/// Members, and how many partitions there are of what they read.
+/// The input of an assignor.
 #[derive(Debug, Default)]
 pub(super) struct Subscribers<'a> {
-    /// By member id.
     pub(super) members: BTreeMap<MemberId, Subscriber<'a>>,
-    /// How many partitions each topic has that a member subscribed to.
+    /// The number of partitions of each subscribed topic.
     pub(super) partition_counts: BTreeMap<TopicId, usize>,
 }
 
-/// Answers with an assignor.
+/// Computes an assignment with the given assignor.
 pub(super) fn assign(assignor: Assignor, subscribers: &Subscribers<'_>) -> Assignment {
     match assignor {
         Assignor::Uniform if subscribers.want_the_same() => uniform::assign(subscribers),
@@ -58,7 +56,7 @@ impl Subscribers<'_> {
             .all(|pair| pair[0].topics == pair[1].topics)
     }
 
-    /// What of its old target each member may keep, and what is free then, in order.
+    /// Returns the part of its previous target that each member may keep, and the sorted list of all other partitions.
     fn kept_and_free(&self) -> (Assignment, Vec<(TopicId, PartitionIndex)>) {
         let counts = self.partition_counts.iter();
         let mut are_free: BTreeMap<TopicId, Vec<bool>> = counts
@@ -74,7 +72,7 @@ impl Subscribers<'_> {
                 else {
                     continue;
                 };
-                // Two members never have the same target; if the log says so, the first one keeps it.
+                // Targets should never overlap. If those from the log do, the first member keeps the partition.
                 let own = old.iter().filter(|index| {
                     are_free
                         .get_mut(index.position())
@@ -102,7 +100,8 @@ struct Class<'a> {
     positions: Vec<usize>,
 }
 
-/// Sorts members into classes, in no particular order. Equal sets that are not shared make a class each.
+/// Groups the members by their set of topics, in no particular order. Sets are compared by pointer, so equal sets in different
+/// allocations form different classes.
 fn classes<'a>(members: impl Iterator<Item = &'a Subscriber<'a>>) -> Vec<Class<'a>> {
     let mut classes = BTreeMap::new();
     for (position, member) in members.enumerate() {
@@ -136,12 +135,12 @@ fn indexes(count: usize) -> impl Iterator<Item = PartitionIndex> {
     (0..count).filter_map(PartitionIndex::from_position)
 }
 
-/// How many partitions these are.
+/// The total number of partitions in all topics.
 fn count(partitions: &Partitions) -> usize {
     partitions.values().map(BTreeSet::len).sum()
 }
 
-/// Takes the last partition out.
+/// Removes and returns the last partition.
 fn pop(partitions: &mut Partitions) -> Option<(TopicId, PartitionIndex)> {
     let mut last = partitions.last_entry()?;
     let topic = *last.key();

@@ -1,10 +1,10 @@
-//! Members of a consumer group that speak the classic protocol, while an application goes from the one to the other.
+//! Serves the members of a consumer group that use the classic protocol, while an application migrates between the protocols.
 //!
-//! - Such a member is moved by its join as the others are by their heartbeats: a generation is its epoch, and what it
-//!   did not give up before it joined is what it has. Nobody is waited for: each answer is sent at once.
-//! - It is told to join again when the group's epoch has risen, when it has given up what it was told to (which it
-//!   does after it has got its assignment), or when what it waits for is free; and is fenced if it does not.
-//! - It does not assign. Its answer names no leader.
+//! - A classic member is reconciled when it sends `JoinGroup`. Its member epoch serves as its generation, and its subscription lists
+//!   the partitions that it still owns. Its requests never wait for other members.
+//! - The member must rejoin when the group epoch has risen, when it has to confirm a revocation, or when the partitions that it waits
+//!   for are free. It is fenced if it does not rejoin in time.
+//! - The member never computes an assignment, so its `JoinGroup` response names no leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::group::request::{
 };
 
 impl ConsumerGroup {
-    /// A member joins, or joins again.
+    /// Answers a classic member's `JoinGroup` request.
     pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
         let joined = self
             .join_classic(cx, join, fx)
@@ -37,13 +37,13 @@ impl ConsumerGroup {
         fx.answer(ask, Response::Join(joined));
     }
 
-    /// A member asks for its assignment.
+    /// Answers a classic member's `SyncGroup` request.
     pub fn sync(&mut self, cx: &Cx<'_>, ask: AskId, sync: &Sync, fx: &mut Effects) {
         let synced = self.sync_classic(cx, sync);
         fx.answer(ask, Response::Sync(synced));
     }
 
-    /// A member is still there.
+    /// Answers a classic member's `Heartbeat` request.
     pub fn classic_heartbeat(
         &mut self,
         cx: &Cx<'_>,
@@ -55,8 +55,8 @@ impl ConsumerGroup {
         fx.answer(ask, Response::Heartbeat(heard));
     }
 
-    /// Members leave, or an operator removes them, whatever protocol they speak; each is answered by itself. Who is named
-    /// twice has left both times.
+    /// Answers a `LeaveGroup` request, which can remove members of either protocol. Each named member gets its own result. If a member
+    /// is named twice, both entries succeed.
     pub fn classic_leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
         let mut gone = BTreeSet::new();
         let answers = leave.members.iter().map(|leaving| {
@@ -97,19 +97,19 @@ impl ConsumerGroup {
         let said = embedded::subscription(&protocol.metadata, cx.image);
         let said = said.map_err(|_| GroupError::InconsistentGroupProtocol)?;
         let before = self.facts.member(old.as_ref().unwrap_or(id)).cloned();
-        // It was fenced and does not know. Kafka takes it in as a new member, and so it reads what others have by now
-        // until it asks for its assignment. This error makes it drop everything and join anew. Who joins without an id
-        // has had it, and some static members repeat what they had even so: they would join for ever.
+        // An unknown member that claims partitions was fenced and has not noticed. Kafka admits it as a new member, so it consumes
+        // other members' partitions until its `SyncGroup`. This error makes it drop its partitions and join without an id. Joins
+        // without an id are exempt, because some static members still repeat their old partitions and would be rejected forever.
         if before.is_none() && said.claims_any && !join.member.is_empty() {
             return Err(GroupError::UnknownMemberId);
         }
-        // Nothing is refused from here on.
+        // All checks have passed, so the state may change from here on.
         let wanted = wanted(before.as_ref(), join, &said);
         if let Some(old) = old.filter(|old| old != id) {
             self.replace(&old, id, fx);
         }
         let must_begin_epoch = self.update(cx, id, before.as_ref(), wanted, None, fx);
-        // As when a member is fenced: the group that becomes a classic one stays at its epoch.
+        // As in `fence`, a group that is about to be downgraded keeps its epoch.
         if !self.is_to_be_classic(cx.settings) {
             self.refresh(cx, must_begin_epoch, fx);
             self.retarget(cx, fx);
@@ -130,7 +130,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Whose place a static member that joins takes, which may be its own; `None` for dynamic and for new ones.
+    /// Returns the member id that currently holds the joining member's instance id. `None` for a dynamic member or a new instance.
     fn find_joining(&self, join: &Join) -> Result<Option<MemberId>, GroupError> {
         let Some(instance) = &join.instance else {
             return Ok(None);
@@ -142,7 +142,8 @@ impl ConsumerGroup {
         Ok(Some(join.member.clone()))
     }
 
-    /// The protocol that a member is to use: its first one, if it has any in common with all others that are classic.
+    /// Returns the joining member's first protocol. Fails unless the member is a consumer and offers a protocol that all classic
+    /// members support.
     fn protocol_of<'a>(&self, join: &'a Join) -> Result<&'a Protocol, GroupError> {
         let mut own = join.protocols.iter();
         let has_common = own.any(|protocol| self.facts.census().is_common(protocol));
@@ -172,7 +173,7 @@ impl ConsumerGroup {
             protocol: protocol.name.clone(),
             assignment: embedded::assignment(&current.assigned, &protocol.metadata, cx.image),
         };
-        // Who is to give partitions up has joined already, and must be told which before it can join once more.
+        // A member with partitions to revoke may sync even if it is behind. It must learn which partitions those are before it rejoins.
         if is_behind && MemberState::of(current) != MemberState::UnrevokedPartitions {
             self.must_join_by(&sync.by.member, join_by);
             return Err(GroupError::RebalanceInProgress);
@@ -203,7 +204,7 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Whether nobody else has anything of what the member is to have.
+    /// Whether no other member owns a partition of this member's target.
     fn is_target_free(&self, id: &MemberId) -> bool {
         let mut target = self.facts.target(id).into_iter().flatten();
         target.all(|(topic, indexes)| {
@@ -214,7 +215,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Told to join again, the member has its time from the first time on.
+    /// Sets the member's deadline for rejoining. An existing deadline is not extended.
     fn must_join_by(&mut self, id: &MemberId, at: MonoMillis) {
         let key = (id.clone(), Timer::Join);
         if self.timers.get(&key).is_none() {
@@ -232,7 +233,7 @@ impl ConsumerGroup {
             .ok_or(GroupError::UnknownMemberId)
     }
 
-    /// An operator may name a static member by its instance alone.
+    /// Finds the member that leaves. An operator may name a static member by its instance id alone.
     fn find_leaving(&self, leaving: &Leaving) -> Result<MemberId, GroupError> {
         let id = match &leaving.instance {
             Some(instance) if leaving.member.is_empty() => {
@@ -249,7 +250,7 @@ impl ConsumerGroup {
     }
 }
 
-/// What the member wants from now on. It keeps the assignor that it asked for when it spoke the new protocol.
+/// Builds the member's new metadata from its join. If the member asked for an assignor under the new protocol, it keeps that choice.
 fn wanted(known: Option<&Member>, join: &Join, said: &Subscription) -> Member {
     Member {
         instance: join.instance.clone(),

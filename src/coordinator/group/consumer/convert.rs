@@ -1,9 +1,9 @@
-//! From a classic group to a consumer group and back, while the members go on.
+//! Upgrades a classic group to a consumer group, and downgrades it again, while its members keep consuming.
 //!
-//! - C1: what the members have stays what they have, also what a cooperative one has not given up yet. A partition that
-//!   two have is the first one's.
-//! - An old group's records end in the append that begins the new one.
-//! - Who becomes classic is in the generation of the group's epoch; no epoch and no generation goes back.
+//! - C1: members keep their partitions, including those that a cooperative member has not revoked yet. If two members claim a
+//!   partition, the first member gets it.
+//! - The old group's tombstones and the new group's records are written in the same batch.
+//! - A downgrade uses the group epoch as the generation, so neither epochs nor generations decrease.
 
 use std::collections::BTreeSet;
 
@@ -25,13 +25,13 @@ use crate::group::record::{
 };
 use crate::group::request::{ConsumerHeartbeat, Partitions};
 
-/// Whether a classic group may become a consumer group for a member of the new protocol that wants to join, and that
-/// may join then: who is refused changes nothing. A group without members always may become one.
+/// Checks that a classic group can be upgraded, and that the sender of `heartbeat` can then join it. Both are checked in advance, so
+/// that a rejected heartbeat changes nothing. A group without members can always be upgraded.
 ///
 /// # Errors
-/// [`GroupError::NotUpgradable`] if not; [`GroupError::NotAvailable`] if it has not begun its first generation, so
-/// that it is not known yet what its members say; [`GroupError::GroupMaxSizeReached`] and
-/// [`GroupError::InvalidRegularExpression`] as of a consumer group.
+/// - [`GroupError::NotUpgradable`] if the settings or the members prevent an upgrade.
+/// - [`GroupError::NotAvailable`] if the group has not chosen a protocol yet, so that its subscriptions are unknown.
+/// - [`GroupError::GroupMaxSizeReached`] or [`GroupError::InvalidRegularExpression`] if the consumer group would reject the member.
 pub fn check_upgrade(
     classic: &ClassicValue,
     heartbeat: &ConsumerHeartbeat,
@@ -54,7 +54,7 @@ pub fn check_upgrade(
     Ok(())
 }
 
-/// Whether the members can go on in a consumer group.
+/// Checks that the classic members can continue in a consumer group.
 fn check_members(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), GroupError> {
     let is_allowed = matches!(
         cx.settings.consumer.migration,
@@ -79,7 +79,7 @@ fn check_members(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), GroupError> 
         let (Ok(_), Ok(assigned)) = (subscription, assigned) else {
             return refused("the subscription or assignment of a member is malformed");
         };
-        // What an assignor of the application tells its members would be lost.
+        // The user data that a custom assignor sends to its members would be lost.
         if assigned.has_user_data {
             return refused(
                 "an unsupported custom assignor is in use; switch to a default assignor, or stop all members first",
@@ -90,8 +90,8 @@ fn check_members(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), GroupError> 
 }
 
 impl ConsumerGroup {
-    /// What a classic group becomes for which [`check_upgrade`] has nothing against it: its members have what they had.
-    /// The heartbeat that follows begins a new epoch, and they are told to join again with their next ones.
+    /// Upgrades a classic group that has passed [`check_upgrade`]. The members keep their partitions. The heartbeat that caused the
+    /// upgrade then starts a new epoch, so the classic members are asked to rejoin.
     pub fn of_classic(cx: &Cx<'_>, id: GroupId, classic: ClassicGroup, fx: &mut Effects) -> Self {
         let mut group = Self::new(id);
         let epoch = classic.generation().max(1);
@@ -108,8 +108,8 @@ impl ConsumerGroup {
             let wanted = Some(of_member(member, said));
             group.write(Fact::ConsumerMember(member.member.clone(), wanted), fx);
         }
-        // What the leader assigned may be old, and it is not known of which topics it knew. A hash that is not known is not
-        // that of the topics, so that everything is assigned anew, even if nobody wants anything new.
+        // The classic leader's assignment may be based on outdated metadata. The hash 0 differs from the hash of the topics, which
+        // forces a new assignment even if no subscription changes.
         let value = ConsumerEpochValue {
             epoch,
             metadata_hash: 0,
@@ -119,13 +119,13 @@ impl ConsumerGroup {
             group.take_over(&member.member, epoch, share, fx);
             group.watch_session(cx, &member.member);
         }
-        // This target was taken over and not computed, so the next one does not wait for the assignment interval.
+        // This target was inherited and not computed, so the next target does not wait for the assignment interval.
         let value = ConsumerTargetEpochValue { epoch, at: None };
         group.write(Fact::ConsumerTargetEpoch(Some(value)), fx);
         group
     }
 
-    /// A member has its share.
+    /// Writes `share` as both the target and the current assignment of the member.
     fn take_over(&mut self, id: &MemberId, epoch: i32, share: Partitions, fx: &mut Effects) {
         let since = share.iter().map(|(topic, indexes)| {
             let since = indexes.iter().map(|index| (*index, epoch));
@@ -143,7 +143,7 @@ impl ConsumerGroup {
         self.write(Fact::ConsumerCurrent(id.clone(), Some(current)), fx);
     }
 
-    /// Whether all that are left speak the classic protocol, and the group may become a classic one.
+    /// Whether the group should be downgraded: all its members are classic, and the policy and the size limits allow it.
     pub fn is_to_be_classic(&self, settings: &GroupConfig) -> bool {
         let is_allowed = matches!(
             settings.consumer.migration,
@@ -157,7 +157,7 @@ impl ConsumerGroup {
             && self.facts.census().classic_bytes() <= settings.event_bytes_max
     }
 
-    /// The classic group that this one becomes. Its members are told to join again.
+    /// Downgrades the group to a classic group, and starts a rebalance.
     pub fn into_classic(self, cx: &Cx<'_>, fx: &mut Effects) -> ClassicGroup {
         let members = self.facts.members().iter();
         let members = members.filter_map(|(id, member)| {
@@ -169,7 +169,7 @@ impl ConsumerGroup {
                 session_timeout: classic.session_timeout,
                 rebalance_timeout: member.rebalance_timeout,
                 protocols: classic.protocols.clone(),
-                // In the protocol that they have in common, which is to be found out.
+                // `of_members` fills this in once it has chosen the protocol.
                 assignment: Bytes::new(),
             })
         });
@@ -190,9 +190,9 @@ impl ConsumerGroup {
     }
 }
 
-/// What each member reads, in their order: what its leader gave it, and what it said when it joined that it still had.
-/// The leader's is the last that was assigned, or nothing in the log while a generation has begun and is not assigned;
-/// and cooperative members read on meanwhile.
+/// Returns the partitions that each member owns, in the order of `members`. These are the partitions of its last assignment, plus those
+/// that it reported as owned when it joined. The latter matter because cooperative members keep consuming during a rebalance, when the
+/// log has no assignment for them.
 fn shares(
     members: &[ClassicMember],
     said: &[embedded::Subscription],
@@ -206,7 +206,7 @@ fn shares(
     let claimed: Vec<&Partitions> = said.iter().map(|said| &said.owned).collect();
     let mut taken = BTreeSet::new();
     let mut shares = vec![Partitions::new(); members.len()];
-    // All that is assigned comes before anything that is only claimed.
+    // An assigned partition takes precedence over another member's claim to it.
     for all in [assigned.iter().collect(), claimed] {
         for (share, partitions) in shares.iter_mut().zip(all) {
             for (topic, indexes) in partitions {

@@ -1,4 +1,4 @@
-//! A consumer group, as it is told to whoever asks.
+//! Describes a consumer group for admin requests and metrics.
 
 use ottla_config::group::GroupConfig;
 
@@ -10,7 +10,7 @@ use crate::group::names::MemberId;
 use crate::group::request::{ConsumerDescribed, ConsumerDescribedMember, Listed};
 
 impl ConsumerGroup {
-    /// The group with its members.
+    /// Describes the group and its members for `ConsumerGroupDescribe`.
     pub fn describe(&self, settings: &GroupConfig) -> ConsumerDescribed {
         let members = self.facts.members().iter();
         ConsumerDescribed {
@@ -24,7 +24,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The group in a list.
+    /// The group's entry for `ListGroups`.
     pub fn listed(&self) -> Listed {
         Listed {
             group: self.id.clone(),

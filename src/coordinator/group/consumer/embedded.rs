@@ -1,7 +1,7 @@
-//! What consumers say to each other in the classic protocol, where the coordinator takes part: topics by name become
-//! topics by id, and back.
+//! Decodes and encodes the subscriptions and assignments that classic consumers embed in `JoinGroup` and `SyncGroup`. These identify
+//! topics by name, while a consumer group assigns partitions by topic id.
 //!
-//! The bytes are a client's: what does not decode is an error, and a topic that does not exist is left out.
+//! The bytes come from clients. Malformed bytes are an error, and partitions that do not exist are left out.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,32 +16,29 @@ use ottla_wire::versioned::{self, Versioned, VersionedError};
 
 use crate::group::request::Partitions;
 
-/// What a consumer wants and has.
+/// A classic consumer's decoded subscription.
 #[derive(Debug, Default)]
 pub(super) struct Subscription {
-    /// What it reads.
     pub(super) topics: BTreeSet<Arc<str>>,
-    /// What it did not give up before it joined again; always nothing if it is not cooperative.
+    /// The partitions that the consumer still owned when it rejoined. Always empty unless it rebalances cooperatively.
     pub(super) owned: Partitions,
-    /// Whether that was anything, be it of topics that are gone.
+    /// Whether the consumer reported any owned partition, including those of deleted topics, which `owned` omits.
     pub(super) claims_any: bool,
-    /// Where it is.
     pub(super) rack: Option<Arc<str>>,
 }
 
-/// What a consumer is to read.
+/// A classic consumer's decoded assignment.
 #[derive(Debug, Default)]
 pub(super) struct Assigned {
-    /// By topic.
     pub(super) partitions: Partitions,
-    /// Whether its assignor tells it more than that, which only assignors of applications do.
+    /// Whether the assignment contains user data, which only custom assignors send.
     pub(super) has_user_data: bool,
 }
 
-/// Reads a subscription.
+/// Decodes a subscription.
 ///
 /// # Errors
-/// The bytes are none.
+/// The bytes are not a valid subscription.
 pub(super) fn subscription(
     bytes: &[u8],
     image: &MetadataImage,
@@ -60,10 +57,10 @@ pub(super) fn subscription(
     })
 }
 
-/// Reads an assignment; empty bytes are an empty one.
+/// Decodes an assignment. Empty bytes mean an empty assignment.
 ///
 /// # Errors
-/// The bytes are none.
+/// The bytes are not a valid assignment.
 pub(super) fn assigned(bytes: &[u8], image: &MetadataImage) -> Result<Assigned, VersionedError> {
     if bytes.is_empty() {
         return Ok(Assigned::default());
@@ -79,7 +76,7 @@ pub(super) fn assigned(bytes: &[u8], image: &MetadataImage) -> Result<Assigned, 
     })
 }
 
-/// Writes an assignment for a consumer that has sent this subscription, in the version of that.
+/// Encodes an assignment in the same version as the consumer's `subscription`, or in the nearest known version.
 pub(super) fn assignment(
     partitions: &Partitions,
     subscription: &[u8],
@@ -98,7 +95,7 @@ pub(super) fn assignment(
         assigned_partitions: topics.collect(),
         user_data: None,
     };
-    // Names and counts of the image fit: they came through the protocol.
+    // Encoding cannot fail, because the image's topic names and partition counts arrived through the same protocol.
     versioned::encode(&assignment, version.clamp(versions.min, versions.max)).unwrap_or_default()
 }
 

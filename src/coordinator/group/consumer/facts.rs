@@ -1,9 +1,9 @@
-//! What the log says about a consumer group.
+//! The durable state of a consumer group.
 //!
-//! - It is a function of the records: the same after each of them, live and after a load.
-//! - Any records in any order make a value: compaction leaves the last record of each key, so that a member's
-//!   assignment may come before the member.
-//! - C1: a partition has one owner, the member whose current assignment has it or gives it up.
+//! - The state depends only on the group's records, so it is the same on a live coordinator and after a load.
+//! - Records can be applied in any order. Compaction keeps only the last record of each key, so a member's assignment may come before
+//!   the member's own record.
+//! - C1: a partition's only owner is the member whose current assignment lists it as assigned or as being revoked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,14 +29,14 @@ pub(super) struct Facts {
     patterns: BTreeMap<Arc<str>, ConsumerRegexValue>,
     targets: BTreeMap<MemberId, Partitions>,
     currents: BTreeMap<MemberId, ConsumerCurrentValue>,
-    /// Who has each partition: follows from the current assignments.
+    /// The owner of each partition, derived from the current assignments.
     owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberId>>,
-    /// The memory of the patterns and assignments.
+    /// The estimated memory use of the patterns and assignments.
     heap_bytes: usize,
 }
 
 impl Facts {
-    /// Takes one fact in; those of other kinds of groups change nothing. Returns whether the subscribed topics may have changed.
+    /// Applies a fact, and returns whether the subscribed topics may have changed. Facts about other kinds of groups are ignored.
     pub(super) fn apply(&mut self, fact: Fact) -> bool {
         let (old_bytes, new_bytes) = self.heap_bytes_before_and_after(&fact);
         self.heap_bytes = self.heap_bytes + new_bytes.unwrap_or(0) - old_bytes.unwrap_or(0);
@@ -78,7 +78,7 @@ impl Facts {
         put(&mut self.currents, id, value);
     }
 
-    /// The memory of the value that a fact replaces, and of its own value.
+    /// The memory use of the value that the fact replaces, and that of the new value.
     fn heap_bytes_before_and_after(&self, fact: &Fact) -> (Option<usize>, Option<usize>) {
         match fact {
             Fact::ConsumerRegex(pattern, value) => (
@@ -101,62 +101,60 @@ impl Facts {
         self.heap_bytes + self.members.heap_bytes()
     }
 
-    /// Whether the log has anything about the group.
+    /// Whether the group has no durable state at all.
     pub(super) fn is_nothing(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The group's epoch; 0 before the first.
+    /// The group epoch, or 0 if none has been written.
     pub(super) fn epoch(&self) -> i32 {
         self.epoch.map_or(0, |value| value.epoch)
     }
 
-    /// The hash of the topics at the group's epoch.
+    /// The hash that the subscribed topics had when the group epoch started.
     pub(super) fn metadata_hash(&self) -> i64 {
         self.epoch.map_or(0, |value| value.metadata_hash)
     }
 
-    /// The epoch of the target assignment; 0 before the first.
+    /// The epoch of the target assignment, or 0 if there is no target yet.
     pub(super) fn target_epoch(&self) -> i32 {
         self.target_epoch.map_or(0, |value| value.epoch)
     }
 
-    /// When the target assignment was computed, if the log says so.
+    /// When the target assignment was computed, if that is recorded.
     pub(super) fn target_at(&self) -> Option<WallMillis> {
         self.target_epoch.and_then(|value| value.at)
     }
 
-    /// Who is in the group.
     pub(super) const fn members(&self) -> &BTreeMap<MemberId, Member> {
         self.members.by_id()
     }
 
-    /// What the members want, taken together.
+    /// The members, with the counts of their topics, patterns and assignors.
     pub(super) const fn census(&self) -> &Members {
         &self.members
     }
 
-    /// A member.
     pub(super) fn member(&self, id: &MemberId) -> Option<&Member> {
         self.members().get(id)
     }
 
-    /// Which member a static one is.
+    /// The id of the member that has this instance id.
     pub(super) fn of_instance(&self, instance: &InstanceId) -> Option<&MemberId> {
         self.members.of_instance(instance)
     }
 
-    /// What the group's patterns mean.
+    /// The resolved patterns, each with the topics that it matches.
     pub(super) const fn patterns(&self) -> &BTreeMap<Arc<str>, ConsumerRegexValue> {
         &self.patterns
     }
 
-    /// What a member is to have.
+    /// The member's target assignment.
     pub(super) fn target(&self, id: &MemberId) -> Option<&Partitions> {
         self.targets.get(id)
     }
 
-    /// What a member has; nothing, in epoch 0, before its first assignment.
+    /// The member's current assignment. A member without one gets an empty assignment with epoch 0.
     pub(super) fn current(&self, id: &MemberId) -> &ConsumerCurrentValue {
         static NOTHING: ConsumerCurrentValue = ConsumerCurrentValue {
             epoch: 0,
@@ -169,7 +167,7 @@ impl Facts {
         self.currents.get(id).unwrap_or(&NOTHING)
     }
 
-    /// Who has a partition or is still to give it up.
+    /// The member that owns the partition, even if it is revoking the partition.
     pub(super) fn owner(&self, topic: TopicId, index: PartitionIndex) -> Option<&MemberId> {
         self.owners.get(&topic)?.get(&index)
     }
@@ -184,7 +182,7 @@ impl Facts {
             .collect()
     }
 
-    /// What takes everything back, in the order in which nothing refers to what is gone.
+    /// The tombstones that delete the group. They are ordered so that no remaining record refers to a deleted record.
     pub(super) fn tombstones(&self) -> Vec<Fact> {
         let ids = |keys: Vec<&MemberId>, fact: fn(MemberId) -> Fact| -> Vec<Fact> {
             keys.into_iter().cloned().map(fact).collect()
@@ -206,7 +204,7 @@ impl Facts {
     }
 }
 
-/// What a member has and what it is to give up.
+/// The partitions that a member owns, including those that it is revoking.
 fn held(
     value: &ConsumerCurrentValue,
 ) -> impl Iterator<Item = (&TopicId, &BTreeSet<PartitionIndex>)> {

@@ -1,7 +1,7 @@
-//! Members that go: they leave, or are fenced because they were silent or too slow.
+//! Removes members that leave, or that are fenced because they have missed a deadline.
 //!
-//! - Who is gone owns nothing, and nothing refers to it.
-//! - A static member that leaves for a while keeps what it is to have, until it comes back or its session ends.
+//! - A removed member owns no partitions, and no record refers to it.
+//! - A static member that leaves temporarily keeps its assignment until it returns or its session ends.
 
 use super::{ConsumerGroup, LEAVE_FOR_A_WHILE, Timer};
 use crate::group::effects::{Cx, Effects};
@@ -11,7 +11,7 @@ use crate::group::record::{ConsumerCurrentValue, Fact};
 use crate::group::request::{ConsumerHeard, ConsumerHeartbeat, Partitions};
 
 impl ConsumerGroup {
-    /// A heartbeat that says goodbye.
+    /// Handles a heartbeat with which a member leaves, permanently or temporarily.
     pub(super) fn leave(
         &mut self,
         cx: &Cx<'_>,
@@ -38,7 +38,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Whether `member` is the static member `instance`.
+    /// Checks that the instance id belongs to `member`.
     pub(super) fn check_instance(
         &self,
         instance: &InstanceId,
@@ -51,7 +51,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// It has stopped reading: what it was to give up is free. The rest waits for it.
+    /// Marks a static member as temporarily absent. It has stopped consuming, so the partitions that it was revoking become free. Its
+    /// other partitions stay reserved for it.
     fn leave_for_a_while(&mut self, id: &MemberId, fx: &mut Effects) {
         let current = ConsumerCurrentValue {
             epoch: LEAVE_FOR_A_WHILE,
@@ -69,7 +70,7 @@ impl ConsumerGroup {
         self.fence(cx, first.as_slice(), fx);
     }
 
-    /// These members are no more; the target follows with the next heartbeat of another one.
+    /// Removes these members. A later heartbeat of a remaining member computes the new target assignment.
     pub(super) fn fence(&mut self, cx: &Cx<'_>, ids: &[MemberId], fx: &mut Effects) {
         let ids = ids.iter().filter(|id| self.facts.member(id).is_some());
         let ids: Vec<MemberId> = ids.cloned().collect();
@@ -80,15 +81,15 @@ impl ConsumerGroup {
             self.remove(id, fx);
             self.forget_timers(id);
         }
-        // Were it to become a classic group with a new epoch, its members would be of an old generation and lose what
-        // they have, instead of being told to join again.
+        // A group that is about to be downgraded keeps its epoch. Otherwise its members would have an outdated generation, and would
+        // lose their partitions instead of being asked to rejoin.
         if !self.is_to_be_classic(cx.settings) {
             let metadata_hash = self.topics_hash(cx.image);
             self.begin_epoch(metadata_hash, fx);
         }
     }
 
-    /// Takes everything about a member back.
+    /// Writes the tombstones for a member, and for its pattern if no other member uses that pattern.
     pub(super) fn remove(&mut self, id: &MemberId, fx: &mut Effects) {
         let pattern = self.facts.member(id);
         let pattern = pattern.and_then(|member| member.topics_regex.clone());

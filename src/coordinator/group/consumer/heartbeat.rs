@@ -1,7 +1,7 @@
-//! The one request of the protocol: a member says what it wants and has, and is told what it is to have.
+//! Handles `ConsumerGroupHeartbeat`, in which a member reports its subscription and its partitions, and receives its assignment.
 //!
-//! - A refused heartbeat changes nothing: everything is checked before anything is written.
-//! - A member has the assignment in its answer if that is new, or if it may not know it.
+//! - A rejected heartbeat changes nothing, because all checks run before the first write.
+//! - The response contains the assignment only if it has changed or the member may have missed it.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::group::names::MemberId;
 use crate::group::record::Fact;
 use crate::group::request::{AskId, ConsumerHeard, ConsumerHeartbeat, Partitions, Response};
 
-/// Whether a heartbeat makes sense, whatever the group. To be asked before a group is made or converted for it.
+/// Validates a heartbeat's fields without looking at the group. Call this before creating or upgrading a group for the heartbeat.
 ///
 /// # Errors
 /// [`GroupError::InvalidRequest`], [`GroupError::UnsupportedAssignor`].
@@ -72,7 +72,7 @@ pub fn check(heartbeat: &ConsumerHeartbeat, settings: &GroupConfig) -> Result<()
 }
 
 impl ConsumerGroup {
-    /// Hears a member and answers it. The heartbeat was [checked](check).
+    /// Answers a heartbeat that has been [checked](check).
     pub fn heartbeat(
         &mut self,
         cx: &Cx<'_>,
@@ -118,7 +118,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Notes what a member says that was not known; whether that makes a new epoch of the group.
+    /// Adds, replaces or updates the member as its heartbeat says. Returns whether the group needs a new epoch.
     fn note(
         &mut self,
         cx: &Cx<'_>,
@@ -144,7 +144,7 @@ impl ConsumerGroup {
             .as_ref()
             .filter(|text| old_pattern != Some(text) && !self.facts.patterns().contains_key(*text));
         let pattern = pattern.map(|text| Pattern::new(text)).transpose()?;
-        // Nothing is refused from here on.
+        // All checks have passed, so the state may change from here on.
         let assignor = self.preferred_assignor(&cx.settings.consumer);
         if let Place::Of(old) = place {
             self.replace(old, id, fx);
@@ -158,7 +158,7 @@ impl ConsumerGroup {
         Ok(has_subscription_changed || assignor != self.preferred_assignor(&cx.settings.consumer))
     }
 
-    /// A group that is full takes no new members. Unlike Kafka we let an instance that comes back have its own place.
+    /// Checks that the group has room for a new member. Unlike in Kafka, a returning static member does not count as new.
     pub(super) fn check_size(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
         if self.facts.members().len() >= cx.settings.consumer.size_max {
             return Err(GroupError::GroupMaxSizeReached);
@@ -166,8 +166,8 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Notes what the member wants; whether that makes a new epoch of the group. `pattern` is the one that the member
-    /// brings, if the group does not know what it means.
+    /// Stores the member's new metadata, and returns whether the group needs a new epoch. `pattern` is set if the member subscribes to
+    /// a pattern that the group has not resolved yet.
     pub(super) fn update(
         &mut self,
         cx: &Cx<'_>,
@@ -195,7 +195,7 @@ impl ConsumerGroup {
         have_topics_changed || has_pattern_changed || self.facts.epoch() == 0
     }
 
-    /// Moves the member one step towards its target; whether it has something else then.
+    /// Moves the member one step towards its target. Returns whether its assigned partitions have changed.
     pub(super) fn reconcile(
         &mut self,
         cx: &Cx<'_>,
@@ -207,14 +207,14 @@ impl ConsumerGroup {
         let Some(member) = self.facts.member(id) else {
             return false;
         };
-        // So are most members at most times.
+        // Fast path: most heartbeats come from members that are already reconciled.
         let has_newest_target = self.facts.epoch() <= self.facts.target_epoch();
         if has_newest_target && is_reconciled(current, self.facts.target_epoch()) {
             return false;
         }
         let nothing = Partitions::new();
         let target = self.facts.target(id).unwrap_or(&nothing);
-        // A member may subscribe to far more topics than it has or gets.
+        // Check only the topics in the member's current and target assignments, because it may subscribe to many more.
         let concerned = current.assigned.keys().chain(target.keys()).copied();
         let subscribed = concerned.filter(|topic| self.reads(member, *topic, cx.image));
         let next = step(
@@ -240,7 +240,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Whether a heartbeat says something of its member that is not known. Most do not.
+/// Whether the heartbeat changes the member's stored metadata. Most heartbeats do not.
 fn says_anything_new(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
     fn is_new<T: PartialEq>(said: Option<&T>, known: Option<&T>) -> bool {
         said.is_some() && said != known
@@ -253,11 +253,11 @@ fn says_anything_new(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
         || is_new(heartbeat.rebalance_timeout.as_ref(), Some(&known.rebalance_timeout))
         || is_new(heartbeat.topics.as_ref(), Some(&*known.topics))
         || is_new(heartbeat.assignor.as_ref(), known.assignor.as_ref())
-        // An empty one is none.
+        // An empty pattern means no pattern.
         || regex.is_some_and(|regex| regex != known.topics_regex.as_deref().unwrap_or_default())
 }
 
-/// What the member wants from now on.
+/// Builds the member's new metadata. Fields that the heartbeat omits keep their stored values.
 fn wanted(known: Option<&Member>, heartbeat: &ConsumerHeartbeat) -> Member {
     fn or<T: Clone>(new: Option<&T>, old: Option<&T>) -> Option<T> {
         new.or(old).cloned()

@@ -1,7 +1,7 @@
-//! The members of a consumer group, with counts of what they want.
+//! The members of a consumer group, with counts of the topics, patterns and assignors that they use.
 //!
-//! - The counts follow from the members, so adding or removing one costs in proportion to that member.
-//! - Members that name the same topics share one set of them.
+//! - The counts are updated incrementally, so adding or removing a member never scans the other members.
+//! - Members that subscribe to the same topics share one set in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::record::{ConsumerClassicValue, ConsumerMemberValue};
 use crate::group::request::{Client, Protocol};
 
-/// A [`ConsumerMemberValue`] whose topics can be shared.
+/// Like [`ConsumerMemberValue`], but its set of topics can be shared with other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) instance: Option<InstanceId>,
@@ -41,7 +41,7 @@ impl Member {
         }
     }
 
-    /// Its memory without its topics.
+    /// The member's estimated memory use, without its topics.
     fn heap_bytes(&self) -> usize {
         let protocols = self.classic.iter().flat_map(|it| &it.protocols);
         let protocols: usize = protocols.map(Protocol::bytes).sum();
@@ -50,7 +50,7 @@ impl Member {
         self.client.bytes() + protocols + texts
     }
 
-    /// What the log keeps of it.
+    /// Converts the member to the value of its record.
     pub(super) fn into_value(self) -> ConsumerMemberValue {
         ConsumerMemberValue {
             instance: self.instance,
@@ -65,29 +65,29 @@ impl Member {
     }
 }
 
-/// Who is in the group.
+/// The members by id, and the indexes and counts that are derived from them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Members {
     by_id: BTreeMap<MemberId, Member>,
     instances: BTreeMap<InstanceId, MemberId>,
-    /// How many members name each set of topics.
+    /// The number of members that subscribe to each distinct set of topics.
     topic_sets: Counts<Arc<BTreeSet<Arc<str>>>>,
-    /// In how many of those sets each topic is.
+    /// For each topic, the number of sets in `topic_sets` that contain it.
     topics: Counts<Arc<str>>,
     patterns: Counts<Arc<str>>,
     assignors: Counts<Arc<str>>,
-    /// How many members speak the classic protocol.
+    /// The number of members that use the classic protocol.
     classic_count: usize,
-    /// What their subscriptions would take in the record of a classic group.
+    /// The size that the classic members' subscriptions would have in the record of a classic group.
     classic_bytes: usize,
     classic_votes: Votes,
     heap_bytes: usize,
 }
 
 impl Members {
-    /// Adds, replaces or removes a member. Returns whether the group as a whole names other topics or patterns now.
+    /// Adds, replaces or removes a member. Returns whether the group's combined set of topics or patterns has changed.
     pub(super) fn put(&mut self, id: MemberId, mut member: Option<Member>) -> bool {
-        // The new one is counted first, so that what both have never leaves the counts.
+        // Count the new value first, so that a topic in both the old and the new subscription never drops to zero.
         let has_more = member.as_mut().is_some_and(|member| self.count(member));
         let old = self.by_id.remove(&id);
         let has_fewer = old.as_ref().is_some_and(|old| self.discount(old));
@@ -105,7 +105,7 @@ impl Members {
         has_more || has_fewer
     }
 
-    /// Returns whether the member brings a topic or a pattern.
+    /// Adds the member to the counts. Returns whether it has a topic or a pattern that is new to the group.
     fn count(&mut self, member: &mut Member) -> bool {
         if let Some(shared) = self.topic_sets.find(&member.topics) {
             member.topics = Arc::clone(shared);
@@ -132,7 +132,7 @@ impl Members {
         has_more
     }
 
-    /// Returns whether a topic or a pattern goes with the member.
+    /// Removes the member from the counts. Returns whether it was the last subscriber of a topic or a pattern.
     fn discount(&mut self, member: &Member) -> bool {
         let mut has_fewer = false;
         self.heap_bytes -= member.heap_bytes();
@@ -187,7 +187,7 @@ impl Members {
         self.classic_count == self.by_id.len()
     }
 
-    /// The memory of what the members want. A shared set of topics counts once.
+    /// The estimated memory use of the members' metadata. A shared set of topics counts once.
     pub(super) const fn heap_bytes(&self) -> usize {
         self.heap_bytes
     }
@@ -196,7 +196,7 @@ impl Members {
         self.classic_bytes
     }
 
-    /// Whether every member of the classic protocol offers this one.
+    /// Whether every classic member supports `protocol`.
     pub(super) fn is_common(&self, protocol: &Protocol) -> bool {
         self.classic_votes
             .are_all_for(&protocol.name, self.classic_count)

@@ -1,8 +1,8 @@
-//! Who may commit and fetch offsets of a consumer group.
+//! Decides which clients may commit and fetch a consumer group's offsets.
 //!
-//! - C4: who is fenced commits nothing.
-//! - A member that was told a newer epoch may still commit with the old one for the partitions that it has had since
-//!   then and has not given up (KIP-1251): nobody else has them.
+//! - C4: a fenced member cannot commit.
+//! - A member may commit with an older epoch for the partitions that it has owned continuously since that epoch (KIP-1251). This is
+//!   safe because no other member has owned them in the meantime.
 
 use std::collections::BTreeMap;
 
@@ -15,22 +15,22 @@ use crate::group::names::MemberId;
 use crate::group::record::ConsumerCurrentValue;
 use crate::group::request::Identity;
 
-/// For which partitions a client may commit.
+/// The partitions for which a client may commit offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MayCommit {
-    /// For all.
+    /// All partitions.
     All,
-    /// For those that it has had since its epoch.
+    /// Only the partitions that the member has owned since the epoch in its request.
     HeldSince {
-        /// The epoch that it shows.
+        /// The member epoch in the request.
         epoch: i32,
-        /// Since which epoch it has what.
+        /// The epoch in which the member got each of its partitions.
         since: BTreeMap<TopicId, BTreeMap<PartitionIndex, i32>>,
     },
 }
 
 impl MayCommit {
-    /// Whether it may commit for a partition of a topic, if there is such a topic.
+    /// Checks that the client may commit for this partition. `topic` is `None` if the topic does not exist.
     ///
     /// # Errors
     /// [`GroupError::StaleMemberEpoch`].
@@ -50,13 +50,14 @@ impl MayCommit {
 }
 
 impl ConsumerGroup {
-    /// Whether a client may commit. `knows_epochs`: its request is of a version (9) that can be told of a stale epoch.
+    /// Checks that a client may commit. `knows_epochs` says whether its request supports member epochs, as `OffsetCommit` does from
+    /// version 9.
     ///
     /// # Errors
     /// [`GroupError::UnknownMemberId`], [`GroupError::UnsupportedVersion`], [`GroupError::IllegalGeneration`],
     /// [`GroupError::StaleMemberEpoch`].
     pub fn check_commit(&self, by: &Identity, knows_epochs: bool) -> Result<MayCommit, GroupError> {
-        // A simple consumer or an admin, between the lives of the group.
+        // A consumer with a manual assignment, or an admin tool, may commit while the group is empty.
         if by.generation < 0 && self.is_empty() {
             return Ok(MayCommit::All);
         }
@@ -80,7 +81,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether a client that says who it is may fetch.
+    /// Checks that a client may fetch offsets. A client that identifies itself as a member must send its current epoch.
     ///
     /// # Errors
     /// [`GroupError::UnknownMemberId`], [`GroupError::IllegalGeneration`], [`GroupError::StaleMemberEpoch`].

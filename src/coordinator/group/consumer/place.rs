@@ -1,8 +1,8 @@
-//! Which member a heartbeat is of, and whether that may speak.
+//! Finds the member that a heartbeat belongs to, and validates the heartbeat's epoch and instance id.
 //!
-//! - A member whose answer was lost shows up with its previous epoch, and is heard if it has no more than it was told.
-//! - An instance id belongs to one member. Another one gets it when that has left for a while, or speaks the classic
-//!   protocol, whose static members are replaced without asking.
+//! - A member that has missed a response sends its previous epoch. This is accepted if it owns only partitions that are assigned to it.
+//! - An instance id belongs to one member. A new member can take the id only if the old member has left temporarily or uses the classic
+//!   protocol, in which a static member can always be replaced.
 
 use super::members::Member;
 use super::reconcile::{MemberState, owns_only};
@@ -13,19 +13,19 @@ use crate::group::names::MemberId;
 use crate::group::record::{ConsumerCurrentValue, Fact};
 use crate::group::request::ConsumerHeartbeat;
 
-/// Which member a heartbeat is of.
+/// How the sender of a heartbeat relates to the group's members.
 #[derive(Debug)]
 pub(super) enum Place {
-    /// One that is not in the group yet.
+    /// The sender is not a member yet.
     New,
-    /// One that is.
+    /// The sender is already a member.
     Known,
-    /// One that takes the place of this one.
+    /// The sender replaces the static member with this id.
     Of(MemberId),
 }
 
 impl ConsumerGroup {
-    /// Which member that is, if it may be heard.
+    /// Identifies the sender of a heartbeat. Fails if its member id, instance id or epoch is not valid.
     pub(super) fn place(&self, heartbeat: &ConsumerHeartbeat) -> Result<Place, GroupError> {
         let id = &heartbeat.member;
         let is_joining = heartbeat.epoch == JOIN;
@@ -39,7 +39,7 @@ impl ConsumerGroup {
                 Some(known) if is_joining && self.is_replaceable(known) => {
                     return Ok(Place::Of(known.clone()));
                 }
-                // The same member once more: the answer to its join was lost, or it was fenced.
+                // The sender holds the instance id itself. It may be joining again, after a lost response or a fencing error.
                 Some(known) if known == id => {}
                 Some(_) => return Err(GroupError::UnreleasedInstanceId),
             }
@@ -55,7 +55,7 @@ impl ConsumerGroup {
         Ok(Place::Known)
     }
 
-    /// Whether a static member's place is free for another one.
+    /// Whether a new member may take this static member's instance id.
     fn is_replaceable(&self, id: &MemberId) -> bool {
         let is_classic = self
             .facts
@@ -64,7 +64,7 @@ impl ConsumerGroup {
         is_classic || self.facts.current(id).epoch == LEAVE_FOR_A_WHILE
     }
 
-    /// The new member of an instance takes over what the old one had and was to have.
+    /// Transfers a static member's metadata, target and current assignment to its new member id.
     pub(super) fn replace(&mut self, old: &MemberId, new: &MemberId, fx: &mut Effects) {
         let member = self.facts.member(old).cloned().map(Member::into_value);
         let target = self.facts.target(old).cloned();
@@ -91,7 +91,8 @@ impl ConsumerGroup {
     }
 }
 
-/// Whether the member's epoch is the one that it was told last, or the one before it.
+/// Checks that the heartbeat joins or has the member's current epoch. The previous epoch is accepted too, if the heartbeat shows that
+/// the member owns only assigned partitions.
 fn check_epoch(
     current: &ConsumerCurrentValue,
     heartbeat: &ConsumerHeartbeat,

@@ -1,10 +1,10 @@
-//! How a member comes from what it has to what it is to have.
+//! Reconciliation: moves a member's current assignment towards its target, one step for each heartbeat.
 //!
-//! - C1: a partition is assigned only when nobody has it; a member that is told to give one up has it until it says
-//!   that it has not.
-//! - A member reaches the epoch of its target when it has given up what the target lacks, not before.
-//! - An epoch never goes back, and the previous one is that before the last change of it: with an answer lost, the
-//!   member shows up with it once more.
+//! - C1: a partition is assigned only when it has no owner. A member that must revoke a partition owns it until it confirms the
+//!   revocation.
+//! - A member advances to the target's epoch only after it has revoked all partitions that are not in its target.
+//! - A step never lowers a member's epoch. `previous_epoch` keeps the value before the last change, because a member that has missed
+//!   the response sends that value again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,26 +13,26 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use crate::group::record::ConsumerCurrentValue;
 use crate::group::request::Partitions;
 
-/// Kafka's number of [`MemberState::Stable`].
+/// Kafka's code for [`MemberState::Stable`].
 pub(super) const STABLE: i8 = 0;
 const UNREVOKED_PARTITIONS: i8 = 1;
 const UNRELEASED_PARTITIONS: i8 = 2;
 
-/// How far a member is.
+/// The state of a member's reconciliation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MemberState {
-    /// It has its target, or was told so at least.
+    /// The member has been assigned its whole target, although it may not have confirmed that yet.
     Stable,
-    /// It must give partitions up before anything else.
+    /// The member must revoke partitions before it can advance.
     UnrevokedPartitions,
-    /// It waits for partitions that others have.
+    /// The member waits for partitions that other members still own.
     UnreleasedPartitions,
-    /// Written by a newer version.
+    /// A newer release has written a state that this release does not know.
     Unknown,
 }
 
 impl MemberState {
-    /// The state that a record tells.
+    /// Decodes the state in a member's current assignment.
     pub(super) const fn of(current: &ConsumerCurrentValue) -> Self {
         match current.state {
             STABLE => Self::Stable,
@@ -43,31 +43,31 @@ impl MemberState {
     }
 }
 
-/// Where a member is to come.
+/// The inputs for one step of a member's reconciliation.
 pub(super) struct Goal<'a, F> {
     /// The epoch of the target.
     pub(super) epoch: i32,
-    /// What it is to have.
+    /// The member's target assignment.
     pub(super) target: &'a Partitions,
-    /// The topics that it may read, of those that it has or is to have.
+    /// The topics in the member's current or target assignment that it still subscribes to.
     pub(super) subscribed: &'a BTreeSet<TopicId>,
-    /// What it says that it has, if it says so.
+    /// The partitions that the member reports as owned. `None` if its heartbeat omits them.
     pub(super) owned: Option<&'a Partitions>,
     /// Whether no other member has the partition.
     pub(super) is_free: F,
 }
 
-/// Whether there is nothing to do for a member.
+/// Whether the member is stable at the target's epoch.
 pub(super) fn is_reconciled(current: &ConsumerCurrentValue, target_epoch: i32) -> bool {
     MemberState::of(current) == MemberState::Stable && current.epoch == target_epoch
 }
 
-/// One step of a member towards its goal; the same value if none is possible.
+/// Returns the member's current assignment after one step towards its target. The value is unchanged if no step is possible.
 pub(super) fn step<F>(current: &ConsumerCurrentValue, goal: &Goal<'_, F>) -> ConsumerCurrentValue
 where
     F: Fn(TopicId, PartitionIndex) -> bool,
 {
-    // A target that waits for its interval may have what the member has stopped reading.
+    // While the next target waits for the assignment interval, the old target may contain topics that the member has unsubscribed from.
     let mut topics = current.assigned.keys();
     if is_reconciled(current, goal.epoch) && topics.all(|topic| goal.subscribed.contains(topic)) {
         return current.clone();
@@ -92,7 +92,7 @@ where
     advance(current, &kept, goal)
 }
 
-/// To the target's epoch, with all of the target that is free.
+/// Advances the member to the target's epoch, and assigns it all partitions of its target that no other member owns.
 fn advance<F>(
     current: &ConsumerCurrentValue,
     kept: &Partitions,
@@ -133,7 +133,7 @@ where
     }
 }
 
-/// What the member may not read any more joins what it gives up, so that it need not be told twice.
+/// Adds the partitions of unsubscribed topics to the pending revocation, so that the member needs no second round to revoke them.
 fn without_unsubscribed(
     current: &ConsumerCurrentValue,
     subscribed: &BTreeSet<TopicId>,
@@ -150,7 +150,7 @@ fn without_unsubscribed(
     next
 }
 
-/// Whether the member has any of `partitions`; who does not say has all of them.
+/// Whether the member owns any of `partitions`. A member that does not report its partitions is assumed to own them all.
 fn owns_any(owned: Option<&Partitions>, partitions: &Partitions) -> bool {
     let Some(owned) = owned else {
         return !partitions.is_empty();
@@ -161,7 +161,7 @@ fn owns_any(owned: Option<&Partitions>, partitions: &Partitions) -> bool {
     })
 }
 
-/// Whether a member that says it has `owned` has no more than `assigned`; who does not say may have anything.
+/// Whether `owned` is a subset of `assigned`. False if the member does not report its partitions, because it may then own any.
 pub(super) fn owns_only(owned: Option<&Partitions>, assigned: &Partitions) -> bool {
     let owned = owned.map(|owned| owned.iter().filter(|(_, indexes)| !indexes.is_empty()));
     owned.is_some_and(|mut owned| {
@@ -172,7 +172,7 @@ pub(super) fn owns_only(owned: Option<&Partitions>, assigned: &Partitions) -> bo
     })
 }
 
-/// Whether a partition is among these.
+/// Whether `partitions` contains the partition.
 pub(super) fn has(partitions: &Partitions, topic: TopicId, index: PartitionIndex) -> bool {
     let indexes = partitions.get(&topic);
     indexes.is_some_and(|indexes| indexes.contains(&index))

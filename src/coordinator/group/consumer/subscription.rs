@@ -1,13 +1,13 @@
-//! What members subscribe to, and when a change of it or of the topics makes a new epoch of the group.
+//! Resolves a consumer group's subscription patterns to topics, and starts a new group epoch when the subscribed topics change.
 //!
-//! - A pattern that is new is resolved at once, so that its member has partitions with its first answer. All patterns are
-//!   resolved again at most every ten seconds, and only if topics changed or they are old.
-//! - A pattern means only topics that the client may see whose heartbeat has it resolved, as in Kafka. The join of a classic
-//!   member resolves nothing.
-//! - Resolving holds up all groups of the broker, and a member may bring another pattern with each heartbeat: after a few
-//!   that were new, the next ones wait until all are resolved. A heartbeat resolves only a few, and leaves the rest to the next.
-//! - The group's epoch rises if the topics that its members read came, went, grew or were made anew: their hash,
-//!   which is in the log with the epoch, tells.
+//! - A new pattern is resolved immediately, so that its member gets partitions in its first response.
+//! - A *refresh* resolves all patterns again when topics have changed or the results are old, but at most every ten seconds.
+//! - As in Kafka, a pattern matches only the topics that the sender of the current heartbeat is authorized to see. The join of a
+//!   classic member resolves no patterns.
+//! - Resolving blocks all groups of the broker, and a member can send a new pattern with every heartbeat. After a few new patterns,
+//!   further ones therefore wait for the next refresh. A refresh resolves only a few patterns in each heartbeat.
+//! - The group epoch rises when a subscribed topic is created, deleted, expanded or recreated. The group detects this with a hash of
+//!   the topics, which it stores with the epoch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,23 +23,23 @@ use crate::group::effects::{Cx, Effects};
 use crate::group::record::{ConsumerEpochValue, ConsumerRegexValue, Fact};
 use crate::group::request::Sight;
 
-/// How long after all patterns were resolved they are not resolved again, whatever happens.
+/// The minimum time between two refreshes of a group's patterns.
 const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// How many new patterns are resolved at once, from one time that all are resolved to the next.
+/// The number of new patterns that are resolved immediately between two refreshes. Further patterns wait for the next refresh.
 const NEW_PATTERNS_MAX: usize = 4;
 /// How many patterns one heartbeat resolves again. A group has no more patterns than members, so one round of heartbeats is enough.
 const PATTERNS_AT_ONCE: usize = 4;
 
-/// How far the patterns of a group are resolved. Nothing of it is durable: a group that was loaded resolves them all.
+/// The progress of refreshing a group's patterns. It is not durable, so a group resolves all its patterns after a load.
 #[derive(Clone, Debug)]
 pub(super) struct Resolving {
-    /// Topics came or went since all patterns were resolved, or a new one waits.
+    /// Whether topics have changed since the last refresh, or a new pattern is waiting to be resolved.
     pub(super) is_due: bool,
-    /// When all were last resolved.
+    /// When the last refresh started.
     last: Option<MonoMillis>,
-    /// How many new ones were resolved since.
+    /// The number of new patterns that were resolved since the last refresh.
     new_count: usize,
-    /// The patterns that are still to be resolved again.
+    /// The patterns that the current refresh has not reached yet.
     waiting: Vec<Arc<str>>,
 }
 
@@ -54,7 +54,7 @@ impl Default for Resolving {
     }
 }
 
-/// A pattern that is new to the group, and what its member may see.
+/// A pattern that is new to the group, with the filter for the topics that its member is authorized to see.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Brought<'a> {
     pub(super) pattern: &'a Pattern,
@@ -67,7 +67,7 @@ impl ConsumerGroup {
         self.facts.subscribed_topics()
     }
 
-    /// What a member reads, as far as it exists.
+    /// The ids of the existing topics that the member subscribes to, by name or by pattern.
     pub(super) fn topics_of(&self, member: &Member, image: &MetadataImage) -> BTreeSet<TopicId> {
         let pattern = member.topics_regex.as_ref();
         let resolved = pattern.and_then(|pattern| self.facts.patterns().get(pattern));
@@ -89,7 +89,8 @@ impl ConsumerGroup {
         member.topics.contains(name) || resolved.is_some_and(|value| value.topics.contains(name))
     }
 
-    /// Resolves what a member brought anew, if it need not wait, and forgets what nobody wants any more.
+    /// Handles a change of a member's pattern. Drops the old pattern if it is now unused, and resolves the new pattern unless
+    /// `NEW_PATTERNS_MAX` has been reached.
     pub(super) fn change_pattern(
         &mut self,
         cx: &Cx<'_>,
@@ -112,7 +113,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Forgets what a pattern means if no member has it.
+    /// Deletes a resolved pattern if no member subscribes to it.
     pub(super) fn drop_unused_pattern(&mut self, pattern: &Arc<str>, fx: &mut Effects) {
         if self.facts.patterns().contains_key(pattern) && !self.facts.census().uses_pattern(pattern)
         {
@@ -120,7 +121,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A new epoch if it must be, or if the topics that members read are not what they were.
+    /// Starts a new group epoch if `must` is set or the subscribed topics have changed.
     pub(super) fn refresh(&mut self, cx: &Cx<'_>, must: bool, fx: &mut Effects) {
         if !must && !self.are_topics_stale {
             return;
@@ -132,7 +133,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A new epoch of the group, whose topics have this hash.
+    /// Raises the group epoch, and stores the hash of the subscribed topics with it.
     pub(super) fn begin_epoch(&mut self, metadata_hash: i64, fx: &mut Effects) {
         let value = ConsumerEpochValue {
             epoch: self.facts.epoch().saturating_add(1),
@@ -145,7 +146,7 @@ impl ConsumerGroup {
         self.write(Fact::ConsumerEpoch(Some(value)), fx);
     }
 
-    /// Whether a pattern means other topics than before.
+    /// Resolves the next few patterns if a refresh is due or in progress. Returns whether any of them now matches different topics.
     pub(super) fn resolve_again(
         &mut self,
         cx: &Cx<'_>,
@@ -169,7 +170,7 @@ impl ConsumerGroup {
         texts.retain(|text| self.facts.census().uses_pattern(text));
         let mut has_changed = false;
         for text in texts {
-            // What does not compile came with the log, from a version that knew more: it means what it meant.
+            // A pattern that does not compile was written by a version that supports more syntax. It keeps its stored topics.
             if let Ok(pattern) = Pattern::new(&text) {
                 has_changed |=
                     self.resolve(cx, &text, topics_matching(&pattern, cx.image, sight), fx);
@@ -187,7 +188,7 @@ impl ConsumerGroup {
         age > RESOLVE_INTERVAL_MIN && (self.resolving.is_due || age > interval)
     }
 
-    /// Notes what a pattern means, if that is news.
+    /// Stores the topics that a pattern matches, and returns whether they have changed.
     fn resolve(
         &mut self,
         cx: &Cx<'_>,
@@ -208,7 +209,7 @@ impl ConsumerGroup {
         true
     }
 
-    /// A hash of the topics that members read: their ids, names and sizes; 0 if there is none.
+    /// A hash of the ids, names and partition counts of the subscribed topics, or 0 if none of them exists.
     pub(super) fn topics_hash(&mut self, image: &MetadataImage) -> i64 {
         let hash = self.known_hash.unwrap_or_else(|| self.hash_topics(image));
         self.known_hash = Some(hash);
@@ -230,7 +231,7 @@ impl ConsumerGroup {
     }
 }
 
-/// FNV-1a of 64 bits: what is hashed is in the log, so that every version must hash alike.
+/// The 64-bit FNV-1a hash. Hashes are stored in the log, so every release must compute the same values.
 struct Fnv(u64);
 
 impl Fnv {
@@ -245,7 +246,7 @@ impl Fnv {
     }
 }
 
-/// The names of all topics in sight that a pattern matches. Internal topics are among them, as in Kafka.
+/// The names of the topics that match the pattern and that the client may see. As in Kafka, this includes internal topics.
 fn topics_matching(
     pattern: &Pattern,
     image: &MetadataImage,

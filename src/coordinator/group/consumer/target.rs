@@ -1,8 +1,9 @@
-//! The target assignment: what each member is to have in the end.
+//! Computes the target assignment, which gives each member the partitions that it should eventually own.
 //!
-//! - It is computed with the first heartbeat after the group's epoch has risen, once the assignment interval since the last
-//!   one is over, by the assignor that most members ask for. Unless the operator has set that interval, it follows from the group's size.
-//! - Only what differs from the last one is written.
+//! - After the group epoch has risen, the next heartbeat computes the target, with the assignor that most members ask for.
+//! - Two computations are at least one assignment interval apart. Unless the operator has set that interval, it depends on the group's
+//!   size.
+//! - A member's target is written only if it has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::group::pace;
 use crate::group::record::{ConsumerTargetEpochValue, Fact};
 
 impl ConsumerGroup {
-    /// Computes the target of the group's epoch, if that has not been done.
+    /// Computes the target for the current group epoch, unless it already exists or the assignment interval has not passed.
     pub(super) fn retarget(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         if self.facts.epoch() <= self.facts.target_epoch() || self.must_target_wait(cx) {
             return;
@@ -47,19 +48,19 @@ impl ConsumerGroup {
         is_in_interval || is_in_pause
     }
 
-    /// The assignor that most members ask for; the first of the broker's if nobody asks, or of those that are level.
+    /// The assignor that most members ask for. If there is a tie or no member asks, the order in the broker's settings decides.
     pub(super) fn preferred_assignor(&self, settings: &ConsumerGroupConfig) -> Assignor {
         let votes = |assignor: Assignor| self.facts.census().votes_for(assignor.name());
-        // The last of equals is the greatest: from the back, so that the first one wins.
+        // `max_by_key` returns the last maximum, so iterate in reverse to let the first assignor win.
         let assignors = settings.assignors.iter().rev().copied();
         let preferred = assignors.max_by_key(|assignor| votes(*assignor));
         preferred.unwrap_or(Assignor::Uniform)
     }
 
-    /// The question for an assignor, and how much work it is.
+    /// Builds the assignor's input, and estimates the work of the assignment in the units of `pace`.
     fn subscribers(&self, image: &MetadataImage) -> (Subscribers<'_>, usize) {
         let mut subscribers = Subscribers::default();
-        // Most members of most groups subscribe to the same: each subscription is looked up once.
+        // Most members have the same subscription, so each distinct subscription is looked up only once.
         let mut seen = BTreeMap::new();
         for (id, member) in self.facts.members() {
             let topics = seen.entry((Arc::as_ptr(&member.topics), &member.topics_regex));

@@ -1,4 +1,4 @@
-//! Consumer groups against their promises.
+//! The fixture for testing a consumer group with a simulated clock, metadata and log.
 
 mod classic;
 mod commits;
@@ -31,7 +31,7 @@ use crate::group::request::{
 
 type Heard = Result<ConsumerHeard, GroupError>;
 
-/// A group with its surroundings, and another one that is told only what is written.
+/// A group with its environment, and a second copy of the group that only replays the written records.
 struct World {
     image: MetadataImage,
     settings: GroupConfig,
@@ -109,7 +109,7 @@ impl World {
         self.image.topics().by_name(name).unwrap().id()
     }
 
-    /// Partitions of one topic.
+    /// Builds a set of partitions of one topic.
     fn of(&self, topic: &str, indexes: &[i32]) -> Partitions {
         if indexes.is_empty() {
             return Partitions::new();
@@ -119,7 +119,7 @@ impl World {
         [(self.topic(topic), indexes.collect())].into()
     }
 
-    /// One event, with what it led to.
+    /// Runs one event on the group, and applies its effects.
     fn event<T>(&mut self, act: impl FnOnce(&mut ConsumerGroup, &Cx<'_>, &mut Effects) -> T) -> T {
         self.event_with_answers(act).0
     }
@@ -176,7 +176,7 @@ impl World {
         self.ask(heartbeat).unwrap_err()
     }
 
-    /// A member of the classic protocol joins.
+    /// Sends a classic member's `JoinGroup` request.
     fn join_classic(&mut self, join: &Join) -> Result<Joined, GroupError> {
         let ((), answers) =
             self.event_with_answers(|group, cx, fx| group.join(cx, AskId(7), join, fx));
@@ -191,7 +191,7 @@ impl World {
         }
     }
 
-    /// It asks for its assignment.
+    /// Sends a classic member's `SyncGroup` request, and decodes the assignment.
     fn sync_classic(&mut self, by: &Identity) -> Result<Partitions, GroupError> {
         let sync = Sync {
             group: "g".into(),
@@ -212,7 +212,7 @@ impl World {
         }
     }
 
-    /// It shows that it is there.
+    /// Sends a classic member's `Heartbeat` request.
     fn beat_classic(&mut self, by: &Identity) -> Result<(), GroupError> {
         let heartbeat = Heartbeat {
             group: "g".into(),
@@ -227,7 +227,7 @@ impl World {
         }
     }
 
-    /// Members leave.
+    /// Sends a `LeaveGroup` request.
     fn leave_classic(&mut self, members: Vec<Leaving>) -> Vec<Result<(), GroupError>> {
         let leave = Leave {
             group: "g".into(),
@@ -241,7 +241,7 @@ impl World {
         }
     }
 
-    /// What a member of the classic protocol says that it wants and has.
+    /// Builds a `JoinGroup` request with these subscribed topics and owned partitions.
     fn classic_join(&self, member: &str, topics: &[&str], owned: &Partitions) -> Join {
         Join {
             group: "g".into(),
@@ -263,7 +263,7 @@ impl World {
     }
 
     fn subscription(&self, topics: &[&str], owned: &Partitions) -> Bytes {
-        // Of a topic that is gone nothing is owned any more.
+        // Leave out the partitions of deleted topics.
         let owned = owned.iter().filter_map(|(topic, indexes)| {
             Some(OwnedPartition {
                 topic: self.image.topics().by_id(*topic)?.name().to_string().into(),
@@ -278,7 +278,7 @@ impl World {
         versioned::encode(&subscription, 3).unwrap()
     }
 
-    /// Time passes, and what is due happens.
+    /// Advances the clock, and fires each timer at its deadline.
     fn pass(&mut self, seconds: u64) {
         let end = self.now + seconds * 1000;
         while let Some(at) = self
@@ -292,7 +292,7 @@ impl World {
         self.now = end;
     }
 
-    /// The coordinator moves: all that is left is the log, as compaction left it.
+    /// Simulates a failover by rebuilding the group from its compacted log.
     fn move_coordinator(&mut self) {
         let mut group = ConsumerGroup::new("g".into());
         for record in compacted(&self.log) {
@@ -303,7 +303,7 @@ impl World {
         self.event(|group, cx, _| group.start(cx));
     }
 
-    /// C1 as the coordinator sees it.
+    /// Checks C1 in the coordinator's state: no partition has two owners.
     fn check_owners(&self) {
         let mut seen = BTreeSet::new();
         for id in self.group.facts.members().keys() {
@@ -366,7 +366,7 @@ fn is_tombstone(fact: &Fact) -> bool {
     )
 }
 
-/// A member of the classic protocol, or anybody, by its name.
+/// The identity of a client without an instance id.
 fn by(member: &str, generation: i32) -> Identity {
     Identity {
         member: member.into(),
@@ -375,7 +375,7 @@ fn by(member: &str, generation: i32) -> Identity {
     }
 }
 
-/// A heartbeat that says nothing new.
+/// A heartbeat with no optional fields.
 fn beat(member: &str, epoch: i32) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         group: "g".into(),
@@ -396,7 +396,7 @@ fn beat(member: &str, epoch: i32) -> ConsumerHeartbeat {
     }
 }
 
-/// A heartbeat that joins.
+/// The heartbeat with which a member joins.
 fn join(member: &str, topics: &[&str]) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         rebalance_timeout: Some(Duration::from_mins(5)),
@@ -406,7 +406,7 @@ fn join(member: &str, topics: &[&str]) -> ConsumerHeartbeat {
     }
 }
 
-/// A heartbeat that says what the member has.
+/// A heartbeat that reports the member's owned partitions.
 fn owning(member: &str, epoch: i32, owned: &Partitions) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         owned: Some(owned.clone()),
@@ -414,7 +414,7 @@ fn owning(member: &str, epoch: i32, owned: &Partitions) -> ConsumerHeartbeat {
     }
 }
 
-/// The same of a static member.
+/// Adds an instance id to a heartbeat.
 fn of_instance(instance: &str, heartbeat: ConsumerHeartbeat) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         instance: Some(instance.into()),

@@ -1,4 +1,5 @@
-//! What each group takes in memory, and which requests would add a group or a member. Nothing here walks members or offsets.
+//! Estimates each group's memory use, and how much a request would add to it. The sizes come from running totals, so computing them
+//! needs no scan of members or offsets.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +13,14 @@ use crate::group::request::Request;
 /// The size and the state of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Footprint {
-    /// Without the members.
+    /// The group's memory use, without its members.
     pub(crate) bytes: usize,
     pub(crate) member_count: usize,
-    /// Includes the clients that were given a member id and have not joined with it yet.
+    /// The members' memory use. Includes the clients that have received a member id but have not joined with it yet.
     pub(crate) member_bytes: usize,
-    /// Committed offsets, or the partitions in which a share group has progress.
+    /// The number of committed offsets, or of partitions in which a share group has progress.
     pub(crate) offset_count: usize,
-    /// When it last committed, or its members last changed.
+    /// The time of the last commit or the last change of the members, whichever is later.
     pub(crate) active_at: Option<WallMillis>,
     pub(crate) state: &'static str,
     pub(crate) is_share: bool,
@@ -33,7 +34,7 @@ pub(crate) struct Growth {
 }
 
 impl Kind {
-    /// A static member that returns under a new member id takes its own place.
+    /// Whether a joining member is already in the group. This includes a static member that returns under a new member id.
     fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         match self {
             Self::Classic(group) => group.has_place_for(member, instance),
@@ -44,7 +45,7 @@ impl Kind {
 }
 
 impl Groups {
-    /// The groups that may have changed, appeared or gone since the last call.
+    /// Returns the groups that may have been changed, created or deleted since the last call.
     pub(crate) fn take_touched(&mut self) -> BTreeSet<GroupId> {
         std::mem::take(&mut self.touched)
     }
@@ -65,7 +66,7 @@ impl Groups {
         };
         let has_had_members = member_count > 0 || epoch > 0;
         let table_bytes = heap::MEMBER_TABLES * usize::from(has_had_members);
-        // For a group that never had members, that time is only the start of this coordinator.
+        // If the group never had members, `members_changed_at` is only the time at which this coordinator started.
         let changed_at = group.members_changed_at.filter(|_| has_had_members);
         Some(Footprint {
             bytes: heap::GROUP + id.as_str().len() + table_bytes + offset_bytes,
@@ -78,7 +79,7 @@ impl Groups {
         })
     }
 
-    /// What the request would create if it succeeded.
+    /// Estimates the state that the request would create if it succeeded.
     pub(crate) fn growth(&self, request: &Request) -> Growth {
         let (id, joiner) = match request {
             Request::Join(it) => (&it.group, Some((&it.member, it.instance.as_ref()))),

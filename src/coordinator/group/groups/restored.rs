@@ -1,4 +1,4 @@
-//! The groups' part in the restore of a topic from a backup (decision 0047).
+//! Restores the groups' positions when a topic is restored from a backup (decision 0047).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl Group {
 }
 
 impl Groups {
-    /// The groups that have a position in the topic, whose offsets may be stored under any of the `names`.
+    /// Returns each group's positions in the topic. The topic's offsets may be stored under any of `names`.
     pub(in crate::group) fn positions_in(
         &self,
         topic: TopicId,
@@ -67,7 +67,7 @@ impl Groups {
         // This broker's metadata may be behind.
         let topic = cx.image.topics().by_id(restore.topic);
         let topic = topic.ok_or(GroupError::NotAvailable)?;
-        // The caller thaws the topic after this answer, so the answer must not rest on a commit that may still be lost.
+        // The caller unfreezes the topic after this response, so the response must not depend on a commit that may still be lost.
         if self.is_committing_in(&restore.group, topic.name()) {
             return Err(GroupError::NotAvailable);
         }
@@ -77,7 +77,7 @@ impl Groups {
                 Position::Committed(offset, metadata) => {
                     let value = OffsetValue {
                         offset: offset.get(),
-                        // Consumers would compare an epoch with a log that is still incomplete.
+                        // Omit the leader epoch, because consumers would validate it against a log that is still incomplete.
                         leader_epoch: -1,
                         metadata: metadata.clone(),
                         committed_at: cx.wall,
@@ -103,7 +103,7 @@ impl Groups {
         group.is_some_and(|it| it.offsets.is_on_the_way_in(topic))
     }
 
-    /// Stores the value, or returns the offset that the group has instead.
+    /// Stores the value unless the group already has an offset in the partition. In that case, returns the existing offset.
     fn restore_offset(
         &mut self,
         image: &MetadataImage,
@@ -131,8 +131,8 @@ impl Groups {
     }
 }
 
-/// Makes a consumer ask again while a restore may still bring its offset, or the records up to that offset. Otherwise it would find
-/// no offset or one beyond the log, and apply `auto.offset.reset`.
+/// Makes a consumer retry its offset fetch while its offset, or the records up to that offset, may still be restored. Otherwise the
+/// consumer would find no offset or an offset beyond the log's end, and apply `auto.offset.reset`.
 pub(super) fn hold_awaited(
     image: &MetadataImage,
     offsets: &mut [FetchedOffset],
@@ -146,7 +146,7 @@ pub(super) fn hold_awaited(
         if !awaits_records && !image.awaits_positions(topic.id()) {
             continue;
         }
-        // Only a client that asks for stable offsets knows the error for a single partition.
+        // Only a client that asks for stable offsets understands the per-partition error `UNSTABLE_OFFSET_COMMIT`.
         if !require_stable {
             return Err(GroupError::LoadInProgress);
         }

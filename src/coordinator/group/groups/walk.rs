@@ -1,8 +1,10 @@
-//! The work that concerns all groups of a partition, done a slice at a time.
+//! Background work on all groups of a partition, divided into short *slices* so that it does not block requests.
 //!
-//! A pass visits every group. It removes the members in a read-only cluster, moves or removes the offsets of deleted and restored
-//! topics, and, once in each `offsets.retention.check.interval.ms`, lets offsets expire. No answer depends on how far it has come:
-//! a fetch finds an offset wherever it is stored, and a write first moves the few offsets that are in its way.
+//! A *pass* visits every group. It removes the members if the cluster is read-only, and moves or removes the offsets of deleted and
+//! restored topics. Once in each `offsets.retention.check.interval.ms`, a pass also expires offsets.
+//!
+//! Responses do not depend on how many offsets the pass has moved. A fetch finds an offset wherever it is stored, and a write first
+//! moves the few offsets that it would conflict with.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -21,19 +23,19 @@ use crate::group::offsets::{Entry, Written};
 use crate::group::record::Fact;
 use crate::group::request::{Request, TopicPartition};
 
-/// The offsets, or groups without any, that are visited before something else has its turn.
+/// The number of offsets that one slice visits. A group without offsets counts as one.
 const SLICE: usize = 256;
-/// The same right after a load or a change of the metadata, which reaches all partitions in one step.
+/// The size of the slice right after a load or a metadata change. It is smaller because all partitions run it in the same step.
 const FIRST_SLICE: usize = 32;
-/// How many offsets the removal of a member counts as.
+/// The cost of removing a member, measured in visited offsets.
 const DISMISSAL_COST: usize = 8;
 
-/// How far the work has come.
+/// The progress and the schedule of the passes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Walk {
-    /// When the next pass that lets offsets expire is due.
+    /// When the next pass that expires offsets is due.
     pub(super) next_sweep: Option<MonoMillis>,
-    /// Another pass must begin. One that is under way ends first, so that frequent changes cannot starve the last groups.
+    /// Whether another pass is needed. A running pass finishes first, so that frequent changes cannot starve the last groups.
     pub(super) is_wanted: bool,
     /// See [`Homes::dropped`].
     pub(super) dropped: BTreeSet<Arc<str>>,
@@ -44,9 +46,9 @@ pub(super) struct Walk {
 #[derive(Clone, Debug)]
 struct Pass {
     is_sweep: bool,
-    /// The dropped names at its beginning. At its end no offset is left under them.
+    /// A copy of `Walk::dropped` from the start of the pass. When the pass ends, no offsets of those deleted topics remain.
     dropped: BTreeSet<Arc<str>>,
-    /// The last group that is done.
+    /// The last group that the pass has finished.
     done: Option<GroupId>,
     /// The group that the last slice ended in.
     begun: Option<Visit>,
@@ -56,13 +58,14 @@ struct Pass {
 #[derive(Clone, Debug)]
 struct Visit {
     id: GroupId,
-    /// The last offset that is done.
+    /// The key of the last offset that was visited.
     after: Option<TopicPartition>,
-    /// What the members read in an earlier slice. That is costly to find out, and good enough for keeping an offset.
+    /// The subscriptions from an earlier slice, cached because they are costly to compute. They may be stale, so they can justify
+    /// keeping an offset but not expiring it.
     reading: Option<Reading>,
 }
 
-/// The topics that a group's members subscribe to. A pattern counts before the group has resolved it.
+/// The topics that a group's members subscribe to. A pattern counts even if the group has not resolved it yet.
 #[derive(Clone, Debug)]
 struct Reading {
     subscribed: Subscribed,
@@ -85,7 +88,7 @@ impl Walk {
         has_work.then_some(MonoMillis::ZERO).or(self.next_sweep)
     }
 
-    /// The pass that is under way, or a new one if one is due.
+    /// Takes the running pass, or starts a new pass if one is due.
     fn take_pass(&mut self, now: MonoMillis) -> Option<Pass> {
         if self.pass.is_some() {
             return self.pass.take();
@@ -127,22 +130,22 @@ impl Reading {
 }
 
 impl Groups {
-    /// Does the next slice of the work that concerns all groups, if there is any.
+    /// Runs the next slice of the background work on all groups, if there is any.
     pub fn sweep(&mut self, cx: &Cx<'_>) -> Outcomes {
         self.advance(cx, SLICE)
     }
 
-    /// The same with a short slice, which is all the work of a small partition.
+    /// Like `sweep`, but runs a short slice. That is enough for a whole pass over a small partition.
     pub(in crate::group) fn sweep_briefly(&mut self, cx: &Cx<'_>) -> Outcomes {
         self.advance(cx, FIRST_SLICE)
     }
 
-    /// Whether something has asked for a pass that has not begun.
+    /// Whether a pass has been requested and has not started yet.
     pub(in crate::group) const fn wants_pass(&self) -> bool {
         self.walk.is_wanted
     }
 
-    /// The expiries for the operator's log. During a pass they wait for a full line, unless this is the last call.
+    /// Returns a log message about expired offsets. During a pass, expiries accumulate until a line is full or `is_last_call` is set.
     pub(crate) fn take_expiries(&mut self, is_last_call: bool) -> Option<String> {
         let is_time = is_last_call || self.walk.pass.is_none() || self.walk.report.is_full();
         is_time.then(|| self.walk.report.take())?
@@ -194,7 +197,7 @@ impl Groups {
         outcomes
     }
 
-    /// Goes on in the next group, and returns whether there was one.
+    /// Continues the pass in the current or the next group. Returns `false` if no group is left.
     fn visit_next(
         &mut self,
         cx: &Cx<'_>,
@@ -248,7 +251,7 @@ impl Slice<'_> {
         *self.budget = self.budget.saturating_sub(cost.max(1));
     }
 
-    /// Removes the members if the cluster is read-only, and returns whether the budget has room for more.
+    /// Removes the group's members if the cluster is read-only. Returns whether the slice has budget left.
     fn dismiss(&mut self, id: &GroupId, group: &mut Group) -> bool {
         let is_read_only = self.cx.image.read_only().is_some();
         while is_read_only && group.kind.has_members() && *self.budget > 0 {
@@ -263,7 +266,7 @@ impl Slice<'_> {
                     "all members were removed, because the cluster is read-only"
                 ));
             }
-            // The shard learns of it only after this slice, in which the offsets are judged.
+            // The shard sets this time only after the slice, but the expiry check in this slice already needs it.
             group.members_changed_at = Some(self.cx.wall);
             self.outcomes.push((id.clone(), fx));
             self.spend(DISMISSAL_COST);
@@ -271,7 +274,7 @@ impl Slice<'_> {
         *self.budget > 0
     }
 
-    /// Goes on with the group's offsets, and returns whether it is done.
+    /// Moves or expires as many of the group's offsets as the budget allows. Returns whether the group is finished.
     fn visit(&mut self, visit: &mut Visit, group: &mut Group) -> bool {
         let id = visit.id.clone();
         if let Kind::Share(share) = &mut group.kind {
@@ -328,7 +331,7 @@ impl Slice<'_> {
         self.homes.of(entry.topic, entry.origin()).as_ref() == Some(entry.topic)
     }
 
-    /// Those of the offsets that expire now.
+    /// Returns the entries of `offsets` that expire now, each with the reason.
     fn expired(
         &self,
         group: &Group,
@@ -371,7 +374,7 @@ impl Slice<'_> {
 }
 
 impl Group {
-    /// Moves one offset to where it belongs.
+    /// Moves an offset to the key under which it belongs, or removes it if its topic is permanently deleted.
     fn relocate(
         &mut self,
         id: &GroupId,
@@ -385,7 +388,7 @@ impl Group {
         self.write_apart(id, facts, outcomes);
     }
 
-    /// Writes the facts as an outcome of their own, so that they share a batch. The next decision already sees them.
+    /// Writes the facts as one outcome, so that they go into the same batch. Later decisions see them immediately.
     fn write_apart(&mut self, id: &GroupId, facts: Vec<Fact>, outcomes: &mut Outcomes) {
         if facts.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! A shard between its clients and its log.
+//! Tests a shard of groups with simulated clients and a simulated log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ mod share;
 mod slices;
 mod transactions;
 
-/// A shard, its log, and what was asked of it.
+/// A shard with its log, and the responses that it has sent.
 struct World {
     shard: Shard,
     now: u64,
@@ -33,7 +33,7 @@ struct World {
     actions: Vec<Action>,
     /// Batches that the shard wanted to append, in order.
     wanted: Vec<(BatchId, Vec<Record>)>,
-    /// Those that belong to transactions, which `log` has no form for.
+    /// The ids of transactional batches and markers, which `log` cannot represent.
     of_producers: Vec<BatchId>,
     answers: BTreeMap<AskId, Response>,
     notes: Vec<String>,
@@ -105,7 +105,7 @@ impl World {
         self.with(|shard, _, actions| shard.flush(actions));
     }
 
-    /// What was wanted is in the log.
+    /// Appends all batches that the shard has requested, without committing them.
     fn append(&mut self) {
         self.flush();
         for (id, records) in std::mem::take(&mut self.wanted) {
@@ -119,7 +119,7 @@ impl World {
         Offset::ZERO.saturating_add(self.log.len() as u64)
     }
 
-    /// What is in the log is committed.
+    /// Advances the high watermark to the end of the log.
     fn commit(&mut self) {
         let end = self.end();
         self.event(Event::Committed(end));
@@ -143,7 +143,7 @@ impl World {
         self.event(Event::Tick);
     }
 
-    /// Another broker takes over with what is in the log.
+    /// Simulates a failover by rebuilding the shard from the log.
     fn move_on(&mut self) {
         self.shard = Shard::default();
         for record in self.log.clone() {
@@ -205,7 +205,7 @@ fn fetch(group: &str, require_stable: bool) -> Request {
     })
 }
 
-/// A member without an id that need not know one.
+/// The first join of a member that predates KIP-394, and is therefore admitted without a member id.
 fn join(group: &str) -> Join {
     Join {
         group: group.into(),
@@ -233,7 +233,7 @@ fn is_accepted(response: Option<&Response>) -> bool {
     matches!(response, Some(Response::CommitOffsets(Ok(all))) if all.iter().all(Result::is_ok))
 }
 
-/// C2, from both sides: it is acknowledged when nobody can lose it, and told only then.
+/// C2: an offset commit is acknowledged, and becomes visible to fetches, only once its record is committed in the log.
 #[test]
 fn a_commit_is_acknowledged_and_told_once_it_is_committed() {
     let mut world = World::new();
@@ -262,7 +262,7 @@ fn what_is_asked_meanwhile_shares_the_next_batch() {
     assert_eq!(sizes, [1, 2]);
 }
 
-/// A high watermark that is heard of before the end of the append counts as soon as that is known.
+/// The high watermark may pass a batch before the shard learns the batch's end offset. The next `Committed` event then covers it.
 #[test]
 fn the_order_of_append_and_high_watermark_does_not_matter() {
     let mut world = World::new();
@@ -293,12 +293,12 @@ fn an_answer_waits_for_what_it_rests_on_and_no_longer_than_it_may() {
         world.answers.get(&ask),
         Some(Response::CommitOffsets(Err(GroupError::NotAvailable)))
     ));
-    // It may be committed all the same, and then counts.
+    // The record may still be committed after the timeout, and then takes effect.
     world.commit();
     assert_eq!(world.committed("g", false), Some(7));
 }
 
-/// KIP-447: who asks for what is stable gets everything that was decided before.
+/// KIP-447: a fetch of stable offsets sees all commits that the shard accepted before the fetch.
 #[test]
 fn a_stable_fetch_waits_for_the_commits_before_it() {
     let mut world = World::new();
@@ -331,7 +331,7 @@ fn the_next_coordinator_tells_what_this_one_acknowledged() {
     assert_eq!(world.committed("g", false), None);
 }
 
-/// A commit that is on its way when its group is deleted goes with it.
+/// Deleting a group also deletes its in-flight offsets.
 #[test]
 fn a_deletion_takes_what_is_on_its_way() {
     let mut world = World::new();
@@ -366,7 +366,7 @@ fn offsets_that_nobody_renews_expire_and_the_group_with_them() {
     assert_eq!(world.shard.group_count(), 0);
 }
 
-/// KAFKA-8069: offsets that were old when the coordinator moved are as old as they are, and those of a new group are new.
+/// KAFKA-8069: a failover does not change the age of offsets, so old offsets expire on time and new offsets stay.
 #[test]
 fn age_survives_a_move() {
     let mut world = World::new();
@@ -423,7 +423,7 @@ fn a_log_that_commits_nothing_is_not_filled() {
     assert!(is_accepted(world.answers.get(&ask)));
 }
 
-/// A member's heartbeats cost nothing, and without them its session ends.
+/// Heartbeats are accepted even while writes are rejected. They write nothing, and rejecting them would end the member's session.
 #[test]
 fn a_member_is_heard_when_the_log_commits_nothing() {
     let mut world = World::new();
@@ -452,7 +452,7 @@ fn a_member_is_heard_when_the_log_commits_nothing() {
     ));
 }
 
-/// What it waits for is what was decided before it, not what others commit while it waits.
+/// A fetch of stable offsets waits only for earlier commits, not for commits that arrive during its wait.
 #[test]
 fn a_stable_fetch_does_not_wait_for_the_commits_after_it() {
     let mut world = World::new();
@@ -469,7 +469,7 @@ fn a_stable_fetch_does_not_wait_for_the_commits_after_it() {
     assert_eq!(committed.map(|it| it.offset), Some(7));
 }
 
-/// Were it decided, the batch would be refused by the log, and every group of the shard forgotten for it.
+/// If the shard accepted the request, the log would reject the batch, and all groups of the shard would have to be reloaded.
 #[test]
 fn who_asks_for_more_than_a_batch_is_refused_alone() {
     let mut world = World::new();
@@ -538,7 +538,7 @@ fn an_offset_that_is_named_twice_is_deleted_once() {
     assert_eq!(world.committed("g", false), None);
 }
 
-/// Kafka counts the units of UTF-16.
+/// Kafka measures the length in UTF-16 code units.
 #[test]
 fn the_metadata_of_an_offset_are_as_long_as_in_kafka() {
     let mut world = World::new();
@@ -571,7 +571,7 @@ fn a_session_timeout_out_of_bounds_is_refused() {
     }
 }
 
-/// Other groups have their turn between the shares.
+/// The expiry check runs in slices, so that requests can be served in between.
 #[test]
 fn old_offsets_are_looked_for_a_share_at_a_time() {
     let mut world = World::new();
@@ -614,7 +614,7 @@ fn the_operator_hears_why_members_go_and_come() {
     );
 }
 
-/// An operator who deletes a group's offsets first and the group then was told that there is no such group.
+/// Regression: an operator who deleted a group's offsets and then the group got the error that the group did not exist.
 #[test]
 fn a_group_outlives_its_last_offset_until_it_is_deleted_or_swept() {
     let delete_offsets = || {

@@ -1,5 +1,5 @@
-//! The assignor `simple`. In each topic, every partition gets a member and every subscriber gets a partition, as evenly as
-//! possible. Members keep their partitions where that is even.
+//! The `simple` assignor for share groups. In each topic, every partition gets a member and every subscriber gets a partition, as
+//! evenly as possible. Members keep their partitions as far as the balance allows.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use ottla_metadata::{PartitionIndex, TopicImage};
 
 use crate::group::request::Partitions;
 
-/// Divides one topic among its subscribers, given by what each of them is to have.
+/// Divides one topic among its subscribers. `subscribers` holds their target assignments, which are updated in place.
 pub(super) fn assign(topic: &TopicImage, subscribers: Vec<&mut Partitions>) {
     if subscribers.is_empty() || topic.partition_count() == 0 {
         return;
     }
-    // Whichever side is more numerous is spread over the other one.
+    // If there are more members than partitions, spread the members over the partitions. Otherwise do the reverse.
     let is_crowded = subscribers.len() > topic.partition_count();
     let turn = |a, b| if is_crowded { (a, b) } else { (b, a) };
     let (item_count, bin_count) = turn(subscribers.len(), topic.partition_count());

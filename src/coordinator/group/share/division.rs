@@ -1,7 +1,8 @@
 //! The target assignment of a share group that divides its partitions.
 //!
-//! A pass divides each topic anew. In a small group it takes one heartbeat. In a large one each heartbeat does its member's part of the
-//! pass, and a pause separates two passes. Meanwhile a new member shares one partition of each topic with others, which is always safe.
+//! A *pass* reassigns every topic. In a small group, one heartbeat completes the pass. In a large group, each heartbeat assigns a few
+//! topics, and a pause separates two passes. Until a pass reaches a new member, it gets one provisional partition of each topic. This
+//! is safe because the members of a share group may consume the same partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::group::names::MemberId;
 use crate::group::pace;
 use crate::group::request::Partitions;
 
-/// Nothing of it is durable. A new coordinator starts from what the members have.
+/// The target assignment and the progress of the pass. Neither is durable, so a new coordinator starts from the current assignments.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Division {
     target: BTreeMap<MemberId, Partitions>,
@@ -24,13 +25,13 @@ pub(super) struct Division {
     is_current: bool,
     /// The topics that the pass has not reached.
     waiting: Vec<Arc<str>>,
-    /// How many of them a heartbeat divides, at least.
+    /// The minimum number of topics that one heartbeat assigns.
     topics_at_once: usize,
     next_pass: MonoMillis,
 }
 
 impl Division {
-    /// Members or topics have changed.
+    /// Requests another pass, because members or topics have changed.
     pub(super) const fn invalidate(&mut self) {
         self.is_current = false;
     }
@@ -44,7 +45,7 @@ impl Division {
         self.invalidate();
     }
 
-    /// Does one heartbeat's part of the work.
+    /// Assigns the next few topics, and first starts a pass if one is due. Called for each heartbeat.
     pub(super) fn advance(
         &mut self,
         cx: &Cx<'_>,
@@ -60,7 +61,7 @@ impl Division {
         for id in members.keys() {
             self.target.entry(id.clone()).or_default();
         }
-        // One round of heartbeats ends the pass, however many members have left.
+        // Take enough topics for one round of heartbeats to finish the pass, even if members have left since it started.
         let own_part = topics.keys().len().div_ceil(members.len().max(1));
         let rest = self
             .waiting
@@ -93,7 +94,7 @@ impl Division {
         self.next_pass = cx.now.saturating_add(pace::pause_after(work, cx.settings));
     }
 
-    /// What the member is to have now: at least one partition of each of its topics, and nothing else.
+    /// Returns the member's target. It has at least one partition of each subscribed topic, and none of other topics.
     pub(super) fn target_of(
         &mut self,
         image: &MetadataImage,

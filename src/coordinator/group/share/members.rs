@@ -16,7 +16,7 @@ const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 
 impl ShareHeartbeat {
-    /// Checks what does not depend on the group.
+    /// Validates the heartbeat's fields without looking at the group.
     ///
     /// # Errors
     /// A field has a value that the protocol does not allow.
@@ -63,7 +63,7 @@ impl ShareGroup {
             fx.note(format_args!("the session of member {id} has timed out"));
             self.forget_member(&id, fx);
         }
-        // The value lists all topics, so it is written once for all of them.
+        // The group's record lists all its topics and can be large, so write it only once for all removed members.
         if self.value.epoch != epoch_before {
             self.write_value(fx);
         }
@@ -136,7 +136,7 @@ impl ShareGroup {
             is_new_epoch = true;
         }
         let target = self.target_of(cx, &id, &member);
-        // An epoch that the member has not heard of yet can still bring another assignment.
+        // A changed assignment needs a new group epoch only if the member already has the current epoch.
         is_new_epoch |= target != member.assigned && member.epoch == self.value.epoch;
         for topic in target.keys() {
             is_new_epoch |= self.adopt(cx.image, *topic);
@@ -179,7 +179,7 @@ impl ShareGroup {
         self.write_value(fx);
     }
 
-    /// The caller then writes the value.
+    /// Removes the member and raises the group epoch. The caller must then call `write_value`.
     fn forget_member(&mut self, id: &MemberId, fx: &mut Effects) {
         self.sessions.cancel(id);
         self.division.remove(id);

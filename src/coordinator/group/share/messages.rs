@@ -9,7 +9,7 @@ use crate::group::names::{GroupId, MemberId};
 use crate::group::request::{Client, FIELD_BYTES, Partitions, RECORD_BYTES};
 use crate::share::{Progress, Stored, Supplement};
 
-/// What one span takes in a record.
+/// The size of one span in a record.
 const SPAN_BYTES: usize = 10;
 
 /// Progress is stored by topic id, so it follows a topic that is deleted and restored.
@@ -55,14 +55,14 @@ pub struct AlterShareOffsets {
     pub copies: BTreeMap<SharePartition, Progress>,
 }
 
-/// Deletes the progress in topics. The answer names those that had any.
+/// Deletes a group's progress in these topics. The response lists the topics that the group had used.
 #[derive(Clone, Debug)]
 pub struct DeleteShareOffsets {
     pub group: GroupId,
     pub topics: BTreeSet<TopicId>,
 }
 
-/// A partition's leader loads or saves the progress. The answer to a load contains it.
+/// A request with which a partition's leader loads or saves a group's progress. Only the response to a load contains the progress.
 #[derive(Clone, Debug)]
 pub struct StoreShare {
     pub group: GroupId,
@@ -91,7 +91,7 @@ pub struct ShareGroupValue {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareMember {
     pub epoch: i32,
-    /// The epoch in its last request that changed anything. A member that has missed the answer sends it again.
+    /// The epoch that the member sent when its epoch was last raised. A member that has missed the response sends it again.
     pub previous_epoch: i32,
     pub rack: Option<Arc<str>>,
     pub client: Client,
@@ -113,7 +113,7 @@ impl ShareHeartbeat {
 impl AlterShareOffsets {
     pub(in crate::group) fn bytes(&self) -> usize {
         let spans: usize = self.copies.values().map(|it| it.spans.len()).sum();
-        // A copy with a tally takes a second record.
+        // Copied progress may need a second record, a supplement, for its tally.
         let records = self.starts.len() + self.copies.len();
         records * (RECORD_BYTES + self.group.as_str().len()) + SPAN_BYTES * spans
     }
@@ -130,7 +130,8 @@ impl Stored {
 }
 
 impl ShareFact {
-    /// Whether the fact shows that its group exists. A supplement does not, because an older release deletes a group without it.
+    /// Whether the fact shows that its group exists. A supplement does not, because an older release leaves the supplements behind when
+    /// it deletes a group.
     pub(in crate::group) fn is_set(&self) -> bool {
         !matches!(
             self,

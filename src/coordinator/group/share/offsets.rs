@@ -14,7 +14,7 @@ use crate::group::names::GroupId;
 use crate::share::{Logged, Progress, Stored};
 
 impl ShareGroup {
-    /// Adds a topic to the group's value, and returns whether it is new. The caller then writes the value.
+    /// Adds a topic to the group's topics, and returns whether it is new. If so, the caller must call `write_value`.
     pub(super) fn adopt(&mut self, image: &MetadataImage, id: TopicId) -> bool {
         let is_new = !self.value.topics.contains_key(&id);
         if is_new {
@@ -27,7 +27,8 @@ impl ShareGroup {
         is_new
     }
 
-    /// The same for the topics that were created after a member had subscribed to them. All their partitions count as added later.
+    /// Like `adopt`, for all topics that were created after a member had subscribed to them. They are recorded with 0 partitions, so
+    /// that the group consumes every partition from its first record.
     pub(super) fn adopt_awaited(&mut self, image: &MetadataImage) -> bool {
         let count_before = self.value.topics.len();
         let names = self.subscribed.keys();
@@ -61,7 +62,7 @@ impl ShareGroup {
         Ok(if is_load { next } else { Stored::default() })
     }
 
-    /// What the log says about a partition.
+    /// The state that was last written for the partition, if any.
     pub(in crate::group) fn written(&self, of: SharePartition) -> Option<Stored> {
         self.partitions.get(&of).map(Logged::current)
     }
@@ -169,8 +170,8 @@ impl ShareGroup {
         Ok(())
     }
 
-    /// Stores the progress from a backup, or returns the start offset that the group has instead. Members do not matter, because no
-    /// leader loads the progress in a topic that is being restored.
+    /// Stores the progress from a backup. If the group already has progress in the partition, returns its start offset instead. The
+    /// group may have members, because no leader loads the progress in a topic that is being restored.
     pub(in crate::group) fn restore(
         &mut self,
         image: &MetadataImage,
@@ -189,7 +190,7 @@ impl ShareGroup {
         None
     }
 
-    /// Deletes the progress in the topics that `is_doomed` selects, and returns them.
+    /// Deletes the progress in the topics that `is_doomed` selects, and returns those topics.
     pub(in crate::group) fn forget(
         &mut self,
         is_doomed: &dyn Fn(TopicId) -> bool,

@@ -21,7 +21,8 @@ const GROUP: i16 = 31_000;
 const MEMBER: i16 = 31_001;
 const PARTITION: i16 = 31_002;
 const SUPPLEMENT: i16 = 31_003;
-/// The version of a progress that has a tally. A snapshot in the log keeps version 0, which older releases can read.
+/// The first format version of the progress that includes the tally. Snapshots in the log keep version 0, which older releases can
+/// read.
 const WITH_TALLY: i16 = 1;
 const VERSIONS: Versions = Versions { min: 0, max: 0 };
 
@@ -55,7 +56,7 @@ pub(super) fn value(fact: &ShareFact) -> Option<Result<Bytes, EncodeError>> {
     })
 }
 
-/// Returns `None` for a record of any other type.
+/// Decodes a share group's record. Returns `None` for a record of any other type.
 pub(super) fn decode(
     key: UnknownKey<'_>,
     value: Option<&[u8]>,

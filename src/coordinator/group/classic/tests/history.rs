@@ -1,4 +1,4 @@
-//! Any history of a few clients, some of which share an instance id, with a coordinator that moves now and then.
+//! Tests random histories of a few clients, some of which share an instance id, with occasional failovers of the coordinator.
 
 use std::cell::RefCell;
 
@@ -7,7 +7,7 @@ use proptest::test_runner::{Config, TestRunner};
 
 use super::*;
 
-/// Two that share an instance id, one that has its own, and three dynamic ones.
+/// The clients' instance ids. Three clients are dynamic, one has its own instance id, and two share one.
 const INSTANCES: [Option<&str>; 6] = [None, None, None, Some("i"), Some("j"), Some("j")];
 
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ enum Step {
         client: usize,
         by_instance: bool,
     },
-    /// All that know their ids do as good clients do.
+    /// Every client that has a member id takes the next correct step of the protocol.
     Everybody,
     Pass(u64),
     Move,
@@ -67,22 +67,22 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a client thinks that it is.
+/// The member id and the generation that a client believes it has.
 #[derive(Clone, Debug, Default)]
 struct Known {
     member: String,
     generation: i32,
 }
 
-/// The world, and the clients in it.
+/// The group under test and its simulated clients.
 struct History {
     world: World,
     clients: Vec<Known>,
-    /// Who waits for the answer.
+    /// The client that sent each unanswered request.
     waiting: BTreeMap<AskId, usize>,
-    /// Whose new id each request brings.
+    /// The new member id that was generated for each join.
     brought: BTreeMap<AskId, String>,
-    /// For each generation that was assigned, who has which part of which assignment.
+    /// For each generation, the parts of the assignment that were delivered, each with its recipient.
     told: BTreeMap<i32, BTreeMap<Bytes, String>>,
     seen: BTreeMap<&'static str, u64>,
 }
@@ -156,7 +156,7 @@ impl History {
         self.check_group();
     }
 
-    /// Everybody that waits for nothing shows itself, and joins or syncs as it is told to.
+    /// Each member without a waiting request sends a heartbeat, and then joins or syncs according to the response.
     fn everybody(&mut self) {
         for client in 0..INSTANCES.len() {
             let is_free = !self.waiting.values().any(|waits| *waits == client);
@@ -214,7 +214,7 @@ impl History {
         }
     }
 
-    /// What each member is to read is named by who assigned it, so that two assignments can be told apart.
+    /// Sends `SyncGroup`. Each part of the assignment contains the request's number, so that two assignments can be told apart.
     fn sync(&mut self, client: usize, is_late: bool) -> Option<GroupError> {
         let by = self.identity(client, is_late);
         let assigner = self.world.asked;
@@ -233,7 +233,7 @@ impl History {
         }
     }
 
-    /// What waits is lost with the old coordinator, and the new one has what the log has.
+    /// Simulates a failover. Waiting requests are lost, and the group is rebuilt from its last record.
     fn change_coordinator(&mut self) {
         *self.seen.entry("move").or_default() += 1;
         let group = match self.world.written.last() {
@@ -245,7 +245,7 @@ impl History {
         self.world.with(ClassicGroup::start);
     }
 
-    /// C4.
+    /// C4: a request from an unknown, fenced or incompatible member must not change the group.
     fn check_that_nothing_changed(&mut self, error: &GroupError, before: &str) {
         let name = match error {
             GroupError::UnknownMemberId => "unknown",
@@ -265,7 +265,7 @@ impl History {
         *self.seen.entry(what).or_default() += 1;
     }
 
-    /// The clients take the answers that have come.
+    /// Delivers the available responses to their clients.
     fn hear(&mut self) {
         let (answered, waiting) = std::mem::take(&mut self.waiting)
             .into_iter()
@@ -298,7 +298,7 @@ impl History {
         }
     }
 
-    /// C1: all parts of a generation are one assignment's, and each is one member's.
+    /// C1: checks that all parts delivered in a generation come from one assignment, and that each part goes to only one member.
     fn told(&mut self, client: usize, part: &Bytes) {
         self.count("synced");
         if part.is_empty() {
@@ -355,7 +355,7 @@ fn any_history_answers_each_request_once_and_tells_one_assignment_per_generation
         for step in steps {
             history.step(step);
         }
-        // Everybody falls silent.
+        // All clients stop sending requests.
         history.world.after(3_600_000);
         history.hear();
         history.check_group();

@@ -1,4 +1,4 @@
-//! Who may join, and when a generation begins.
+//! Tests which members may join, and when a generation starts.
 
 use super::*;
 
@@ -79,7 +79,7 @@ fn only_the_leader_is_told_who_is_in_the_generation() {
     assert!(follower.members.is_empty() && !follower.skip_assignment);
 }
 
-/// All of a group is one record of the log: who would make it too large for a batch finds no room.
+/// The whole group is one record, so a member that would make the record too large for a batch is rejected.
 #[test]
 fn a_group_is_no_larger_than_a_batch() {
     let mut world = World::stable(&["a"]);
@@ -96,7 +96,7 @@ fn a_group_is_no_larger_than_a_batch() {
     assert!(world.is_waiting(small));
 }
 
-/// Every offered assignor was counted, a member that rejoined was counted twice, and new assignments were added to the old ones.
+/// Regression: the size check counted every offered assignor, counted a rejoining member twice, and added new assignments to old ones.
 #[test]
 fn the_limit_of_a_group_counts_only_what_is_stored() {
     let large = |mut join: Join| {

@@ -1,4 +1,4 @@
-//! What the group has to say to offsets, and what it tells of itself.
+//! Tests a classic group's rules for offsets, and its description.
 
 use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_wire::versioned;
@@ -15,7 +15,7 @@ fn subscription(topics: &[&'static str], version: i16) -> Bytes {
     versioned::encode(&message, version).unwrap()
 }
 
-/// A follower that says this of itself, and a leader that is subscribed to `t`.
+/// Creates a stable group whose leader subscribes to `t` and whose follower has this metadata.
 fn stable_with(metadata: Bytes) -> World {
     let join = |name: &str, metadata: Bytes| Join {
         protocols: vec![Protocol {

@@ -1,4 +1,4 @@
-//! What time brings about: sessions, rebalance timeouts, and what nobody waits for for ever.
+//! Tests session timeouts and rebalance timeouts, which ensure that a group never waits forever.
 
 use super::*;
 
@@ -164,7 +164,7 @@ fn a_heartbeat_of_another_generation_does_not_count() {
 
 #[test]
 fn a_generation_needs_no_members_but_those_that_joined() {
-    // All are gone but one who has an id and never comes: nobody waits for it.
+    // The last member leaves while another is pending. The group becomes empty without waiting for the pending member.
     let mut world = World::stable(&["a"]);
     world.join(Join {
         must_know_id: true,

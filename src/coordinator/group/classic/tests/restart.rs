@@ -1,10 +1,10 @@
-//! From the log, and from and to the consumer protocol.
+//! Tests loading a classic group from the log, and converting it to and from a consumer group.
 
 use super::*;
 use crate::group::record::ClassicMemberValue;
 
 impl World {
-    /// The group as another coordinator finds it in the log.
+    /// Returns the group as the next coordinator would load it after a failover.
     fn moved(&self) -> Self {
         let value = self.written.last().unwrap().clone();
         let mut world = Self::of(ClassicGroup::restored(self.group.id.clone(), value));
@@ -15,7 +15,7 @@ impl World {
     }
 }
 
-/// What members see of a stable group of the leader "a" and the follower "b".
+/// Sends a fixed series of requests to a stable group with the leader "a" and the follower "b", and returns the responses.
 fn seen_by_members(mut world: World) -> Vec<String> {
     let mut seen = vec![];
     seen.push(format!("{:?}", world.group.describe()));
@@ -54,9 +54,10 @@ fn a_move_gives_every_member_its_whole_session() {
     assert_eq!(moved.state(), "Empty");
 }
 
-/// A generation was announced and the coordinator moved before the leader had assigned. The next one announced another
-/// generation of the same number, to other members, and the first leader's assignment came late and counted for it. The
-/// number is in the log now, and a generation without an assignment begins again under the next.
+/// A generation's number is stored before it is announced. A loaded generation without an assignment is replaced by the next.
+///
+/// Regression: after a failover during a rebalance, the new coordinator reused the generation's number for other members. It then
+/// accepted the old leader's delayed assignment.
 #[test]
 fn a_generation_that_was_announced_is_never_announced_again() {
     let mut world = World::new();

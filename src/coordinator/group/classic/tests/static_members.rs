@@ -1,13 +1,13 @@
-//! Static membership (KIP-345): a place that is kept while its owner restarts, and that only one can have.
+//! Tests static membership (KIP-345). A member keeps its assignment across a restart, and only one member can hold an instance id.
 
 use super::*;
 
-/// A static leader "a" (instance "i") and a dynamic follower "b", stable.
+/// Creates a stable group with the static leader "a" (instance "i") and the dynamic follower "b".
 fn stable() -> World {
     World::stable_of(vec![static_join_as("i", "a"), join_as("b")])
 }
 
-/// A dynamic leader "a" and a static follower "b" (instance "i"), stable.
+/// Creates a stable group with the dynamic leader "a" and the static follower "b" (instance "i").
 fn stable_with_static_follower() -> World {
     World::stable_of(vec![join_as("a"), static_join_as("i", "b")])
 }
@@ -99,7 +99,7 @@ fn the_former_self_of_a_static_member_is_fenced_and_changes_nothing() {
     assert_eq!(world.join_outcome(join), Err(GroupError::FencedInstanceId));
     let left = world.leave(vec![static_leaving("i", "a")]);
     assert_eq!(left, [Err(GroupError::FencedInstanceId)]);
-    // Its id alone is nobody's.
+    // Without the instance id, the old member id is simply unknown.
     let heard = world.heartbeat(identity("a", 1));
     assert_eq!(heard, Err(GroupError::UnknownMemberId));
     assert_eq!(format!("{:?}", world.group), before);
@@ -229,7 +229,7 @@ fn a_static_member_that_does_not_join_again_keeps_its_place_until_its_session_en
 #[test]
 fn a_group_of_which_no_static_member_comes_back_waits_for_their_sessions() {
     let mut world = World::stable_of(vec![static_join_as("i", "a"), join_as("b")]);
-    // Both are asked to join again: the dynamic one leaves, the static one is away.
+    // The dynamic member starts a rebalance and then leaves. The static member never rejoins.
     world.join(Join {
         protocols: vec![protocol("range", b"new")],
         ..rejoin_as("b")
@@ -288,7 +288,7 @@ fn a_static_member_that_has_not_synced_is_waited_for_under_its_new_id() {
     assert_eq!(world.member_ids(), ["a"]);
 }
 
-/// Four static members of a group that counts as large. "a0" has just come back as "b0".
+/// Creates a group of four static members that counts as large. The member "a0" has just returned as "b0".
 fn large_after_a_return() -> World {
     let joins = (0..4).map(|n| static_join_as(&format!("i{n}"), &format!("a{n}")));
     let mut world = World::stable_of(joins.collect());
@@ -299,7 +299,7 @@ fn large_after_a_return() -> World {
     world
 }
 
-/// A fleet that restarted wrote the record of the whole group once for each member.
+/// Regression: when all members restarted, the coordinator wrote the whole group's record once for each member.
 #[test]
 fn members_that_come_back_to_a_large_group_together_share_one_record() {
     let mut world = large_after_a_return();

@@ -1,8 +1,8 @@
-//! Assignments, and members that go.
+//! Tests `SyncGroup` and `LeaveGroup`.
 
 use super::*;
 
-/// Members of a generation that has no assignment yet; the first leads.
+/// Creates a group that waits for its leader's assignment. The first member is the leader.
 fn completing(members: &[&str]) -> World {
     let mut world = World::new();
     for member in members {
@@ -218,7 +218,7 @@ fn a_leader_that_leaves_is_followed_by_another() {
     assert!(["b", "c"].contains(&world.joined(b).leader.as_str()));
 }
 
-/// Cooperative members read on while a generation begins that does not come about.
+/// Cooperative members keep consuming during a rebalance, even if another rebalance interrupts it.
 #[test]
 fn a_generation_that_is_superseded_takes_nothing_from_its_members() {
     let mut world = World::stable(&["a", "b"]);

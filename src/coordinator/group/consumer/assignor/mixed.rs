@@ -1,7 +1,7 @@
-//! The uniform assignor for members that read different topics.
+//! The uniform assignor for members that subscribe to different topics. A member's *load* is its number of partitions.
 //!
-//! - No partition could move to a subscriber that has two fewer than its member, unless the rounds ended before that.
-//! - A partition moves only to make loads more even, or because its member may not read it any more.
+//! - The load of a partition's owner exceeds that of the topic's other subscribers by at most one, unless `ROUNDS_MAX` was reached.
+//! - A partition moves only to balance the loads, or because its owner no longer subscribes to the topic.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -12,11 +12,11 @@ use super::{Assignment, Subscribers, count, readers};
 use crate::group::names::MemberId;
 use crate::group::request::Partitions;
 
-/// How often all topics are gone through. Where subscriptions overlap but differ, a topic may become uneven again
-/// while another one is made even. Each round makes the whole more even, so that it ends; this bounds what it may take.
+/// The maximum number of balancing rounds over all topics. Where subscriptions overlap, balancing one topic can unbalance another. The
+/// rounds would end without this limit, because each improves the overall balance, but they could take long.
 const ROUNDS_MAX: usize = 16;
 
-/// Shares as evenly as the subscriptions allow.
+/// Distributes the partitions as evenly as the subscriptions allow.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     let (kept, free) = subscribers.kept_and_free();
     let mut loads = Loads::new(subscribers, kept);
@@ -37,7 +37,7 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     loads.into_assignment()
 }
 
-/// Topics with the most partitions for each subscriber first: what is read by few leaves the least choice.
+/// Sorts the topics by partitions per subscriber, the highest first. A topic with few subscribers leaves the least choice.
 fn topics_in_order(
     subscribers: &Subscribers<'_>,
     members_of: &BTreeMap<TopicId, Vec<usize>>,
@@ -53,7 +53,7 @@ fn topics_in_order(
     order
 }
 
-/// Who has how much, by the member's position.
+/// The assignment under construction. A member is identified by its position in the vectors.
 #[derive(Debug)]
 struct Loads {
     ids: Vec<MemberId>,
@@ -101,9 +101,9 @@ impl Loads {
         }
     }
 
-    /// Moves partitions from the most to the least loaded subscribers; how many.
+    /// Moves the topic's partitions from the most loaded to the least loaded subscribers, and returns how many have moved.
     ///
-    /// The highest load only falls and the lowest only rises, so a giver never takes and a taker never gives.
+    /// The highest load only falls and the lowest only rises, so no member both loses and gains partitions in one call.
     fn even_out(&mut self, topic: TopicId) -> usize {
         let Some((lowest, _)) = self.loads_of(topic).min() else {
             return 0;

@@ -1,7 +1,7 @@
-//! The range assignor: neighbouring partitions to a member, and the same ones of each topic.
+//! The range assignor, which gives each subscriber a contiguous range of each topic's partitions.
 //!
-//! - Of topics that have the same subscribers and as many partitions, a member has the same partitions.
-//! - Static members come first, in the order of their instances: their partitions stay when their member ids change.
+//! - If topics have the same subscribers and the same number of partitions, a member gets the same partition indexes in each.
+//! - Static members come first, sorted by instance id, so they keep their partitions when their member ids change.
 
 use std::collections::BTreeMap;
 

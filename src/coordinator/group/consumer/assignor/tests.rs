@@ -1,11 +1,11 @@
-//! The assignors against their promises, by examples and by chance.
+//! Tests the assignors' guarantees, with examples and with random inputs.
 
 use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::*;
 
-/// A question that owns its parts: (member, instance, topics, old target), and partitions of topics 0, 1, ...
+/// An owned input for an assignor: each member's id, instance id and topic numbers, and the partition count of each topic.
 #[derive(Clone, Debug)]
 struct Question {
     members: Vec<(String, Option<InstanceId>, BTreeSet<u8>)>,
@@ -23,7 +23,7 @@ fn at(indexes: impl IntoIterator<Item = usize>) -> BTreeSet<PartitionIndex> {
         .collect()
 }
 
-/// Partition by partition.
+/// Flattens sets of partitions into pairs of a topic and an index.
 fn each<'a>(
     partitions: impl Iterator<Item = (&'a TopicId, &'a BTreeSet<PartitionIndex>)>,
 ) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
@@ -196,7 +196,7 @@ fn question(same: bool) -> impl Strategy<Value = Question> {
 }
 
 proptest! {
-    /// C1; and shares differ by one at most, whatever the targets were before.
+    /// C1 holds, and the members' partition counts differ by at most one, whatever the previous targets were.
     #[test]
     fn uniform_is_complete_balanced_and_sticky(
         before in question(true),
@@ -210,7 +210,7 @@ proptest! {
         let least = counts.iter().min().copied().unwrap_or(0);
         prop_assert!(most - least <= 1);
         prop_assert_eq!(&after.ask(Assignor::Uniform, &new), &new, "asked again, nothing moves");
-        // Only what a member has above its share can have moved away from a member that is still there.
+        // A remaining member may lose only the partitions that exceed its share.
         for (id, partitions) in &new {
             let Some(had) = old.get(id) else { continue };
             let valid = each(had.iter()).filter(|(of, index)| {
@@ -229,7 +229,7 @@ proptest! {
         }
     }
 
-    /// C1; and no partition could go to a subscriber that has two fewer.
+    /// C1 holds, and a partition's owner has at most one partition more than any other subscriber of the topic.
     #[test]
     fn mixed_is_complete_even_and_stable(before in question(false), after in question(false)) {
         let old = before.ask(Assignor::Uniform, &Assignment::new());
@@ -247,7 +247,7 @@ proptest! {
         prop_assert_eq!(&after.ask(Assignor::Uniform, &new), &new, "asked again, nothing moves");
     }
 
-    /// C1; and each member's part of a topic is a range.
+    /// C1 holds, and each member's partitions of a topic are contiguous.
     #[test]
     fn range_is_complete_and_contiguous(question in question(false)) {
         let assignment = question.ask(Assignor::Range, &Assignment::new());

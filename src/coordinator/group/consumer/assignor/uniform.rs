@@ -1,14 +1,14 @@
 //! The uniform assignor for members that read the same topics.
 //!
-//! - Two members differ by one partition at most.
-//! - A partition moves only if its member has more than its share, or is gone.
+//! - The partition counts of any two members differ by at most one.
+//! - A partition moves only if its owner has more than its share, or has left.
 
 use ottla_metadata::{PartitionIndex, TopicId};
 
 use super::{Assignment, Subscribers, count, pop};
 use crate::group::names::MemberId;
 
-/// Shares evenly.
+/// Distributes the partitions evenly.
 pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     let total: usize = subscribers.partition_counts.values().sum();
     let member_count = subscribers.members.len();
@@ -18,7 +18,7 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     let mut larger_shares = total % member_count;
     let (mut assignment, mut free) = subscribers.kept_and_free();
 
-    // Who has most gets the larger shares, so that the fewest partitions move.
+    // The members with the most partitions get the larger shares, so that the fewest partitions move.
     let mut by_count: Vec<(usize, MemberId)> = assignment
         .iter()
         .map(|(id, partitions)| (count(partitions), id.clone()))
@@ -41,7 +41,7 @@ pub(super) fn assign(subscribers: &Subscribers<'_>) -> Assignment {
     assignment
 }
 
-/// Deals the free partitions round by round, so that a topic's partitions spread over the members.
+/// Assigns the free partitions round-robin, so that each topic is spread over the members. `rooms` says how many each member needs.
 fn deal(
     mut free: Vec<(TopicId, PartitionIndex)>,
     mut rooms: Vec<(usize, MemberId)>,

@@ -12,10 +12,10 @@ fn nothing() -> Partitions {
     Partitions::new()
 }
 
-/// `c` of the classic protocol has both partitions; `m` of the new one has joined.
+/// Creates a group in which the classic member `c` owns both partitions, and `m` has just joined with the new protocol.
 fn with_both_kinds() -> World {
     let mut world = World::new(&[("t", 2)]);
-    // A group of `c` alone stays a consumer group.
+    // Prevent a downgrade while `c` is the only member.
     world.settings.consumer.migration = MigrationPolicy::Upgrade;
     world.heard(&join("m", &["t"]));
     world.heard(&beat("m", -1));
@@ -42,7 +42,7 @@ fn a_classic_member_is_told_to_join_again_and_gives_up_before_others_get() {
     assert!(joined.leader.is_empty() && joined.members.is_empty());
     assert_eq!(world.sync_classic(&by("c", 3)), Ok(kept.clone()));
     assert_eq!(world.heard(&beat("m", 4)).assignment, None);
-    // It gives 1 up and joins once more.
+    // `c` revokes partition 1 and rejoins.
     assert_eq!(world.beat_classic(&by("c", 3)), Err(RebalanceInProgress));
     let joined = world
         .join_classic(&world.classic_join("c", &["t"], &kept))
@@ -237,13 +237,13 @@ fn a_static_member_takes_its_place_in_the_other_protocol() {
         ..who
     };
     assert_eq!(world.beat_classic(&stranger), Err(FencedInstanceId));
-    // And back, without asking: it does not say goodbye in the classic protocol.
+    // The instance returns to the new protocol without leaving first, because a classic static member sends no `LeaveGroup`.
     let heard = world.heard(&of_instance("i", join("m2", &["t"])));
     assert_eq!(heard.assignment, Some(world.of("t", &[0, 1])));
 }
 
-/// librdkafka forgets its id when it was fenced, but not what it had: told that nobody knows it, it came again with the
-/// same request for ever.
+/// Regression: after being fenced, librdkafka resets its member id but still reports its old partitions. The coordinator answered
+/// `UNKNOWN_MEMBER_ID`, so the client repeated the same request forever.
 #[test]
 fn a_static_member_without_an_id_joins_whatever_it_claims() {
     let mut world = with_both_kinds();
@@ -282,7 +282,7 @@ fn members_leave_each_for_itself() {
     ]);
     let unknown = || Err(UnknownMemberId);
     let fenced = Err(FencedInstanceId);
-    // As in Kafka, who is named twice has left both times.
+    // As in Kafka, both entries succeed if a member is named twice.
     assert_eq!(
         answers,
         [Ok(()), Ok(()), fenced, Ok(()), unknown(), unknown()]

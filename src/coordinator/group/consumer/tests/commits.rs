@@ -1,4 +1,4 @@
-//! Who may commit and fetch offsets.
+//! Tests which clients may commit and fetch offsets.
 
 use super::*;
 use crate::group::consumer::reconcile::{Goal, step};
@@ -46,7 +46,7 @@ fn an_old_epoch_commits_what_the_member_has_had_since() {
         let may = world.group.check_commit(&by(member, epoch), true);
         may.map(|may| [0, 1].map(|index| may.check(Some(topic), index).is_ok()))
     };
-    // Told to give up 1, it may still commit for it.
+    // `a` may still commit for partition 1 while it is revoking that partition.
     assert_eq!(of(&world, "a", 1), Ok([true, true]));
     world.heard(&owning("a", 1, &kept));
     assert_eq!(of(&world, "a", 2), Ok([true, true]));
@@ -74,9 +74,9 @@ fn who_says_who_it_is_fetches_with_its_epoch() {
     assert_eq!(group.check_fetch(&by("", -1)), Ok(()));
 }
 
-/// A member gave one partition up, and was told to give up another one in the same answer. It stayed known as who has had
-/// the first, so that with an old epoch it could commit for what another member had by then; and the log, which has no room
-/// for what a member has not, told the next coordinator otherwise. The simulator noticed that what was read back differed.
+/// Regression: if a member confirmed one revocation and got another in the same heartbeat, the first partition stayed in
+/// `assigned_since`. With an old epoch, the member could then commit for a partition that another member owned. The log does not store
+/// such entries, so the state also differed after a failover.
 #[test]
 fn c4_what_is_given_up_is_not_known_as_the_members_any_more() {
     let topic = TopicId::from_wire([1; 16]).unwrap();

@@ -1,4 +1,4 @@
-//! Upgrade and downgrade while the members go on.
+//! Tests upgrades and downgrades of groups with running members.
 
 use ottla_config::group::MigrationPolicy;
 
@@ -95,7 +95,7 @@ fn a_group_is_upgraded_only_if_nothing_is_lost_and_the_policy_allows_it() {
     malformed.members[0].subscription = Bytes::from_static(b"?");
     assert!(reason(&mut world, &malformed).contains("malformed"));
     let mut with_user_data = good.clone();
-    // Version 0, no topics, one byte of the application's.
+    // An assignment of version 0 with no topics and one byte of user data.
     with_user_data.members[0].assignment = Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 7]);
     assert!(reason(&mut world, &with_user_data).contains("custom assignor"));
     let not_begun = ClassicValue {
@@ -122,8 +122,8 @@ fn a_group_is_upgraded_only_if_nothing_is_lost_and_the_policy_allows_it() {
     }
 }
 
-/// What the log has while a generation has begun and its leader has not assigned: a coordinator that took over from it
-/// gave the newcomer at once what `a` was reading.
+/// Regression: the log has no assignment while a group waits for its leader's `SyncGroup`. A coordinator that loaded and upgraded such
+/// a group immediately gave the new member partitions that `a` was still consuming.
 #[test]
 fn what_cooperative_members_read_on_is_theirs_also_while_nothing_is_assigned() {
     let mut world = World::new(&[("t", 4)]);
@@ -136,7 +136,7 @@ fn what_cooperative_members_read_on_is_theirs_also_while_nothing_is_assigned() {
     assert_eq!(world.current("a").assigned, all);
     let heard = world.heard(&join("m", &["t"]));
     assert_eq!(heard.assignment, Some(Partitions::new()));
-    // It gives up what it is told to, and not before.
+    // `m` gets partitions only after `a` has confirmed their revocation.
     world
         .join_classic(&world.classic_join("a", &["t"], &all))
         .unwrap();
@@ -158,7 +158,7 @@ fn what_is_assigned_comes_before_what_is_claimed() {
     assert_eq!(world.current("b").assigned, world.of("t", &[1]));
 }
 
-/// Down and up again before `a` has given up what it was told to: it still reads it.
+/// The group is downgraded and upgraded again while `a` is revoking a partition. `a` must still own that partition.
 #[test]
 fn what_a_member_is_giving_up_is_its_own_there_and_back() {
     let mut world = World::new(&[("t", 2)]);
@@ -178,8 +178,8 @@ fn what_a_member_is_giving_up_is_its_own_there_and_back() {
     assert_eq!(world.current("a").assigned, all);
 }
 
-/// The leader assigned when `t` had one partition. An instance that changes the protocol wants nothing new, and the other
-/// two were nobody's for ever.
+/// Regression: the leader had assigned `t` when it had only one of its three partitions. A static member then switched protocols
+/// without changing its subscription, and the other two partitions were never assigned.
 #[test]
 fn what_the_leader_did_not_assign_is_assigned_with_the_first_heartbeat() {
     let mut world = World::new(&[("t", 3)]);
@@ -215,7 +215,7 @@ fn a_group_is_not_upgraded_for_a_member_that_is_refused_then() {
         check(&mut world, &value),
         Err(GroupError::GroupMaxSizeReached)
     );
-    // An instance that comes back has its own place, and so has a member.
+    // A returning instance or an existing member is admitted even though the group is full.
     let itself = of_instance("i", join("m", &["t"]));
     assert_eq!(check_for(&mut world, &value, &itself), Ok(()));
     assert_eq!(check_for(&mut world, &value, &join("a", &["t"])), Ok(()));
@@ -251,7 +251,7 @@ fn a_group_is_classic_again_when_the_last_member_of_the_new_protocol_goes() {
     let mut group = world.group.clone();
     let mut fx = Effects::default();
     let classic = world.event(|group, cx, _| group.clone().into_classic(cx, &mut fx));
-    // It is of the same generation, has what it had, and is told to join again.
+    // The remaining member keeps its generation and its partitions, and must rejoin.
     let value = classic.value();
     assert_eq!((value.generation, value.members.len()), (6, 1));
     let assigned = embedded::assigned(&value.members[0].assignment, &world.image).unwrap();
@@ -281,7 +281,7 @@ fn the_first_assignment_after_an_upgrade_does_not_wait_for_the_interval() {
     assert!(!world.target("m").is_empty());
 }
 
-/// The classic member was admitted, and with the same instance id it fenced the running one.
+/// Regression: a classic member was admitted, and fenced the running member that had the same instance id.
 #[test]
 fn no_classic_member_joins_while_migration_is_disabled() {
     let mut world = World::new(&[("t", 2)]);

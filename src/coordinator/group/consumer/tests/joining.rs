@@ -1,4 +1,4 @@
-//! Who is heard, who is refused and why, and the three epochs.
+//! Tests which heartbeats are accepted, and how the epochs of the group, the target and the members advance.
 
 use super::*;
 use GroupError::{
@@ -54,7 +54,7 @@ fn a_heartbeat_that_makes_no_sense_is_refused_in_kafkas_order() {
         ..good.clone()
     };
     assert_eq!(world.refused(&unknown), UnsupportedAssignor);
-    // The fields come before the assignor.
+    // An invalid field is reported before an unsupported assignor.
     let both = ConsumerHeartbeat {
         rack: Some("".into()),
         ..unknown
@@ -80,7 +80,7 @@ fn an_answer_has_the_assignment_only_if_the_member_may_not_know_it() {
     world.heard(&join("m", &["t"]));
     assert_eq!(world.heard(&beat("m", 1)).assignment, None);
     assert_eq!(world.heard(&owning("m", 1, &all)).assignment, None);
-    // A request with every field: the last one failed, from the member's side.
+    // A member sends all fields after a failed request, so it may have missed its assignment.
     let full = ConsumerHeartbeat {
         epoch: 1,
         owned: Some(all.clone()),
@@ -123,7 +123,7 @@ fn a_member_of_another_epoch_is_fenced() {
     let kept = world.heard(&beat("a", 1)).assignment.unwrap();
     assert_eq!(world.heard(&owning("a", 1, &kept)).epoch, 2);
     world.heard(&owning("a", 2, &kept));
-    // Epoch 1 was the one before, but without what it has nobody knows what that is.
+    // The previous epoch is rejected if the heartbeat does not report the owned partitions.
     assert!(matches!(world.refused(&beat("a", 1)), FencedMemberEpoch(_)));
     world.heard(&join("a", &["t"]));
 }
@@ -138,13 +138,13 @@ fn a_member_whose_answer_was_lost_goes_on_from_its_previous_epoch() {
     assert_eq!(lost.epoch, 2);
     let again = world.heard(&owning("a", 1, &kept));
     assert_eq!((again.epoch, again.assignment), (2, Some(kept)));
-    // With more than it was told it is not the one that was told.
+    // The previous epoch is rejected if the member claims partitions that are not assigned to it.
     let all = world.of("t", &[0, 1]);
     assert!(matches!(
         world.refused(&owning("a", 1, &all)),
         FencedMemberEpoch(_)
     ));
-    // A join whose answer was lost is a join once more.
+    // A member may repeat a join whose response was lost.
     let again = world.heard(&join("b", &["t"]));
     assert!(again.epoch >= joined.epoch);
 }
@@ -191,7 +191,7 @@ fn the_assignor_with_the_most_votes_assigns() {
             ..join(member, &["t", "u"])
         });
     }
-    // Range: two of each topic to the first, one of each to the others.
+    // The range assignor gives the first member two partitions of each topic, and the other members one.
     let first = world.target("a");
     assert_eq!(first[&world.topic("t")], first[&world.topic("u")]);
     assert_eq!(first[&world.topic("t")].len(), 2);
@@ -249,7 +249,7 @@ fn what_is_deleted_leaves_nothing() {
     assert!(world.group.is_nothing());
 }
 
-/// The description hid who was holding a rebalance up: the partition that it had not given up yet had no owner.
+/// Regression: the description showed no owner for a partition that was being revoked, which hid the member that delayed a rebalance.
 #[test]
 fn a_member_is_described_with_what_it_has_yet_to_give_up() {
     let mut world = World::new(&[("t", 2)]);

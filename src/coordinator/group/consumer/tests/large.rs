@@ -1,4 +1,4 @@
-//! Large groups: what they may cost the thread that all groups share.
+//! Tests the limits on the work that a large group causes on the coordinator's thread.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ fn target_count(world: &World) -> usize {
     world.log.iter().filter(is_target).count()
 }
 
-/// Each join computed the whole assignment, so the work of N joins was quadratic.
+/// Regression: each join computed the whole assignment, so the work grew quadratically with the number of joins.
 #[test]
 fn members_that_join_a_large_group_together_share_one_assignment() {
-    // The partitions, whether the operator has set an interval of 0, and the assignments for ten joins.
+    // Columns: number of partitions, whether the operator has set an interval of 0, assignments computed for ten joins.
     for (partition_count, is_given, expected) in
         [(800, false, 10), (1200, false, 1), (1200, true, 10)]
     {

@@ -1,8 +1,8 @@
-//! Partitions that change hands, and members that are too slow for it.
+//! Tests how partitions move between members, and how slow members are fenced.
 
 use super::*;
 
-/// `a` had both partitions, `b` has joined, and `a` does not know yet.
+/// Creates a group in which `a` owns both partitions and has sent no heartbeat since `b` joined.
 fn with_a_newcomer() -> World {
     let mut world = World::new(&[("t", 2)]);
     world.heard(&join("a", &["t"]));
@@ -21,7 +21,7 @@ fn a_partition_changes_hands_over_nobody() {
         (1, Some(world.of("t", &[0])))
     );
     assert_eq!(world.heard(&beat("b", 2)).assignment, None);
-    // It still has what it was told to give up, or does not say.
+    // Nothing moves while `a` still reports the revoked partition, or reports no partitions at all.
     let both = world.of("t", &[0, 1]);
     assert_eq!(world.heard(&owning("a", 1, &both)).epoch, 1);
     assert_eq!(world.heard(&beat("a", 1)).epoch, 1);
@@ -87,7 +87,7 @@ fn a_loaded_group_gives_its_members_all_of_their_time_again() {
     world.pass(44);
     world.heard(&beat("b", 2));
     world.heard(&beat("a", 1));
-    // The time to give up counts again, too.
+    // The rebalance timeout has restarted too.
     for _ in 0..25 {
         world.pass(10);
         world.heard(&beat("b", 2));
@@ -154,7 +154,7 @@ fn a_topic_that_is_made_anew_is_another_one() {
     world.create("t", 1);
     let new = world.of("t", &[0]);
     assert_ne!(old, new);
-    // The old one is given up like any other, and the new one comes after it.
+    // The member must revoke the old topic's partition before it gets that of the new topic.
     let heard = world.heard(&beat("a", 1));
     assert_eq!(heard.assignment, Some(Partitions::new()));
     let heard = world.heard(&owning("a", 1, &Partitions::new()));
@@ -167,7 +167,7 @@ fn what_a_member_gives_up_its_subscription_to_it_gives_up() {
     world.heard(&join("a", &["t", "u"]));
     world.heard(&join("b", &["t", "u"]));
     let told = world.heard(&beat("a", 1)).assignment.unwrap();
-    // Told to give one up, it now wants nothing at all: all is given up in one go.
+    // `a` unsubscribes from everything while it is revoking one partition. It then revokes both partitions in one round.
     let none = ConsumerHeartbeat {
         topics: Some(BTreeSet::new()),
         ..beat("a", 1)

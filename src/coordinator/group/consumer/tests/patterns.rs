@@ -19,7 +19,7 @@ fn a_pattern_means_the_topics_that_it_matches() {
     let subscribed = world.group.subscribed_topics();
     let is_subscribed = |name: &str| subscribed.iter().any(|topic| &***topic == name);
     assert!(is_subscribed("ta") && !is_subscribed("u"));
-    // As in Kafka, internal topics are topics.
+    // As in Kafka, a pattern matches internal topics too.
     let heard = world.heard(&by_pattern("m", ".*"));
     assert_eq!((heard.epoch, heard.assignment.unwrap().len()), (2, 4));
     assert_eq!(world.group.subscribed_topics().len(), 4);
@@ -57,7 +57,7 @@ fn a_pattern_that_is_none_is_refused_and_changes_nothing() {
     let refused = world.refused(&by_pattern("m", "t("));
     assert!(matches!(refused, GroupError::InvalidRegularExpression(_)));
     assert!(world.group.is_nothing());
-    // Nor does a member lose its place by it, or an instance its own.
+    // A join with an invalid pattern does not replace an absent static member either.
     world.heard(&of_instance("i", join("m", &["t"])));
     world.heard(&of_instance("i", beat("m", -2)));
     world.refused(&of_instance("i", by_pattern("n", "[")));
@@ -105,7 +105,7 @@ fn a_pattern_that_nobody_wants_is_forgotten() {
     world.heard(&by_pattern("n", "t.*"));
     world.heard(&beat("n", -1));
     assert_eq!(world.group.facts.patterns().len(), 1);
-    // An empty pattern is none.
+    // An empty pattern removes the member's pattern.
     let epoch = world.current("m").epoch;
     let no_more = ConsumerHeartbeat {
         topics_regex: Some("".into()),
@@ -130,7 +130,7 @@ fn a_pattern_that_the_log_does_not_resolve_is_resolved() {
     assert_eq!(world.group.facts.patterns().len(), 1);
 }
 
-/// A member that brought another pattern with each heartbeat had the coordinator match all names each time.
+/// Regression: a member that sent a new pattern with each heartbeat made the coordinator scan all topic names each time.
 #[test]
 fn new_patterns_beyond_a_few_wait_until_all_are_resolved() {
     let mut world = World::new(&[("ta", 1)]);
@@ -148,7 +148,7 @@ fn new_patterns_beyond_a_few_wait_until_all_are_resolved() {
         );
     }
     assert_eq!(world.current("m").assigned, Partitions::new());
-    // What makes no sense is refused all the same.
+    // An invalid pattern is still rejected immediately.
     let bad = ConsumerHeartbeat {
         epoch,
         ..by_pattern("m", "(")
@@ -158,7 +158,7 @@ fn new_patterns_beyond_a_few_wait_until_all_are_resolved() {
     let heard = world.heard(&beat("m", epoch));
     assert_eq!(heard.assignment, Some(world.of("ta", &[0])));
     assert!(world.group.facts.patterns().contains_key("ta|x19"));
-    // The next few need not wait.
+    // After the refresh, new patterns are resolved immediately again.
     let other = by_pattern("n", "ta|y");
     world.heard(&other);
     assert_eq!(world.group.facts.patterns().len(), 2);

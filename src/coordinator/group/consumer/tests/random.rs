@@ -1,22 +1,22 @@
-//! Random members: whatever they do and whatever is lost, no partition is read twice and everybody gets there (C1).
+//! Tests members that act randomly and lose responses. No partition may have two consumers (C1), and the group must converge.
 
 use ottla_config::group::MigrationPolicy;
 use proptest::prelude::*;
 
 use super::*;
 
-/// What a member says of what it has.
+/// How a member reports its owned partitions in a heartbeat.
 #[derive(Clone, Copy, Debug)]
 enum Report {
-    /// It has done as it was told.
+    /// The member has applied its latest assignment, and reports it.
     Done,
-    /// It is at it: nothing.
+    /// The member is still applying its assignment, and omits its partitions.
     Silent,
-    /// It has not begun: what it had before.
+    /// The member has not started to apply its assignment, and reports its old partitions.
     Lagging,
 }
 
-/// What a member of the classic protocol does.
+/// The request that a classic member sends.
 #[derive(Clone, Copy, Debug)]
 enum Act {
     Join,
@@ -41,7 +41,7 @@ enum Step {
         member: usize,
         for_a_while: bool,
     },
-    /// The member is started anew, and does not know what it was.
+    /// The member restarts and loses its state.
     Restart {
         member: usize,
     },
@@ -66,7 +66,7 @@ const TOPICS: [&str; 3] = ["ta", "tb", "u"];
 const MEMBERS: usize = 5;
 const CLASSIC_MEMBERS: usize = 2;
 
-/// What members subscribe to: names, and a pattern.
+/// The possible subscriptions, each with topic names and an optional pattern.
 const WISHES: [(&[&str], Option<&str>); 6] = [
     (&["ta"], None),
     (&["ta", "tb", "u"], None),
@@ -76,7 +76,7 @@ const WISHES: [(&[&str], Option<&str>); 6] = [
     (&[], None),
 ];
 
-/// A member as it sees itself.
+/// The client-side state of a member.
 #[derive(Clone, Debug)]
 struct Reader {
     id: String,
@@ -85,9 +85,9 @@ struct Reader {
     epoch: i32,
     wish: usize,
     has_new_wish: bool,
-    /// What it was last told, as far as it has not said that it has less.
+    /// The member's latest assignment, without the partitions that it has since reported as not owned.
     told: Partitions,
-    /// What it has not stopped to read.
+    /// The partitions that the member is still consuming.
     owned: Partitions,
 }
 
@@ -120,7 +120,7 @@ impl Reader {
             }
             Report::Silent if !is_full => None,
             Report::Silent | Report::Lagging => {
-                // It says what it has; what it did not begin to read it does not have.
+                // The member reports only the partitions that it consumes, so newly assigned partitions do not count as its own.
                 self.told = common(&self.told, &self.owned);
                 Some(self.owned.clone())
             }
@@ -164,7 +164,7 @@ impl ClassicReader {
         *self = Self::new(self.number);
     }
 
-    /// It was told what to read, and stops reading the rest before it joins again.
+    /// Receives an assignment. If that takes partitions away, the member must revoke them and rejoin.
     fn take(&mut self, assigned: Partitions) {
         self.must_sync = false;
         self.must_join = common(&self.owned, &assigned) != self.owned;
@@ -191,7 +191,7 @@ struct Run {
 impl Run {
     fn new() -> Self {
         let mut world = World::new(&[("ta", 3), ("tb", 2), ("u", 4)]);
-        // Whoever is left, it stays a consumer group.
+        // Prevent a downgrade when only classic members remain.
         world.settings.consumer.migration = MigrationPolicy::Upgrade;
         Self {
             world,
@@ -243,7 +243,7 @@ impl Run {
                     let gone = self.world.topic(TOPICS[topic]);
                     self.world.delete(TOPICS[topic]);
                     self.world.create(TOPICS[topic], 2);
-                    // They know topics by name: what is gone they cannot read, nor say that they have it.
+                    // Classic members identify topics by name, so they can neither consume nor report the deleted topic's partitions.
                     for reader in &mut self.classics {
                         reader.told.remove(&gone);
                         reader.owned.remove(&gone);
@@ -284,7 +284,7 @@ impl Run {
     }
 
     fn classic(&mut self, member: usize, act: Act, is_lost: bool) {
-        // A group without members is not a consumer group for them.
+        // A classic join would turn an empty group into a classic group, which this test does not model.
         if self.world.group.is_empty() {
             self.classics[member].drop_everything();
             return;
@@ -368,7 +368,7 @@ impl Run {
         self.check_readers();
     }
 
-    /// C1 as the members see it: who is in the group reads what it was told, and what it did not stop to read.
+    /// Checks C1 on the client side. Each member counts as consuming its latest assignment and the partitions that it has not revoked.
     fn check_readers(&self) {
         let mut seen = BTreeMap::new();
         let readers = self.readers.iter();
@@ -389,12 +389,12 @@ impl Run {
         }
     }
 
-    /// Everybody behaves from now on.
+    /// Lets all members follow the protocol without faults, and checks that the group converges.
     fn settle(&mut self) {
         self.world.pass(11);
         for round in 0..16 {
             for member in 0..MEMBERS {
-                // Who said that it has less than it was told is told again when it asks for all.
+                // The first round sends full heartbeats, so that a member that lacks part of its assignment receives it again.
                 self.heartbeat(member, Report::Done, round == 0, false);
                 self.check();
             }
@@ -478,7 +478,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(250))]
 
-    /// C1, C4; epochs never go back; what is loaded is what was live; and all get there in the end.
+    /// C1 and C4 hold, epochs never decrease, a loaded group equals the live group, and all members eventually reach their targets.
     #[test]
     fn no_partition_is_read_twice_and_everybody_gets_there(
         steps in prop::collection::vec(step(), 1..120),

@@ -1,4 +1,4 @@
-//! Static members: they leave for a while, come back as somebody else, and are one at a time.
+//! Tests static members, which can leave temporarily and return under a new member id. Only one member can hold an instance id.
 
 use super::*;
 use GroupError::{FencedInstanceId, UnknownMemberId, UnreleasedInstanceId};
@@ -103,7 +103,7 @@ fn what_an_instance_was_to_give_up_is_free_when_it_leaves_for_a_while() {
     assert_eq!(heard.assignment, Some(world.of("t", &[0])));
 }
 
-/// All instances were restarted with another assignor, and kept the assignment of the old one.
+/// Regression: after all instances had restarted with a different assignor, they kept the old assignor's assignment.
 #[test]
 fn instances_that_come_back_with_another_assignor_get_a_new_assignment() {
     let mut world = with_two();

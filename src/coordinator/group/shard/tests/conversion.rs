@@ -1,4 +1,4 @@
-//! Groups between the two protocols, as their clients see them.
+//! Tests the conversion between classic groups and consumer groups, as clients see it.
 
 use ottla_config::group::MigrationPolicy;
 use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
@@ -23,7 +23,7 @@ fn subscription(topics: &[&'static str]) -> Bytes {
     versioned::encode(&subscription, 3).unwrap()
 }
 
-/// A group at generation 5 that is in the log, of `a` or of nobody.
+/// Loads a classic group in generation 5, which has either the member `a` or no members.
 pub(super) fn with_classic(has_member: bool) -> World {
     let member = ClassicMemberValue {
         member: "a".into(),
@@ -78,7 +78,7 @@ pub(super) fn hear(world: &mut World, heartbeat: ConsumerHeartbeat) -> Result<i3
     }
 }
 
-/// The state of the classic group, if it is one.
+/// The group's state, or `None` if it is not a classic group.
 fn classic_state(world: &mut World) -> Option<&'static str> {
     let ask = world.ask(Request::Describe("g".into()));
     world.append();
@@ -89,8 +89,8 @@ fn classic_state(world: &mut World) -> Option<&'static str> {
     }
 }
 
-/// It was converted first, and back when it was a consumer group without members of the new protocol: everybody had to
-/// join again, as often as somebody asked.
+/// Regression: the group was upgraded before the heartbeat was rejected, and then downgraded again. Each such heartbeat forced all
+/// members to rejoin.
 #[test]
 fn a_heartbeat_that_is_refused_leaves_a_classic_group_alone() {
     for has_member in [true, false] {
@@ -137,7 +137,7 @@ pub(super) fn classic_join(member: &str, instance: Option<&str>, topics: &[&'sta
     }
 }
 
-/// The generation that it joined.
+/// Sends the join, and returns the generation in the response.
 fn join(world: &mut World, join: Join) -> i32 {
     let ask = world.ask(Request::Join(join));
     world.append();
@@ -148,7 +148,7 @@ fn join(world: &mut World, join: Join) -> i32 {
     }
 }
 
-/// The group of `a`, which is classic, and of the static member `m` of the new protocol.
+/// Creates a group with the classic member `a`, and the static member `m` that uses the new protocol.
 pub(super) fn with_both_kinds() -> World {
     let mut world = with_classic(true);
     let m = ConsumerHeartbeat {
@@ -160,11 +160,11 @@ pub(super) fn with_both_kinds() -> World {
     world
 }
 
-/// Its static members go back one by one, each in the place of its former self: nobody leaves.
+/// Static members return to the classic protocol by replacing themselves, so the downgrade must happen without any member leaving.
 #[test]
 fn a_group_is_classic_again_when_its_last_new_member_comes_back_as_a_classic_one() {
     let mut world = with_both_kinds();
-    // What it reads is something else by now, and yet the others are told to join again: they are of the generation.
+    // The subscription changes, but the epoch must not rise. The other member then keeps a valid generation and is asked to rejoin.
     assert_eq!(
         join(&mut world, classic_join("", Some("i"), &["t", "u"])),
         6

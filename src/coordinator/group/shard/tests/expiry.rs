@@ -1,4 +1,4 @@
-//! The offsets of a topic that has been quiet for longer than the retention.
+//! Tests the expiry of offsets whose last commit is older than the retention period.
 
 use ottla_storage::batch::BatchView;
 
@@ -11,7 +11,7 @@ use crate::{GroupMachine, batch};
 const RETENTION: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The group "g" has an offset in "t" that is older than the retention, and these members.
+/// Creates the group "g" with these members, and with an offset in "t" that is older than the retention period.
 fn with_old_offset(members: Vec<ConsumerHeartbeat>) -> World {
     let mut world = World::new();
     world.settings.offsets_retention = RETENTION;
@@ -41,7 +41,7 @@ impl World {
     }
 }
 
-/// The offsets of a consumer group aged from their commit, so it lost them when its only member restarted.
+/// Regression: a consumer group's offsets aged from their commit, so the group lost them when its only member restarted.
 #[test]
 fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
     // The image has no such topic, so the group never resolves the pattern to it.
@@ -87,7 +87,7 @@ fn the_only_reader_of_a_topic_may_restart_while_other_members_stay() {
     assert_eq!(world.offset_after(INTERVAL), None);
 }
 
-/// A new coordinator counts neither from the commit nor from its own start.
+/// After a failover, the retention period still starts when the group became empty, not at the commit or at the failover.
 #[test]
 fn the_time_at_which_a_group_became_empty_is_read_from_the_log() {
     let mut world = with_old_offset(vec![joining("m")]);

@@ -1,4 +1,4 @@
-//! The offsets of a deleted topic that is kept.
+//! Tests the offsets of a deleted topic that can still be restored.
 
 use ottla_metadata::TopicId;
 use ottla_metadata::record::Record as Metadata;
@@ -51,7 +51,7 @@ impl World {
         self.event(Event::Metadata(vec![name]));
     }
 
-    /// Checks the offsets that a client sees, before and after what is on its way arrives, and at the next coordinator.
+    /// Checks the offsets that a client sees at three points: now, after the in-flight records are committed, and after a failover.
     #[track_caller]
     fn assert_shows(&mut self, expected: &[(&str, i64)]) {
         for step in 0..3 {
@@ -76,7 +76,7 @@ impl World {
     }
 }
 
-/// C2: the last commit was not yet committed in the log when the topic was deleted.
+/// C2 holds even if the topic is deleted while the last offset commit is in flight.
 #[test]
 fn offsets_are_hidden_with_their_topic_and_return_with_it() {
     let mut world = World::with_offset();
@@ -123,7 +123,7 @@ fn the_offsets_of_a_purged_topic_go_and_the_group_with_them() {
     assert_eq!(world.shard.group_count(), 0);
 }
 
-/// C3: a transaction that ends after the deletion decides about its offsets as it would have otherwise.
+/// C3: a transaction's outcome applies to its offsets even if their topic is deleted before the transaction ends.
 #[test]
 fn the_offset_of_an_open_transaction_follows_its_outcome() {
     for (is_commit, expected) in [(true, 9), (false, 7)] {

@@ -50,7 +50,7 @@ fn share_beat(world: &mut World, member: &str, epoch: i32) -> ConsumerHeard {
     call(world, heartbeat).unwrap()
 }
 
-/// Each join divided all topics among all members.
+/// Regression: each join reassigned all topics among all members.
 #[test]
 fn a_large_share_group_divides_its_topics_over_a_round_of_heartbeats() {
     let world = &mut World::new();
@@ -111,7 +111,8 @@ fn the_start_of_an_added_partition_passes_members_and_replaces_no_offset() {
     assert_eq!(world.committed("g", false), Some(0));
 }
 
-/// The limit used to follow only from the node's setting, so a topic whose segments were made smaller holds such groups.
+/// Earlier releases derived the size limit only from the node's setting. A topic with a lowered segment size may therefore already hold
+/// large groups, which must keep working.
 #[test]
 fn a_group_that_fits_a_lowered_segment_size_is_not_refused() {
     const MIB: u32 = 1 << 20;

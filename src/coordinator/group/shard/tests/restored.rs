@@ -1,4 +1,4 @@
-//! The positions that a topic brings from a backup.
+//! Tests restoring the groups' positions together with a topic from a backup.
 
 use ottla_metadata::mirror::{MirroredTopic, NO_MIRROR, Phase, Promotion};
 use ottla_metadata::record::Record as Metadata;

@@ -1,4 +1,4 @@
-//! Work that concerns many groups or offsets, and what happens while it is under way.
+//! Tests the background work on many groups or offsets, and the requests that arrive while it runs.
 
 use ottla_metadata::mirror::Site;
 use ottla_metadata::record::Record as Metadata;
@@ -10,7 +10,7 @@ use super::*;
 use crate::group::record::Fact;
 use crate::group::request::ConsumerHeartbeat;
 
-/// The offsets of the group "a", which a pass visits before it reaches "g".
+/// The number of offsets in the group "a", which a pass visits before it reaches "g".
 const MANY: i32 = 700;
 
 fn commit_many(group: &str, count: i32) -> Request {
@@ -61,7 +61,7 @@ impl World {
         found.collect()
     }
 
-    /// What "g" sees, which must be the same whether it asks for all topics or names them.
+    /// Fetches the offsets of "g", and checks that fetching all topics gives the same result as naming them.
     fn seen(&mut self) -> Vec<(String, i64)> {
         let named = ["old", "t"].map(|topic| TopicPartition {
             topic: topic.into(),
@@ -90,7 +90,7 @@ impl World {
     }
 }
 
-/// All offsets of a deleted topic moved in one step, which held up every other group and took ten times their memory.
+/// Regression: all offsets of a deleted topic moved in one step. That blocked all other groups, and took ten times the offsets' memory.
 #[test]
 fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
     let mut world = World::with_many_offsets(true);
@@ -114,7 +114,7 @@ fn a_deleted_topics_offsets_move_a_slice_at_a_time_and_wait_for_the_log() {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Delete,
-    /// A deletion that keeps nothing.
+    /// Deletes the topic permanently, without a trace in the image.
     Drop,
     Create,
     Restore(&'static str),
@@ -161,7 +161,8 @@ fn take(world: &mut World, step: Step) {
     }
 }
 
-/// C2. The pass is finished after any subset of the steps, and is otherwise still in the group "a".
+/// C2 holds whatever the progress of the pass. After each step, the test either finishes the pass or leaves it inside the group "a", in
+/// every combination.
 #[test]
 fn no_answer_depends_on_how_far_the_offsets_have_moved() {
     use Step::{
@@ -204,7 +205,8 @@ fn no_answer_depends_on_how_far_the_offsets_have_moved() {
     }
 }
 
-/// The log has no topic id for an offset with a retention time, so a new coordinator took it for one of the name's deleted topic.
+/// Regression: the log has no topic id for an offset with a retention time, so a new coordinator attributed such an offset to a deleted
+/// topic of the same name.
 #[test]
 fn an_offset_with_its_own_retention_stays_with_its_topic_at_the_next_coordinator() {
     use Step::{Commit, Create, Delete, Purge, Restore};
@@ -349,7 +351,7 @@ fn a_large_group_is_deleted_in_parts_and_is_closed_meanwhile() {
     assert!(hear(&mut world, joining("m")).is_ok());
 }
 
-/// The refusal of a join that is answered without the log.
+/// Sends a join, and returns its error if the shard rejects it without waiting for the log.
 fn hear_now(world: &mut World) -> Option<GroupError> {
     let ask = world.ask(Request::ConsumerHeartbeat(joining("m")));
     match world.answers.remove(&ask)? {

@@ -40,7 +40,7 @@ pub(super) fn marker(producer: i64, is_commit: bool) -> Request {
 }
 
 impl World {
-    /// Asks, and lets what that writes be appended and committed.
+    /// Sends the request, appends and commits its records, and returns the response.
     pub(super) fn carry_out(&mut self, request: Request) -> Response {
         let ask = self.ask(request);
         self.append();
@@ -51,7 +51,7 @@ impl World {
         self.answers.remove(&ask).unwrap()
     }
 
-    /// The offset that counts, and whether a transaction may still change it.
+    /// The group's committed offset, and whether an open transaction may still change it.
     fn position(&mut self) -> (Option<i64>, bool) {
         let Response::FetchOffsets(Ok(fetched)) = self.carry_out(fetch("g", true)) else {
             panic!()
