@@ -1,10 +1,13 @@
-//! The replicas that have periodic work to do, so that a round of housekeeping does not visit the idle ones.
+//! Schedules the periodic work of replicas, so that a round of housekeeping does not have to visit idle replicas.
 //!
-//! - A replica lists itself, either for the next round or for the moment at which its records or producers expire. After each
-//!   visit it lists itself again if anything is left to do. A visit too many is harmless.
-//! - Records expire by the wall clock, so the moments are wall-clock times, and each round compares them with the clock as it is
-//!   then. A jump of the clock therefore loses no entry and delays none.
-//! - The agenda is bounded by the replicas: each has at most one entry for each chore.
+//! The agenda has one list for each kind of work (a *chore*), sorted by due time. A round removes the due entries and visits their
+//! replicas.
+//!
+//! - A replica schedules itself, either for the next round or for the time at which its records or producers expire. After each visit it
+//!   schedules itself again if work remains. An unnecessary visit is harmless.
+//! - Records expire by the wall clock, so the due times are wall-clock times, and each round compares them with the current time. A jump of
+//!   the clock therefore neither loses nor delays an entry.
+//! - The agenda is bounded, because each replica has at most one entry for each chore.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,9 +18,9 @@ use ottla_storage::time::WallMillis;
 
 use super::Replica;
 
-/// Earlier than any reading of the clock.
+/// A due time that is earlier than any reading of the clock, so that the next round takes the entry.
 pub(crate) const NEXT_ROUND: WallMillis = WallMillis::from_millis(i64::MIN);
-/// The moment of a replica that is not listed.
+/// The due time of a replica that is not scheduled.
 pub(crate) const NEVER: WallMillis = WallMillis::MAX;
 
 /// A kind of periodic work.
@@ -35,7 +38,8 @@ impl Chore {
     pub(crate) const ALL: [Self; 3] = [Self::CheckIsr, Self::Retain, Self::ExpireProducers];
 }
 
-/// The replicas by their moment and their number. A key would not do, because a replica can be deleted and created again.
+/// The scheduled replicas, by due time and then by a unique number. A `ReplicaKey` would not be unique, because a replica can be deleted
+/// and created again.
 type List = BTreeMap<(WallMillis, u64), Weak<Replica>>;
 
 /// The agenda of one broker.
@@ -46,7 +50,7 @@ pub(crate) struct Agenda {
 }
 
 impl Agenda {
-    /// Removes and returns the replicas that are due. Each of them must be visited, or it may never list itself again.
+    /// Removes and returns the replicas that are due. The caller must visit all of them, or they may never be scheduled again.
     pub(crate) fn take_due(&self, chore: Chore, now: WallMillis) -> Vec<Arc<Replica>> {
         let due = {
             let mut list = self.list(chore);
@@ -67,7 +71,7 @@ pub(crate) struct Entries {
     agenda: Arc<Agenda>,
     replica: Weak<Replica>,
     number: u64,
-    /// The moment for which it is listed. If a round has taken the entry, the visit is on its way.
+    /// The due time of each chore. It remains set after a round has removed the entry, because that round is about to visit the replica.
     moments: [WallMillis; Chore::ALL.len()],
 }
 
@@ -85,14 +89,14 @@ impl Entries {
         self.moments[chore as usize] == NEXT_ROUND
     }
 
-    /// Lists the replica for the next round. A busy replica takes the agenda's lock only once per round.
+    /// Schedules the chore for the next round. A busy replica takes the agenda's lock only once per round.
     pub(crate) fn join_next_round(&mut self, chore: Chore) {
         if !self.is_in_next_round(chore) {
             self.set(chore, NEXT_ROUND);
         }
     }
 
-    /// Replaces the replica's entry, whether or not a round has taken it.
+    /// Sets the chore's due time, whether or not a round has already removed the previous entry.
     pub(crate) fn set(&mut self, chore: Chore, moment: WallMillis) {
         let before = std::mem::replace(&mut self.moments[chore as usize], moment);
         let mut list = self.agenda.list(chore);

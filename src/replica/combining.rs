@@ -1,18 +1,21 @@
-//! The lock of one partition: whoever takes it works for everyone who queued. A thread that owns the
-//! partition would have to be woken for each event, which takes far longer than a lock that is free.
+//! The combining lock that gives a partition a single writer without giving it a thread.
 //!
-//! - Every event enters the one bounded queue, and only the holder of the lock takes events out: one
-//!   logical writer, in the order of the queue.
-//! - A submitter that finds the lock taken goes on; the holder looks at the queue once more *after*
-//!   it has let go, so no event is stranded. (Between the holder's last look and its release a
-//!   submitter may have pushed and failed to take the lock.)
-//! - Completions (of work that the writer itself started, and decisions from above) pass requests
-//!   and are taken even while the writer accepts no requests; each is the answer to one piece of
-//!   work in flight, which is what bounds them. Requests are bounded by count and bytes.
-//! - A thread that must not be kept may work for a bounded time; what it leaves, it hands to somebody who will do it.
-//! - The lock is never held across an await. Only a fetcher waits for it, because it must see what became of a leader's answer.
+//! A thread adds its event to a queue and then tries to take the lock. If it succeeds, it processes the queued events of all threads, in
+//! groups called *turns*. A dedicated thread would have to be woken for each event, which takes far longer than taking a free lock.
 //!
-//! This file imports nothing of the crate: the loom tests compile it by itself.
+//! An event is either a client's *request* or a *completion*. A completion reports the result of work that the writer started, or an
+//! outside decision such as a metadata change.
+//!
+//! - Only the holder of the lock removes events, so there is one logical writer, which processes them in queue order.
+//! - A submitter that finds the lock taken returns without waiting. This can happen just after the holder has found the queue empty, so the
+//!   holder checks the queue again *after* releasing the lock. No event is therefore left unprocessed.
+//! - Completions overtake requests, and are processed even while the writer accepts no requests. Their number is bounded, because each
+//!   belongs to one operation in flight. Requests are bounded by count and by bytes.
+//! - A thread that must not be delayed can limit its number of turns. It must then pass the remaining work to another thread.
+//! - The lock is never held across an await. Only a fetcher blocks on the lock, because it needs the result of applying a leader's
+//!   response.
+//!
+//! This file imports nothing from the crate, because the loom tests compile it on its own.
 
 use std::collections::VecDeque;
 use std::task::{Poll, Waker};
@@ -22,14 +25,14 @@ use loom::sync::{Mutex, MutexGuard};
 #[cfg(not(loom))]
 use std::sync::{Mutex, MutexGuard};
 
-/// What may wait in one partition's queue, and how much of it one turn takes.
+/// The limits on the size of a partition's queue and of one turn.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Requests that may wait.
+    /// The maximum number of queued requests.
     pub request_count: usize,
-    /// Bytes of requests that may wait; one request is accepted whatever its size.
+    /// The maximum total size of the queued requests. An empty queue accepts a request of any size.
     pub request_bytes: usize,
-    /// Bytes of requests that one turn takes; one request is taken whatever its size.
+    /// The maximum total size of the requests in one turn. The first request of a turn may have any size.
     pub turn_bytes: usize,
 }
 
@@ -43,9 +46,9 @@ impl Default for Limits {
     }
 }
 
-/// The one writer: the state behind the lock.
+/// The state that the lock protects, which processes the events.
 pub trait Writer<E> {
-    /// Whether requests may be taken now; only a turn changes the answer.
+    /// Whether the next turn may include requests. The result may change only during a turn.
     fn accepts_requests(&self) -> bool;
 
     /// Handles one turn's events, in order, and leaves `events` empty.
@@ -63,7 +66,7 @@ pub struct Combining<E, W> {
 #[derive(Debug)]
 struct Locked<E, W> {
     writer: W,
-    /// The turn's events; kept for its allocation.
+    /// The events of the current turn. The vector is kept to reuse its allocation.
     events: Vec<E>,
 }
 
@@ -72,7 +75,7 @@ struct Queue<E> {
     completions: VecDeque<E>,
     requests: VecDeque<(usize, E)>,
     bytes: usize,
-    /// Submitters that found no room.
+    /// The wakers of submitters that found the queue full.
     waiting: Vec<Waker>,
 }
 
@@ -103,7 +106,7 @@ impl<E> Queue<E> {
             }
             if let Some((size, event)) = self.requests.pop_front() {
                 self.bytes = self.bytes.saturating_sub(size);
-                // An event without bytes still counts, so that a turn ends.
+                // An empty request counts as one byte, so that the length of a turn is always bounded.
                 taken = taken.saturating_add(size.max(1));
                 turn.push(event);
             }
@@ -112,7 +115,7 @@ impl<E> Queue<E> {
 }
 
 impl<E, W: Writer<E>> Combining<E, W> {
-    /// An empty queue before `writer`.
+    /// Creates an empty queue whose events `writer` will process.
     pub fn new(limits: Limits, writer: W) -> Self {
         Self {
             limits,
@@ -130,10 +133,10 @@ impl<E, W: Writer<E>> Combining<E, W> {
         }
     }
 
-    /// Queues a request of `size` bytes. Follow with `run`.
+    /// Queues a request of `size` bytes. Call `run` afterwards.
     ///
     /// # Errors
-    /// The request, if there is no room for it.
+    /// Returns the request if the queue is full.
     pub fn submit(&self, size: usize, event: E) -> Result<(), E> {
         let mut queue = lock(&self.queue);
         if !queue.has_room(size, &self.limits) {
@@ -143,9 +146,9 @@ impl<E, W: Writer<E>> Combining<E, W> {
         Ok(())
     }
 
-    /// Queues the request in `event`, or remembers to wake `waker` when there may be room.
+    /// Queues the request in `event`. If the queue is full, returns `Pending` and wakes `waker` when there may be room.
     ///
-    /// `event` is empty after `Ready`. Follow with `run`.
+    /// After `Ready`, `event` is `None`. Call `run` afterwards.
     pub fn poll_submit(&self, size: usize, event: &mut Option<E>, waker: &Waker) -> Poll<()> {
         let mut queue = lock(&self.queue);
         if !queue.has_room(size, &self.limits) {
@@ -160,24 +163,23 @@ impl<E, W: Writer<E>> Combining<E, W> {
         Poll::Ready(())
     }
 
-    /// Queues a completion: the end of work that the writer started, or a decision from above.
+    /// Queues a completion, which is never refused and overtakes the queued requests.
     pub fn complete(&self, event: E) {
         lock(&self.queue).completions.push_back(event);
     }
 
-    /// Works until the queue holds nothing to do, unless someone else is doing so already.
+    /// Processes events until none is left that the writer accepts. Returns at once if another thread holds the lock.
     pub fn run(&self) {
         while self.work(true, usize::MAX) {}
     }
 
-    /// Works for so many turns at most. `true`: something is left, and no thread is working on it; the caller must see to it
-    /// that one does.
+    /// Runs at most `turn_count` turns. Returns `true` if work remains, in which case the caller must arrange for a thread to do it.
     #[must_use]
     pub fn run_for(&self, turn_count: usize) -> bool {
         self.work(true, turn_count)
     }
 
-    /// Works off the completions that are there, and no request. `true` as of [`Self::run_for`].
+    /// Processes the queued completions, but no requests. The result has the same meaning as for [`Self::run_for`].
     #[must_use]
     pub fn run_completions(&self) -> bool {
         self.work(false, 1)
@@ -232,8 +234,8 @@ impl<E, W: Writer<E>> Combining<E, W> {
     }
 }
 
-// A poisoned lock means that a turn panicked: the process is ending (decision 0021), and
-// with `panic = "abort"` nobody sees this.
+// A poisoned lock means that a turn has panicked, so the process is exiting (decision 0021). With `panic = "abort"`, no thread ever sees a
+// poisoned lock.
 #[cfg_attr(
     not(loom),
     expect(clippy::expect_used, reason = "a panicked turn ends the process")
@@ -242,7 +244,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("a turn panicked")
 }
 
-/// The writer's lock, which submitters only try.
+/// The lock that protects the writer. Submitters try to take it, but never wait for it.
 #[cfg(not(loom))]
 #[derive(Debug)]
 struct TryLock<T>(Mutex<T>);
@@ -265,9 +267,9 @@ impl<T> TryLock<T> {
 #[cfg(loom)]
 use model::TryLock;
 
-/// The same lock with its word spelt out: loom does not take the release of its own mutex for an
-/// operation, so it would never run a submitter between the holder's last look and its release, which
-/// is the very interleaving that strands events.
+/// A version of the lock for loom, built on an explicit atomic flag. Loom does not switch threads when its own mutex is released. It would
+/// therefore never run a submitter between the holder's last check of the queue and the release, which is the interleaving that can leave
+/// an event unprocessed.
 #[cfg(loom)]
 mod model {
     use super::lock;

@@ -1,4 +1,4 @@
-//! What one replica decides (pure): plain events in, plain effects out.
+//! The state machine of one replica (pure). It takes events, and returns effects for the driver to carry out.
 
 pub(crate) mod effect;
 pub(crate) mod follower;

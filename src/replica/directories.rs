@@ -1,13 +1,13 @@
-//! Where the logs of this broker's partitions are, and the requests to the directories' I/O threads.
+//! Assigns this broker's replicas to data directories, and asks the directories' I/O threads to open, repair and close their logs.
 //!
-//! - A log is in the directory whose journal knows it; a new one goes where the metadata say, or, if they leave that
-//!   open, to the directory with the fewest logs, and then it stays with that.
-//! - A log is made when something is to be written to it, and until then it takes nothing on the disk: looking at a partition
-//!   makes no files.
-//! - No log is made, or held for empty, for a replica that may lie in a directory which this process can't use: an empty one
-//!   would be taken for it.
-//! - Everything here returns at once; what became of it comes back to the replica as an event, also if it was nothing:
-//!   whoever still needs the log asks again.
+//! A replica's directory is called its *home*. For an existing log, that is the directory whose journal lists it. A new log goes to the
+//! directory that the metadata name, or else to the directory with the fewest logs. The choice is made only once.
+//!
+//! - A log is created on its first write, and uses no disk space until then. Reading a partition creates no files.
+//! - If a replica may be in a directory that this process cannot use, its log is neither created nor assumed to be empty. The empty log
+//!   would be mistaken for the real one.
+//! - Only `reopen` and `wait_for` wait for an I/O thread. Otherwise the replica receives the result of opening its log as an event, even
+//!   after a failure. A caller that still needs the log must then ask again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -35,27 +35,27 @@ pub(crate) struct Directories {
     dirs: Vec<Arc<LogDir>>,
     in_doubt: Arc<InDoubt>,
     planned: Mutex<Planned>,
-    /// Where somebody wants logs to be made of replicas that this broker did not have then.
+    /// The directories that `AlterReplicaLogDirs` has requested for replicas that this broker did not have yet.
     wished: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
     hanging: Mutex<BTreeSet<DirectoryId>>,
     cordoned: Mutex<Vec<DirectoryId>>,
-    /// What readers see of logs that were never written: many partitions share one.
+    /// The views of logs that have never been written to, by leader epoch. Many partitions share each view.
     unwritten: Mutex<BTreeMap<Option<LeaderEpoch>, Weak<LogView>>>,
     pub(crate) damaged: Damaged,
     breaches: Mutex<BTreeMap<ReplicaKey, Breach>>,
     feature_level: AtomicU16,
 }
 
-/// What comes of the wish to open a log.
+/// The immediate result of a request to open a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Opening {
-    /// There is none yet: nothing was ever written to it.
+    /// The log does not exist yet, because it has never been written to.
     Unwritten,
-    /// The replica will hear of it.
+    /// The replica will receive the result as an event.
     UnderWay,
 }
 
-/// The homes of logs that are not made yet: they count where the next one is put.
+/// The directories chosen for logs that have not been created yet. These logs count when the next log is placed.
 #[derive(Debug, Default)]
 struct Planned {
     homes: BTreeMap<ReplicaKey, DirectoryId>,
@@ -81,7 +81,7 @@ impl Planned {
     }
 }
 
-/// What storage calls a partition.
+/// Converts a replica's key to the storage crate's key for its log.
 pub(crate) fn log_key(key: ReplicaKey) -> LogKey {
     LogKey {
         log: key.topic.log_id(),
@@ -89,7 +89,7 @@ pub(crate) fn log_key(key: ReplicaKey) -> LogKey {
     }
 }
 
-/// The replica of a log.
+/// Converts the storage crate's key for a log to the key of its replica.
 pub(crate) fn replica_key(log: LogKey) -> Option<ReplicaKey> {
     let partition = i32::try_from(log.partition).ok();
     Some(ReplicaKey {
@@ -98,11 +98,11 @@ pub(crate) fn replica_key(log: LogKey) -> Option<ReplicaKey> {
     })
 }
 
-/// Waits for what a directory's I/O thread answers; `None` if that has ended.
+/// Sends a request to a directory's I/O thread and waits for the result. Returns `None` if that thread has exited.
 pub(crate) fn wait_for<T: Send + 'static>(ask: impl FnOnce(Done<T>)) -> Option<T> {
     let (result, answer) = mpsc::sync_channel(1);
     ask(Box::new(move |outcome| {
-        // Whoever asked waits for it.
+        // The send cannot fail, because the caller is waiting for the result.
         let _ = result.send(outcome);
     }));
     answer.recv().ok()
@@ -143,7 +143,7 @@ impl Directories {
         self.feature_level.load(Ordering::Relaxed)
     }
 
-    /// Whether the metadata record the unclean elections that were chosen.
+    /// Whether the feature level is high enough for the metadata to record unclean elections.
     pub(crate) fn knows_unclean_elections(&self) -> bool {
         Feature::Repair.exists_at(self.feature_level())
     }
@@ -161,13 +161,13 @@ impl Directories {
         self.dirs.iter().find(|dir| dir.id() == id)
     }
 
-    /// Whether calls on a directory do not come back while others do: a replica there is as good as lost for now. One
-    /// that hangs alone is its broker's matter.
+    /// Whether I/O on a directory hangs, so that its replicas count as lost for now. Always false on a broker with only one directory,
+    /// where a hang is a failure of the whole broker.
     pub(crate) fn hangs(&self, id: DirectoryId) -> bool {
         self.dirs.len() > 1 && self.hanging.lock().contains(&id)
     }
 
-    /// Notes which directories hang; returns those of which something else was known.
+    /// Replaces the set of hanging directories. Returns the directories that have started or stopped hanging.
     pub(crate) fn set_hanging(&self, now: BTreeSet<DirectoryId>) -> BTreeSet<DirectoryId> {
         let mut known = self.hanging.lock();
         let changed = known.symmetric_difference(&now).copied().collect();
@@ -183,8 +183,8 @@ impl Directories {
         *self.cordoned.lock() = cordoned;
     }
 
-    /// The directory that holds the log, if any does. Where several do, a disk was away for a while: the metadata know
-    /// which of them went on. If they hold the replica for lost, it is the one that has got furthest.
+    /// Returns the directory that has the log, if any. Several directories can have it after a disk was temporarily missing. The directory
+    /// that the metadata name is then preferred, and otherwise the one with the most advanced log.
     fn holding(&self, key: ReplicaKey, assigned: DirectoryId) -> Option<&Arc<LogDir>> {
         let key = log_key(key);
         let holding = self
@@ -220,7 +220,7 @@ impl Directories {
         home.and_then(|dir| dir.log(log_key(replica.key())))
     }
 
-    /// Finds the replica its home, where that can be said before anybody needs the log.
+    /// Assigns the replica to a directory, if that is possible before its log is opened.
     pub(crate) fn settle(&self, replica: &Replica) {
         if replica.directory().is_some() {
             return;
@@ -240,13 +240,12 @@ impl Directories {
         home.is_some_and(|home| home.was_salvaged(log_key(replica.key())))
     }
 
-    /// The home of a replica that is to be opened now, or why it has none.
+    /// Returns the directory of a replica that is about to be opened, choosing one if necessary.
     fn home(&self, replica: &Replica, is_led: bool) -> Result<&Arc<LogDir>, OpenFailure> {
         self.settle(replica);
         if replica.directory().is_none() {
-            // The metadata name a directory that is not here, or hold the replica for lost. If all that were ever here
-            // work, there is nothing that a copy of the leader's log could be taken for. Or the replica is new, and none
-            // of those that work takes it just now.
+            // Either the metadata name an unknown directory or mark the replica as lost, or the replica is new and no directory can accept
+            // it now. If no directory has failed, there can be no hidden copy of the log, so a follower may safely start a new one.
             let failed = self.dirs.iter().filter(|dir| dir.failure().is_some());
             let is_new = replica.assigned_directory() == DIRECTORY_UNASSIGNED;
             match failed.count() {
@@ -261,13 +260,14 @@ impl Directories {
         home.ok_or(OpenFailure::Unavailable)
     }
 
-    /// The directory that somebody wished for, or the one with the fewest logs, made or planned, of those that take any.
+    /// Chooses a directory for a new log among those that accept new logs. Prefers the directory that was requested for the replica, and
+    /// otherwise takes the one with the fewest existing and planned logs.
     fn choose(&self, key: ReplicaKey) -> Option<DirectoryId> {
         let wished = self.wished.lock().remove(&key);
         let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
         let mut cordoned = self.cordoned();
         if online.clone().all(|dir| cordoned.contains(&dir.id())) {
-            // The controller assigned this replica before it knew of the cordon, and the replica needs a home.
+            // The controller assigned this replica before it knew of the cordon, and the replica has to be stored somewhere.
             cordoned.clear();
         }
         let usable = online.filter(|dir| {
@@ -279,7 +279,7 @@ impl Directories {
         Some(self.plan(key, chosen))
     }
 
-    /// Has the log of a replica that is to come made in this directory.
+    /// Records the preferred directory for a replica that this broker does not have yet.
     pub(crate) fn wish(&self, key: ReplicaKey, directory: DirectoryId) {
         self.wished.lock().insert(key, directory);
     }
@@ -291,17 +291,17 @@ impl Directories {
         home
     }
 
-    /// The replica will make no log any more.
+    /// Stops counting the replica's planned log, which will now never be created.
     pub(crate) fn unplan(&self, key: ReplicaKey) {
         self.planned.lock().remove(key);
     }
 
-    /// The metadata may have to hear of where a replica lies.
+    /// Queues the replica for a check of whether its directory must be reported to the controller.
     pub(crate) fn doubt(&self, key: ReplicaKey) {
         self.in_doubt.note([key]);
     }
 
-    /// What readers see of a log that was never written, in the epoch of its leader if this broker is that.
+    /// Returns the shared view of a log that has never been written to. A leader passes the epoch that the view should contain.
     pub(crate) fn unwritten(&self, leader_epoch: Option<LeaderEpoch>) -> Arc<LogView> {
         let mut shared = self.unwritten.lock();
         if let Some(view) = shared.get(&leader_epoch).and_then(Weak::upgrade) {
@@ -333,14 +333,14 @@ impl Directories {
         Opening::UnderWay
     }
 
-    /// Makes the log of a replica that has none, and opens it.
+    /// Creates and opens the log of a replica that does not have one yet.
     pub(crate) fn make(self: &Arc<Self>, replica: Arc<Replica>, config: Arc<LogConfig>) {
         if let Some(dir) = self.home_or_tell(&replica, true) {
             self.open_in(&dir, replica, config);
         }
     }
 
-    /// The home of a replica; one that has none hears why.
+    /// Returns the replica's directory. If there is none, reports the failure to the replica and returns `None`.
     fn home_or_tell(&self, replica: &Replica, is_led: bool) -> Option<Arc<LogDir>> {
         let home = self.home(replica, is_led).cloned();
         home.map_err(|failure| {
@@ -356,7 +356,7 @@ impl Directories {
         .ok()
     }
 
-    /// Opens the log, making it if there is none.
+    /// Opens the log, and creates it first if it does not exist.
     fn open_in(self: &Arc<Self>, dir: &Arc<LogDir>, replica: Arc<Replica>, config: Arc<LogConfig>) {
         let key = log_key(replica.key());
         let (directories, topic) = (self.clone(), replica.topic().clone());
@@ -364,7 +364,7 @@ impl Directories {
         let done = move |result: Result<PartitionLog, OpenError>| {
             match result {
                 Ok(log) => replica.opened(Ok(directories.found(&home, &replica, log))),
-                // The scan ended in between, and its end is not announced again.
+                // The recovery scan has finished in the meantime, and no further event will announce that, so retry now.
                 Err(OpenError::Unrecovered)
                     if !matches!(home.status(key), LogStatus::Unrecovered) =>
                 {
@@ -372,7 +372,7 @@ impl Directories {
                 }
                 Err(error) => {
                     let failure = failure_of(&error);
-                    // Both only wait for their turn, as most logs of a large node do after a restart.
+                    // These two errors only mean that the log has to wait, as most logs of a large node do after a restart.
                     if !matches!(error, OpenError::Unrecovered | OpenError::Busy(_)) {
                         let error = &error as &dyn std::error::Error;
                         tracing::warn!(log = %key, error, "could not open a log");
@@ -399,7 +399,7 @@ impl Directories {
         }
     }
 
-    /// Opens a log that was closed to be moved, and waits for that.
+    /// Reopens a log that was closed for a move between directories, and blocks until that has finished.
     pub(crate) fn reopen(
         &self,
         home: &LogDir,
@@ -418,7 +418,7 @@ impl Directories {
         }
     }
 
-    /// Has an open log repaired. The replica hears when it is open again.
+    /// Passes an open log to its directory for a repair. The replica receives an event when the log is open again.
     pub(crate) fn repair(
         self: &Arc<Self>,
         replica: Arc<Replica>,
@@ -440,7 +440,8 @@ impl Directories {
         home.repair(log, repair, Box::new(done));
     }
 
-    /// Closes a log that has gone offline by itself or whose topic is kept, so that it can still be deleted.
+    /// Closes a log without deleting it, because the log has gone offline or its deleted topic is kept. An open log could not be deleted
+    /// later. Does nothing if the whole directory has failed.
     pub(crate) fn let_go(&self, replica: &Replica, log: PartitionLog) {
         let home = replica.directory().and_then(|id| self.find(id));
         if home.is_some_and(|dir| dir.failure().is_none()) {
@@ -448,7 +449,7 @@ impl Directories {
         }
     }
 
-    /// Closes a log in order.
+    /// Closes a log cleanly, and then calls `done`.
     pub(crate) fn close(
         &self,
         replica: &Replica,
@@ -471,7 +472,7 @@ impl Directories {
         );
     }
 
-    /// Removes the log, which is handed over if it is open. Its files go after `delay`.
+    /// Removes the replica's log, and deletes its files after `delay`. If the log is open, the caller must pass it in `log`.
     pub(crate) fn evict(
         &self,
         replica: &Replica,

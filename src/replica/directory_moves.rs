@@ -1,9 +1,11 @@
-//! Replicas that move from one directory of this broker to another, as `AlterReplicaLogDirs` asks (KIP-113).
+//! Moves replicas between this broker's data directories, as requested by `AlterReplicaLogDirs` (KIP-113).
 //!
-//! - One thread copies one log after the other, at the pace of `replica.alter.log.dirs.io.max.bytes.per.second`.
-//! - The replica is used throughout. Once little is left to copy, writes wait for a moment ([`mover`]).
-//! - A move that a stop of the node has cut short goes on after the next start. One whose directory fails or has no room is
-//!   given up.
+//! One thread copies the logs one at a time, throttled by `replica.alter.log.dirs.io.max.bytes.per.second`. When little is left to copy,
+//! the copy replaces the log. This last step is called the *switch*.
+//!
+//! - The replica stays in use throughout. Writes wait only during the switch (see [`mover`]).
+//! - A move that is interrupted by a shutdown resumes after the next start.
+//! - A move is abandoned if one of its directories fails, or if the destination has no space.
 
 mod mover;
 
@@ -24,10 +26,10 @@ use super::view::View;
 use crate::throttle::Throttle;
 use mover::Mover;
 
-/// Between two tries of a move that can't go on now.
+/// The pause before retrying a move that cannot proceed.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The moves of a broker, and the pace at which its one thread copies.
+/// A broker's moves between directories, and the throttle of the thread that copies them.
 #[derive(Debug)]
 pub struct DirectoryMoves {
     moves: Mutex<Moves>,
@@ -39,38 +41,38 @@ pub struct DirectoryMoves {
 #[derive(Debug, Default)]
 struct Moves {
     wanted: BTreeMap<ReplicaKey, FutureReplica>,
-    /// Moves that began or ended, and whose `-future` directory is still to be made or removed.
+    /// The moves that have started or ended, and whose `-future` directory still has to be created or removed.
     changed: BTreeSet<(ReplicaKey, DirectoryId)>,
-    /// The move whose copy takes the log's place just now.
+    /// The move whose copy is currently replacing the original log.
     switching: Option<Move>,
-    /// How many moves were asked for so far.
+    /// The number of moves that have been requested so far.
     count: u64,
-    /// The node stops: nothing goes on.
+    /// Set when the node shuts down, to stop all moves.
     is_over: bool,
 }
 
-/// The copy of a replica in the directory that it moves to.
+/// The copy of a moving replica in its destination directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FutureReplica {
-    /// Where it moves.
+    /// The destination directory.
     pub to: DirectoryId,
-    /// How much is copied.
+    /// The number of bytes copied so far.
     pub size_bytes: u64,
-    /// Everything below is copied.
+    /// All records below this offset have been copied.
     pub copied_end: Offset,
     number: u64,
 }
 
-/// Why a replica does not move.
+/// The reason why a request to move a replica is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MoveRefusal {
     /// The broker has no such directory.
     #[error("the broker has no such log directory")]
     NoSuchDirectory,
-    /// The replica or a directory of the broker has failed. What lies there is not known, and might be a copy of the replica.
+    /// The replica or one of the broker's directories has failed. A failed directory cannot be read, and might hold a copy of the replica.
     #[error("the replica or a log directory of the broker is offline")]
     Offline,
-    /// The broker has no such replica. One that it gets later is made in the directory.
+    /// The broker has no such replica. If it gets the replica later, it creates the log in the requested directory.
     #[error("the replica is not on this broker")]
     NoReplica,
     /// `cordoned.log.dirs` names the directory.
@@ -83,7 +85,7 @@ pub enum MoveRefusal {
 struct Move {
     key: ReplicaKey,
     to: DirectoryId,
-    /// Tells it from an earlier one to the same place, whose copy may have been removed since.
+    /// Distinguishes this move from an earlier move to the same directory, whose copy may have been removed since.
     number: u64,
 }
 
@@ -110,35 +112,35 @@ impl DirectoryMoves {
         }
     }
 
-    /// Sets how many bytes a second are copied; `None`: as many as can.
+    /// Sets the maximum rate of copying. `None` removes the limit.
     pub fn set_rate(&self, bytes_per_second: Option<u64>) {
         self.throttle.set(bytes_per_second);
     }
 
-    /// The replicas that are on their way, with what is copied of each.
+    /// Returns the replicas that are moving, with the progress of each.
     pub fn futures(&self) -> BTreeMap<ReplicaKey, FutureReplica> {
         self.moves.lock().wanted.clone()
     }
 
-    /// Ends the thread after the step that it is at. Moves that are not done stay as they are.
+    /// Makes the thread exit after its current step. Unfinished moves keep their files.
     pub fn stop(&self) {
         self.moves.lock().is_over = true;
         self.changed.notify_all();
     }
 
-    /// The replica whose writes wait for its copy just now, and the copy's directory.
+    /// Returns the replica whose copy is currently replacing its log, and the copy's directory. Writes to that replica are waiting.
     pub(super) fn switching(&self) -> Option<(ReplicaKey, DirectoryId)> {
         self.moves.lock().switching.map(|one| (one.key, one.to))
     }
 
-    /// Has a replica end up there, and nowhere else. `home` says where it is.
+    /// Makes `to` the replica's destination, and cancels any move to another directory. `home` returns the replica's current directory.
     fn want(&self, key: ReplicaKey, to: DirectoryId, home: impl FnOnce() -> Option<DirectoryId>) {
         let mut moves = self.moves.lock();
         if moves.wanted.get(&key).is_some_and(|future| future.to == to) {
             return;
         }
         moves.remove(key);
-        // A switch can't be stopped: the replica has to move back.
+        // A switch in progress cannot be cancelled, so the replica needs a new move even if it is still in `to`.
         if home() != Some(to) || moves.switching.is_some_and(|one| one.key == key) {
             moves.count += 1;
             let future = FutureReplica {
@@ -153,7 +155,7 @@ impl DirectoryMoves {
         self.changed.notify_all();
     }
 
-    /// A move is over, unless another one has taken its place.
+    /// Removes a move that has ended, unless a newer move of the replica has replaced it.
     fn end(&self, wanted: Move) {
         let mut moves = self.moves.lock();
         if moves.future_of(wanted).is_some() {
@@ -166,7 +168,7 @@ impl DirectoryMoves {
         !moves.is_over && moves.future_of(wanted).is_some()
     }
 
-    /// Returns false if the move is not wanted any more.
+    /// Marks the move as switching. Returns false if the move has been cancelled or replaced.
     fn begin_switch(&self, wanted: Move) -> bool {
         let mut moves = self.moves.lock();
         moves.switching = moves.future_of(wanted).map(|_| wanted);
@@ -177,7 +179,8 @@ impl DirectoryMoves {
         self.moves.lock().switching = None;
     }
 
-    /// The moves that began or ended, but for those of one replica; each with whether it is wanted now.
+    /// Removes and returns the moves that have started or ended, except those of the replica `but`. The flag is true for a move that is
+    /// still wanted.
     fn take_changed(&self, but: Option<ReplicaKey>) -> Vec<(ReplicaKey, DirectoryId, bool)> {
         let Moves {
             wanted, changed, ..
@@ -189,7 +192,7 @@ impl DirectoryMoves {
             .collect()
     }
 
-    /// Waits for so long, or until something else is wanted.
+    /// Waits for `at_most`, or until a move is requested or the node shuts down.
     fn wait(&self, at_most: Duration) {
         drop(self.changed.wait_timeout(self.moves.lock(), at_most));
     }
@@ -198,7 +201,7 @@ impl DirectoryMoves {
         self.moves.lock().is_over
     }
 
-    /// Waits for something to do. `None`: it is over.
+    /// Waits until there is work, and returns the current moves. Returns `None` when the node shuts down.
     fn next(&self, has_waiting: bool) -> Option<Vec<Move>> {
         let mut moves = self.moves.lock();
         if has_waiting && !moves.is_over {
@@ -218,7 +221,7 @@ impl DirectoryMoves {
         (!moves.is_over).then_some(wanted)
     }
 
-    /// Notes how much is copied.
+    /// Records the progress of a move.
     fn note(&self, wanted: Move, size_bytes: u64, copied_end: Offset) {
         if let Some(future) = self.moves.lock().future_of(wanted) {
             (future.size_bytes, future.copied_end) = (size_bytes, copied_end);
@@ -227,7 +230,7 @@ impl DirectoryMoves {
 }
 
 impl Replicas {
-    /// Has a replica move to another directory of this broker; to the one that it is in ends its move.
+    /// Starts moving a replica to another directory of this broker. Naming the replica's current directory cancels its move.
     ///
     /// # Errors
     /// [`MoveRefusal`].
@@ -258,7 +261,7 @@ impl Replicas {
         Ok(())
     }
 
-    /// Goes on with what the last stop has cut short. Called once the replicas are known.
+    /// Resumes the moves that the last shutdown interrupted. Call this once the replicas have been created.
     pub fn resume_directory_moves(&self) {
         for dir in self.homes().all() {
             let futures = dir.futures().unwrap_or_else(|error| {
@@ -273,11 +276,11 @@ impl Replicas {
         }
     }
 
-    /// Starts the thread that copies; it ends after [`DirectoryMoves::stop`]. `has_controller` says whether the controller has
-    /// answered lately.
+    /// Starts the copying thread, which runs until [`DirectoryMoves::stop`]. `has_controller` returns whether the controller has responded
+    /// recently.
     ///
     /// # Errors
-    /// The system has no more threads.
+    /// Fails if the thread cannot be started.
     pub fn start_directory_moves(
         self: &Arc<Self>,
         has_controller: impl Fn() -> bool + Send + 'static,

@@ -1,8 +1,10 @@
-//! The one writer of a partition: runs the core over the queue's events and carries out its effects.
+//! The single writer of a partition. It passes the queued events to the core, and carries out the core's effects.
 //!
-//! - The order of a turn is: change the log, publish the view, answer.
-//! - What the log cannot take yet waits here, in order, and no longer than its asker does: then it is dropped.
-//! - Nothing here decides: what happens to a request or a log is what the core said.
+//! The driver runs on whichever thread holds the partition's lock, and handles events in groups called *turns*.
+//!
+//! - Each turn first changes the log, then publishes the view, and finally answers the requests.
+//! - Requests that the log cannot accept yet wait here in order, and are dropped at their deadlines.
+//! - Decisions about requests and about the log belong in the core. The driver only carries them out.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -54,26 +56,26 @@ pub(crate) use log::{Closing, Departure};
 pub(crate) use remove::evict;
 pub(crate) use repair::Order;
 
-/// Everything that can happen to a partition, in the order of its queue.
+/// An entry in a partition's queue.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// What a client asks.
+    /// A client's request.
     Request(Request),
-    /// What waited for the log is due, some of it in each turn.
+    /// The log is ready, so the next group of waiting requests can be processed.
     Resume,
-    /// Someone needs the log.
+    /// Asks the driver to open the log.
     Open,
-    /// Someone wants a log that was never written to have files.
+    /// Asks the driver to create the files of a log that has never been written to.
     Make,
-    /// Someone wants the log, to bring it to another directory.
+    /// Asks the driver to hand out the log for a move to another directory.
     Depart(Departure),
     /// The I/O thread has opened the log, or could not.
     Opened(Box<Result<OpenedLog, OpenFailure>>),
-    /// Somebody wants a hole to be filled.
+    /// Asks the driver to patch or skip a hole.
     Repair(Box<Order>),
-    /// The I/O thread has opened the log after a repair, and says whether the repair was done.
+    /// The I/O thread has tried to reopen the log after a repair. The flag says whether the repair succeeded.
     Repaired(Box<Result<OpenedLog, OpenFailure>>, bool),
-    /// The metadata says which part this broker plays.
+    /// The metadata give this broker the role of leader or follower.
     Play(Part),
     /// A follower has asked for records.
     FollowerFetch(FollowerFetch),
@@ -81,33 +83,33 @@ pub(crate) enum Event {
     FromLeader(Box<FromLeader>),
     /// A mirror changes the log.
     Mirror(Box<super::mirrored::Asked>),
-    /// Tiered storage has something for the log.
+    /// A message from tiered storage.
     Tiered(Box<super::tiered::Told>),
     /// The controller has answered the proposal made at this epoch.
     IsrAnswered(PartitionEpoch, IsrAnswer),
-    /// The metadata lets this follower be in sync no more.
+    /// As of this metadata version, the follower is not allowed in the ISR.
     FollowerGone(BrokerId, ImageVersion),
     /// It is time for periodic work.
     Chore(Chore),
     /// Settings changed.
     Configure(Arc<PartitionConfig>),
-    /// The log's I/O came further.
+    /// A notification from the storage crate, such as a finished flush.
     Log(LogEvent),
     /// A deadline of a waiting request has passed.
     Tick,
-    /// Someone wants to know the producers. There is no answer unless the log is open, or was never written.
+    /// Asks for the log's producer state. The driver answers only if the log is open and ready, or has never been written to.
     Producers(oneshot::Sender<ProducerStates>),
-    /// The directory is lost.
+    /// The log's directory has failed.
     Offline,
-    /// The partition is not this broker's any more. Requests get the refusal, and the judge decides whether the log stays.
+    /// The partition is no longer assigned to this broker. Requests get the refusal, and the judge decides whether the log is kept.
     Evict(Eviction, Refusal),
-    /// The node stops: the log is closed in order, then the sender is dropped.
+    /// The node is shutting down. The sender is dropped once the log has been closed cleanly.
     Close(Closing),
 }
 
 impl Event {
-    /// Whether a follower's unchanged position may lead to another decision after this event, such as joining the ISR. A fetch
-    /// session reports the position again only after a new view.
+    /// Whether followers must report their positions again after this event, because the same position may now lead to a different
+    /// decision, such as joining the ISR. A fetch session repeats a position only after a new view is published.
     fn outdates_reports(&self) -> bool {
         matches!(
             self,
@@ -116,7 +118,7 @@ impl Event {
     }
 }
 
-/// The part that the metadata gives to this broker.
+/// The role that the metadata assign to this broker.
 #[derive(Clone, Debug)]
 pub(crate) enum Part {
     Lead(Leadership),
@@ -132,17 +134,17 @@ impl Part {
     }
 }
 
-/// A request that is not decided.
+/// A request that has not been answered yet.
 #[derive(Debug)]
 struct Asked {
     by: AskedBy,
-    /// Its batch until it is appended.
+    /// The request's batch, until the core admits it for appending.
     batch: Option<Batch>,
-    /// Where its batch is, once appended.
+    /// The result of the append, once the batch is in the log.
     done: Option<Done>,
 }
 
-/// The state behind a partition's lock.
+/// The state that a partition's lock protects.
 #[derive(Debug)]
 pub(crate) struct Driver {
     replica: Weak<Replica>,
@@ -155,34 +157,34 @@ pub(crate) struct Driver {
     clock: Arc<dyn Clock>,
     counters: Arc<Counters>,
     traffic: Arc<ReplicaTraffic>,
-    /// The part that waits for the log to be open.
+    /// The role that the replica will take once its log is ready.
     part: Option<Part>,
-    /// How far the partition was committed when the log was opened.
+    /// The high watermark that the journal had when the log was opened.
     opened_high_watermark: Offset,
     asked: HashMap<Ticket, Asked>,
     next_ticket: u64,
-    /// What waits for the log to be open.
+    /// The requests that wait for the log to open, or for the disk to catch up.
     waiting: Waiting,
     turn: Turn,
-    /// What the last view showed.
+    /// The core's state in the last published view.
     shown: Option<Standing>,
-    /// Where the last view's log started and ended.
+    /// The log's start and end offsets in the last view that this replica published as leader.
     shown_bounds: (Offset, Offset),
-    /// The last view's last stable offset.
+    /// The last stable offset in the last view that this replica published as leader.
     shown_stable: Offset,
     damage: repair::Damage,
     /// When the core asked for the flush that acknowledgements are waiting for.
     flush_asked: Option<MonoMillis>,
     /// Whether the state of the producers may have entries from a mirror's source.
     may_have_foreign_producers: bool,
-    /// The producers of uploaded records, which wait until this follower's log starts after them.
+    /// The producer state of the uploaded records. It is passed to the log once this follower's log starts after those records.
     earlier_producers: Option<Box<ProducerStates>>,
     producer_holds: ProducerHolds,
     entries: Entries,
     last_fetches: Arc<LastFetches>,
 }
 
-/// What a turn collects, kept for its allocations.
+/// The working state of the current turn. It is kept between turns to reuse its allocations.
 #[derive(Debug, Default)]
 struct Turn {
     effects: Effects,
@@ -285,11 +287,11 @@ impl Driver {
             Event::Play(part) => self.play(now, part),
             Event::FollowerFetch(fetch) => {
                 self.last_fetches.note(fetch.follower, now);
-                // R12: such a follower counts as one that does not fetch.
+                // R12: ignore the fetch of a follower that has deleted records which this leader retains.
                 if self.retains_below(now, fetch.log_start) {
                     return;
                 }
-                // If the fetch is a late one, the new view makes the follower's session report its true position again.
+                // The fetch may be a delayed one. Publishing a new view makes the follower's session report its true position again.
                 self.turn.is_changed |= self.core.is_set_back_by(&fetch);
                 self.decide(now, effect::Event::FollowerFetch(fetch));
             }
@@ -320,7 +322,7 @@ impl Driver {
                     _ => None,
                 };
                 if let Some(producers) = producers {
-                    // Who does not wait any more needs no answer.
+                    // The send fails only if the caller has stopped waiting.
                     let _ = to.send(producers);
                 }
             }
@@ -341,8 +343,8 @@ impl Driver {
     }
 
     fn ask(&mut self, now: MonoMillis, request: Request) {
-        // A log that cannot be opened or created fails the request like a failed write. A client that was told "not the leader"
-        // would look for the leader and find it here.
+        // If the log cannot be opened or created, report a storage error. After a "not the leader" error, the client would refresh its
+        // metadata and come straight back to this broker.
         let is_unavailable = match &self.log {
             Log::Unavailable => matches!(self.part, Some(Part::Lead(_))),
             Log::Unwritten(_) => request.is_write() && self.leads(),
@@ -399,7 +401,7 @@ impl Driver {
         matches!(self.core.standing(), Standing::Leads(_))
     }
 
-    /// Has a log made if there is none yet. A broker that does not lead refuses the write, so it needs none.
+    /// Starts creating the log if this broker leads and the log does not exist. Other brokers refuse writes, so they need no log for them.
     fn make_if_led(&mut self, now: MonoMillis) {
         if self.leads() {
             self.make(now);
@@ -420,14 +422,14 @@ impl Driver {
         ticket
     }
 
-    /// Lets the core decide, and carries out what it says.
+    /// Passes an event to the core, and carries out the resulting effects.
     fn decide(&mut self, now: MonoMillis, event: effect::Event) {
         let mut effects = std::mem::take(&mut self.turn.effects);
         self.core.handle(now, event, &mut effects);
         for effect in effects.drain(..) {
             self.execute(now, effect);
         }
-        // A decision inside of an effect has left its own, empty, list here.
+        // An effect may have called `decide` again. The list that such a call leaves here is empty, so it can be overwritten.
         self.turn.effects = effects;
     }
 
@@ -458,11 +460,11 @@ impl Driver {
                 self.turn.is_changed = true;
                 self.may_have_foreign_producers = true;
                 if let Some(epoch) = self.core.policy().epoch_in_log(leader_epoch) {
-                    // A log that has a later epoch rejects this one, and then fails the check of R5.
+                    // The log rejects this epoch if it already has a later one. The following check of R5 detects that case.
                     self.with_log(|log| _ = log.assign_epoch(epoch));
                 }
             }
-            // The next fetch or the next round of retention asks again.
+            // A failure can be ignored, because the next fetch or the next round of retention requests the removal again.
             Effect::Remove(removal) => drop(self.remove(now, &removal)),
             Effect::ProposeIsr {
                 leader_epoch,
@@ -472,7 +474,7 @@ impl Driver {
                 let Some(replica) = self.replica.upgrade() else {
                     return;
                 };
-                // Fails while the node stops: there is no task any more that would send it.
+                // The send fails only during a shutdown, when the task that forwards proposals has exited.
                 let _ = self.proposals.send(IsrProposal {
                     key: replica.key(),
                     leader_epoch,
@@ -493,7 +495,7 @@ impl Driver {
         }
     }
 
-    /// Tells the core where the log lies now.
+    /// Reports the log's current bounds to the core.
     fn moved(&mut self, now: MonoMillis) {
         self.turn.is_changed = true;
         if let Log::Open(log) = &self.log {
@@ -529,7 +531,7 @@ impl Driver {
         }
     }
 
-    /// Plays the part that waits for the log, if there is one.
+    /// Takes on the pending role, if there is one and the log is ready for it.
     fn play_waiting(&mut self, now: MonoMillis) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;

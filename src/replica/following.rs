@@ -1,8 +1,9 @@
-//! Between a follower's partitions and whoever fetches for them.
+//! The messages between this broker's follower replicas and the fetchers.
 //!
-//! - The metadata orders a partition to be fetched from a leader; the fetcher reads off the partition's view where to
-//!   go on, and brings back what the leader said.
-//! - An order or an answer that comes late does no harm: each names its leader epoch.
+//! A metadata change produces an *order* to fetch a partition from its leader. The fetcher reads the next fetch offset from the partition's
+//! view, and passes the leader's response to the partition.
+//!
+//! A delayed order or response is harmless, because it carries its leader epoch.
 
 use std::sync::Arc;
 
@@ -14,28 +15,28 @@ pub use super::core::effect::LeaderState;
 use super::{Replica, ReplicaKey};
 use ottla_metadata::BrokerId;
 
-/// What the metadata wants fetched.
+/// Tells the fetchers to start or stop fetching a partition.
 #[derive(Clone, Debug)]
 pub enum FetchOrder {
-    /// Follow this leader.
+    /// Fetch the partition from this leader.
     Follow {
         /// The partition.
         replica: Arc<Replica>,
         /// The broker to fetch from.
         leader: BrokerId,
-        /// The leader's epoch; it refuses a fetch that names another one.
+        /// The current leader epoch. The leader rejects fetches with any other epoch.
         leader_epoch: LeaderEpoch,
         /// Whether this replica is in the ISR, so that producers wait for it.
         is_in_sync: bool,
     },
-    /// Follow nobody: this broker leads, nobody does, or the partition is gone.
+    /// Stop fetching, because this broker now leads the partition, the partition has no leader, or the replica was removed.
     Stop(ReplicaKey),
 }
 
-/// Where orders go.
+/// The sending end of the fetchers' queue of orders.
 pub type FetchOrders = mpsc::UnboundedSender<FetchOrder>;
 
-/// Both ends of a queue of orders.
+/// Creates the queue of orders for the fetchers.
 #[expect(
     clippy::disallowed_methods,
     reason = "bounded by the changes of the metadata; whoever takes orders does nothing else"
@@ -44,35 +45,35 @@ pub fn queue() -> (FetchOrders, mpsc::UnboundedReceiver<FetchOrder>) {
     mpsc::unbounded_channel()
 }
 
-/// What a leader answered to a fetch of one partition.
+/// A leader's fetch response for one partition.
 #[derive(Debug)]
 pub struct FromLeader {
-    /// The leader epoch that the fetch named.
+    /// The leader epoch in the fetch request.
     pub leader_epoch: LeaderEpoch,
-    /// The fetch offset: this log's end when it was asked.
+    /// The offset from which the leader read. The follower applies the response only if its log ends there.
     pub offset: Offset,
-    /// What it said.
+    /// The content of the response.
     pub answer: Answer,
 }
 
-/// What a leader can say.
+/// The kinds of fetch response that a follower's replica handles.
 #[derive(Debug)]
 pub enum Answer {
-    /// Records that follow, perhaps none.
+    /// The records from the fetch offset on. There may be none.
     Records {
-        /// Whole batches; the last one may be cut off.
+        /// Record batches, the last of which may be incomplete.
         records: Bytes,
-        /// How far the leader is.
+        /// The leader's high watermark and log start.
         state: LeaderState,
     },
-    /// The logs part.
+    /// The follower's log has diverged from the leader's.
     Diverged {
-        /// The largest epoch of the leader that is not above the follower's last.
+        /// The largest epoch in the leader's log that does not exceed the follower's last epoch.
         epoch: LeaderEpoch,
-        /// Where that epoch ends in the leader's log.
+        /// The end offset of `epoch` in the leader's log.
         end: Offset,
     },
-    /// The follower's end lies outside of the leader's log.
+    /// The follower's log end offset is outside the leader's log.
     OutOfRange {
         /// Where the leader's log starts.
         start: Offset,

@@ -1,9 +1,9 @@
-//! What leaders want changed in their in-sync sets, on its way to the controller and back.
+//! The ISR changes that leaders propose to the controller, and the controller's answers.
 //!
-//! - At most one proposal of a partition is on its way; an ambiguous answer leaves it pending until the metadata or
-//!   another answer decides.
-//! - Whoever carries proposals sends the same one again until it is answered: the epochs in it are those of the moment
-//!   it was made, so what was carried out once is not carried out twice.
+//! - Each partition has at most one proposal in flight. After an ambiguous answer, the proposal stays pending until the metadata or another
+//!   answer resolve it.
+//! - The sending task retries a proposal until it is answered. A retry carries the original epochs, so the controller never applies a
+//!   proposal twice.
 
 use ottla_metadata::{BrokerEpoch, BrokerId, PartitionEpoch};
 use ottla_storage::LeaderEpoch;
@@ -11,42 +11,42 @@ use tokio::sync::mpsc;
 
 use super::ReplicaKey;
 
-/// An in-sync set that a leader asks the controller for.
+/// A leader's request to the controller to change an ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
     /// The partition.
     pub key: ReplicaKey,
-    /// The epoch of the leader that asks.
+    /// The leader epoch of the proposing leader.
     pub leader_epoch: LeaderEpoch,
-    /// What the leader knows: the controller refuses a change of anything else.
+    /// The partition epoch that the leader knows. The controller rejects the proposal if its own partition epoch differs.
     pub partition_epoch: PartitionEpoch,
-    /// The members, each with the registration under which it last fetched. The leader's own is filled in by whoever
-    /// sends the proposal; `None` is unknown.
+    /// The proposed members, each with the broker epoch of its last fetch, or `None` if that is unknown. The task that sends the proposal
+    /// fills in the leader's own broker epoch.
     pub isr: Vec<(BrokerId, Option<BrokerEpoch>)>,
 }
 
-/// What the controller made of a proposal.
+/// The controller's answer to a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrAnswer {
-    /// The partition is so now.
+    /// The controller has applied the proposal. The fields are the partition's new state.
     Accepted {
-        /// The epoch of the leader that asked.
+        /// The partition's leader epoch in the controller's response.
         leader_epoch: LeaderEpoch,
         /// The partition epoch after the change.
         partition_epoch: PartitionEpoch,
         /// The in-sync replicas after the change.
         isr: Vec<BrokerId>,
     },
-    /// Certainly not carried out.
+    /// The controller has certainly not applied the proposal.
     NotApplied,
-    /// It may have been carried out: the metadata will tell.
+    /// The controller may have applied the proposal. Later metadata will show whether it did.
     Ambiguous,
 }
 
-/// Where proposals go. Bounded by one per partition.
+/// The sending end of the queue of proposals. The queue is bounded, because each partition has at most one proposal in flight.
 pub type IsrProposals = mpsc::UnboundedSender<IsrProposal>;
 
-/// Both ends of a queue of proposals.
+/// Creates the queue of proposals.
 #[expect(
     clippy::disallowed_methods,
     reason = "bounded by the partitions, each of which has at most one proposal on its way"

@@ -1,7 +1,7 @@
-//! When each follower last sent this broker a fetch, for whichever partitions.
+//! Records when each follower last sent this broker a fetch for any partition.
 //!
-//! A fetch session does not report an idle partition again. Each fetch still confirms that the follower is where it last said, so
-//! the leader looks the time up here when the partition's log grows.
+//! A fetch session omits idle partitions, but each fetch still confirms that the follower's offsets in them are unchanged. When such a
+//! partition's log grows, its leader looks here to find out until when the follower was caught up.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -10,7 +10,7 @@ use ottla_metadata::BrokerId;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
-/// The ids come from the network. Beyond this many, the follower that has been silent for longest is forgotten.
+/// The maximum number of tracked followers, needed because broker ids come from the network. Beyond it, the oldest entry is dropped.
 const FOLLOWERS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]

@@ -1,8 +1,9 @@
-//! One partition on this broker: its decisions (`core`), and the glue that carries them out.
+//! The replicas of partitions on this broker.
 //!
-//! - Every event of a partition goes through its one queue, and one writer at a time works it off
-//!   (`combining`, `driver`).
-//! - Readers look at the published view and take no lock.
+//! Each replica has a state machine that makes its decisions (`core`), and a `driver` that applies those decisions to the log.
+//!
+//! - All events of a partition go through one queue, which one thread at a time processes (`combining`).
+//! - Readers use the partition's published view, and take no lock.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -66,30 +67,30 @@ use worker::WorkQueue;
 pub use agenda::Chore;
 pub use replicas::{PartitionChange, ReplicaMap, Replicas};
 
-/// Names a partition whatever its topic is called.
+/// Identifies a partition by its topic id, independently of the topic's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaKey {
     /// The topic.
     pub topic: TopicId,
-    /// Which of its partitions.
+    /// The partition's index within the topic.
     pub partition: PartitionIndex,
 }
 
-/// Between two tries to open a log. Requests that wait for it ask again at once.
+/// The minimum time between two attempts to open a log. Without it, waiting requests would retry continuously.
 pub const OPEN_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why a log is not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OpenFailure {
-    /// It waits for its scan; an event tells of its end.
+    /// The log is waiting for its recovery scan. An event will announce the end of that scan.
     Unrecovered,
-    /// Not now (a full disk, an earlier topic's log in its place); another try may succeed.
+    /// A temporary failure, such as a full disk or an earlier topic's log at the same path. A retry may succeed.
     Unavailable,
-    /// The log or its directory is lost until the process restarts.
+    /// The log or its directory is offline until the process restarts.
     Offline,
 }
 
-/// A log that was opened, and what its journal knows of the high watermark.
+/// A newly opened log, with the high watermark that the journal has stored for it.
 #[derive(Debug)]
 pub(crate) struct OpenedLog {
     pub(crate) log: PartitionLog,
@@ -106,30 +107,30 @@ pub struct Replica {
     published: Arc<Published>,
     config: ArcSwap<PartitionConfig>,
     lock: Combining<Event, Driver>,
-    /// This replica itself, to be handed to the thread that goes on with its work.
+    /// A reference to this replica, with which it adds itself to the worker thread's queue.
     me: Weak<Replica>,
     work: WorkQueue,
     clock: Arc<dyn Clock>,
-    /// Whether it stands in the line already.
+    /// Whether this replica is already in the worker thread's queue.
     is_handed_over: AtomicBool,
     is_open_asked: AtomicBool,
-    /// Whether an expiry of producers was asked for and is not known to be finished.
+    /// Whether the expiry of producers has been requested and may be unfinished.
     is_expiring: AtomicBool,
-    /// The moment, in monotonic milliseconds, before which nobody asks.
+    /// The earliest time for another attempt to open the log, in monotonic milliseconds.
     no_open_before: AtomicU64,
     /// The directory that the metadata name.
     assigned_directory: Mutex<DirectoryId>,
-    /// Where the log is, or will be made.
+    /// The directory that has the log, or in which the log will be created.
     directory: Mutex<Option<DirectoryId>>,
     trouble: Mutex<repair::Trouble>,
-    /// Whether the recovery of its log could not tell damage from a torn tail.
+    /// Whether the log's recovery could not distinguish damage from a torn tail.
     is_in_doubt: AtomicBool,
-    /// Whether its topic was deleted and is kept, so that no copy of its log may be removed.
+    /// Whether the topic was deleted but is kept for a restore, so that no copy of the log may be removed.
     is_kept: AtomicBool,
 }
 
 impl Replica {
-    /// A replica whose log is not open; it refuses everything until it is told who leads.
+    /// Creates a replica with a closed log. It refuses all requests until it is given a role.
     pub(crate) fn new(
         (key, topic, me): (ReplicaKey, Arc<str>, BrokerId),
         config: Arc<PartitionConfig>,
@@ -176,7 +177,7 @@ impl Replica {
         })
     }
 
-    /// Which partition this is.
+    /// The topic id and the partition index.
     pub fn key(&self) -> ReplicaKey {
         self.key
     }
@@ -186,22 +187,22 @@ impl Replica {
         &self.topic
     }
 
-    /// The counters of its records and bytes.
+    /// The replica's counters of records and bytes.
     pub fn traffic(&self) -> &ReplicaTraffic {
         &self.traffic
     }
 
-    /// The partition as it is now. Cheap; do not hold it for long.
+    /// Returns the current view of the partition. This is cheap, but the guard should not be held for long.
     pub fn view(&self) -> arc_swap::Guard<Arc<View>> {
         self.published.load()
     }
 
-    /// The partition as it is now, to be kept.
+    /// Returns the current view of the partition, in a form that the caller may keep.
     pub fn view_owned(&self) -> Arc<View> {
         arc_swap::Guard::into_inner(self.published.load())
     }
 
-    /// Watches the partition until the registration is dropped. Look at the view afterwards.
+    /// Registers a watcher until the returned guard is dropped. Read the view after this call, so that no change is missed.
     pub fn watch(self: &Arc<Self>, watcher: Arc<dyn Watch>) -> Watching {
         let id = self.published.watch(watcher);
         Watching {
@@ -210,8 +211,8 @@ impl Replica {
         }
     }
 
-    /// Submits a request and works the queue off; pending if there is no room, and then `waker` is
-    /// woken when there may be.
+    /// Submits a request and processes the partition's queue. If the queue is full, returns `Pending` and wakes `waker` when there may be
+    /// room.
     pub fn poll_submit(&self, submission: &mut Submission, waker: &Waker) -> Poll<()> {
         let size = match &submission.0 {
             Some(Event::Request(request)) => request.size(),
@@ -223,8 +224,8 @@ impl Replica {
         submitted
     }
 
-    /// Has the log opened, if it is not. The view changes when it is, and does not when that fails: a caller that waits asks
-    /// again from time to time.
+    /// Starts opening the log if it is closed. A new view is published on success, but not after a temporary failure, so a waiting caller
+    /// must call this again periodically.
     pub fn ask_open(&self) {
         if self.is_open_asked.load(Ordering::Acquire)
             || self.clock.mono().as_millis() < self.no_open_before.load(Ordering::Relaxed)
@@ -236,19 +237,19 @@ impl Replica {
         }
     }
 
-    /// The next request from `then` on asks again.
+    /// Allows `ask_open` to make another attempt from the time `then` on.
     pub(crate) fn may_ask_open_again(&self, then: MonoMillis) {
         self.no_open_before
             .store(then.as_millis(), Ordering::Relaxed);
         self.is_open_asked.store(false, Ordering::Release);
     }
 
-    /// Has the waiting requests carried out in the next turn, by the thread that holds the lock then.
+    /// Queues a `Resume` event, so that the next turn processes the waiting requests.
     fn resume_later(&self) {
         self.lock.complete(Event::Resume);
     }
 
-    /// Where the metadata say that the log is, or shall be made.
+    /// The directory that the metadata assign to this replica.
     pub fn assigned_directory(&self) -> DirectoryId {
         *self.assigned_directory.lock()
     }
@@ -257,56 +258,56 @@ impl Replica {
         *self.assigned_directory.lock() = directory;
     }
 
-    /// Chooses where the log will be made, unless somebody has.
+    /// Sets the replica's directory, unless one has already been chosen.
     pub(crate) fn set_directory(&self, directory: DirectoryId) {
         self.directory.lock().get_or_insert(directory);
     }
 
-    /// The log is in another directory than before.
+    /// Records that the log has moved to another directory.
     pub(crate) fn change_directory(&self, directory: DirectoryId) {
         *self.directory.lock() = Some(directory);
     }
 
-    /// Where its log is, or will be made; `None` as long as that is open.
+    /// The directory that has the log, or in which it will be created. `None` until a directory has been chosen.
     pub fn directory(&self) -> Option<DirectoryId> {
         *self.directory.lock()
     }
 
-    /// Has the files of a log made that was never written.
+    /// Asks the driver to create the files of a log that has never been written to.
     pub(crate) fn ask_for_files(&self) {
         self.post(Event::Make);
     }
 
-    /// Takes the log, which is to move to another directory. `None`: there is none to be had now.
+    /// Takes the log from the driver for a move to another directory. Returns `None` if the log is not available now.
     pub(crate) fn depart(&self) -> Option<PartitionLog> {
         let (log, taken) = mpsc::sync_channel(1);
         self.post(Event::Depart(log));
         taken.recv().ok()
     }
 
-    /// The log was opened, or could not be.
+    /// Passes the result of opening the log to the driver.
     pub(crate) fn opened(&self, result: Result<OpenedLog, OpenFailure>) {
         self.post(Event::Opened(Box::new(result)));
     }
 
-    /// The log is open again after a repair, or could not be opened.
+    /// Passes the result of reopening the log after a repair to the driver. `is_done` says whether the repair succeeded.
     pub(crate) fn repaired(&self, result: Result<OpenedLog, OpenFailure>, is_done: bool) {
         self.post(Event::Repaired(Box::new(result), is_done));
     }
 
-    /// The metadata says which part this broker plays.
+    /// Gives the replica the role that the metadata assign to it.
     pub(crate) fn play(&self, part: Part) {
         self.post(Event::Play(part));
     }
 
-    /// A follower has asked this leader for records, in a way that shows how far it is. For the cores.
+    /// Reports a follower's fetch position to this leader. Meant for the data cores, because it also processes the queued requests.
     pub fn follower_fetched(&self, fetch: FollowerFetch) {
         self.follower_ends.note(&fetch);
         self.lock.complete(Event::FollowerFetch(fetch));
         self.lock.run();
     }
 
-    /// The leader has answered a fetch for this follower. The view shows the outcome when this returns.
+    /// Applies the leader's fetch response to this follower. When this returns, the view shows the result.
     pub fn leader_said(&self, answer: FromLeader) {
         self.lock.complete(Event::FromLeader(Box::new(answer)));
         if self.lock.finish_completions() {
@@ -314,13 +315,14 @@ impl Replica {
         }
     }
 
-    /// The controller has answered. The quorum's thread says so, and has no time for the consequences.
+    /// Queues the controller's answer to an ISR proposal. The worker thread processes it, because the caller is the quorum's thread, which
+    /// must not be delayed.
     pub(crate) fn isr_answered(&self, proposed_at: PartitionEpoch, answer: IsrAnswer) {
         self.lock.complete(Event::IsrAnswered(proposed_at, answer));
         self.hand_over();
     }
 
-    /// The metadata lets this follower be in sync no more: it was fenced, or stops.
+    /// Tells a leader that the follower is no longer allowed in the ISR, for example because it was fenced or is shutting down.
     pub(crate) fn follower_gone(&self, follower: BrokerId, since: ImageVersion) {
         if matches!(**self.view(), View::Led(_)) {
             self.post(Event::FollowerGone(follower, since));
@@ -335,7 +337,7 @@ impl Replica {
         self.post(Event::Chore(chore));
     }
 
-    /// Whether [`Self::attend`] may have done only a slice of the chore, and should be called again after a pause.
+    /// Whether [`Self::attend`] may have done only part of the chore, and should be called again after a pause.
     pub fn has_more_of(&self, chore: Chore) -> bool {
         chore == Chore::ExpireProducers && self.is_expiring.load(Ordering::Acquire)
     }
@@ -347,29 +349,29 @@ impl Replica {
         }
     }
 
-    /// What is asked of clients' batches.
+    /// The validation rules for clients' batches.
     pub fn policy(&self) -> Policy {
         self.config.load().policy
     }
 
-    /// Settings changed.
+    /// Applies new settings.
     pub(crate) fn configure(&self, config: Arc<PartitionConfig>) {
         self.config.store(config.clone());
         self.post(Event::Configure(config));
     }
 
-    /// The log's I/O came further.
+    /// Passes a notification from the storage crate to the driver.
     pub(crate) fn log_event(&self, event: LogEvent) {
         self.post(Event::Log(event));
     }
 
-    /// A deadline of a request has passed. For the cores.
+    /// Times out the requests whose deadlines have passed. Meant for the data cores, because it also processes the queued requests.
     pub fn tick(&self) {
         self.lock.complete(Event::Tick);
         self.lock.run();
     }
 
-    /// It is time for retention, also of a log that is not open, or that nobody leads.
+    /// Runs the retention chore, even if the log is closed or the partition has no leader.
     pub fn retain(&self) {
         let is_over = matches!(
             **self.view(),
@@ -380,14 +382,14 @@ impl Replica {
         }
     }
 
-    /// It is time to forget producers that are gone. A log that is not open remembers none.
+    /// Removes expired producers. Does nothing for a closed log, which has no producer state in memory.
     pub fn expire_producers(&self) {
         if matches!(**self.view(), View::Led(_) | View::Followed(_)) {
             self.attend(Chore::ExpireProducers);
         }
     }
 
-    /// What the log knows of its producers; `None` if it is not open.
+    /// Returns the state of the log's producers, or `None` if the log is closed or not ready.
     pub async fn producers(&self) -> Option<Producers> {
         /// How many producers are copied before the thread's other tasks get a turn.
         const SLICE_COUNT: usize = 4096;
@@ -404,22 +406,23 @@ impl Replica {
         Some(producers)
     }
 
-    /// The directory is lost.
+    /// Takes the replica offline because its directory has failed.
     pub(crate) fn offline(&self) {
         self.post(Event::Offline);
     }
 
-    /// The partition is not this broker's any more, and further requests get `refusal`.
+    /// Stops a replica that is no longer assigned to this broker. Further requests get `refusal`.
     pub(crate) fn evict(&self, eviction: Eviction, refusal: Refusal) {
         self.post(Event::Evict(eviction, refusal));
     }
 
-    /// The node stops: the log is closed in order, and then `closing` is dropped.
+    /// Closes the log cleanly for a shutdown, and then drops `closing`.
     pub(crate) fn close(&self, closing: Closing) {
         self.post(Event::Close(closing));
     }
 
-    /// Tells of an event, and leaves the requests that wait to others: this thread is none of the cores'.
+    /// Queues an event, and processes it if the lock is free. Queued client requests are left to the worker thread, because the caller may
+    /// be a thread that must not spend time on appends.
     fn post(&self, event: Event) {
         self.lock.complete(event);
         if self.lock.run_completions() {
@@ -432,16 +435,16 @@ impl Replica {
         if let Some(me) = self.me.upgrade().filter(|_| !is_in_line)
             && self.work.send(me).is_err()
         {
-            // It does not end before the replicas do.
+            // The worker thread should run for as long as any replica exists.
             tracing::error!(
                 "the partitions' worker thread has exited unexpectedly: restart the node, and please report this as a bug"
             );
         }
     }
 
-    /// Works for a few turns, and stands in line again for the rest.
+    /// Runs at most `turn_count` turns. If work remains, the replica goes to the back of the worker thread's queue.
     pub fn work_for(&self, turn_count: usize) {
-        // Before the first look: who finds work left after this hands it over again.
+        // Clear the flag before reading the queue, so that any thread that finds leftover work from now on queues the replica again.
         self.is_handed_over.store(false, Ordering::Release);
         if self.lock.run_for(turn_count) {
             self.hand_over();
@@ -452,7 +455,7 @@ impl Replica {
 /// The producers of a partition, lowest id first.
 pub type Producers = Vec<(ProducerId, ProducerEntry)>;
 
-/// A registration of a watcher.
+/// A watcher's registration. Dropping it removes the watcher.
 #[derive(Debug)]
 pub struct Watching {
     published: Arc<Published>,

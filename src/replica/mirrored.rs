@@ -1,4 +1,4 @@
-//! How a mirror changes a partition that this broker leads (decision 0037).
+//! The interface through which a mirror changes a partition that this broker leads (decision 0037).
 
 use bytes::Bytes;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -10,26 +10,26 @@ use super::driver::Event;
 /// One change of a mirrored log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Appends batches of the source as they are.
+    /// Appends the source's batches unchanged.
     Append(Bytes),
-    /// Drops the records below the source's log start. If that is beyond the log's end, the log begins anew there.
+    /// Deletes the records below the source's log start. If that offset is beyond the log's end, the log restarts there, empty.
     StartAt(Offset),
-    /// Sets the records from this offset on aside, in a reversal.
+    /// Truncates the log at this offset for a reversal, and sets the removed records aside.
     SetAside(Offset),
 }
 
-/// Why a step was not taken, or only in part.
+/// The reason why a step failed, wholly or in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotTaken {
-    /// The partition is not as the mirror saw it, or its files are not ready yet.
+    /// The partition has changed since the mirror read its state, or its files are not ready yet.
     Outdated,
-    /// The disk does not take it now.
+    /// The change cannot be written to the disk at the moment.
     Disk(String),
-    /// The bytes are not batches that can follow the log's last one.
+    /// The bytes are not valid batches, or cannot follow the log's last batch.
     Invalid(String),
 }
 
-/// A step on its way to the partition's writer.
+/// A step in the partition's queue, with its preconditions and the channel for its result.
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) step: Step,
@@ -39,7 +39,8 @@ pub(crate) struct Asked {
 }
 
 impl Replica {
-    /// Takes a step if this broker still leads in `leader_epoch` and the log still ends at `log_end`. The view then shows it.
+    /// Applies `step` if this broker still leads in `leader_epoch` and the log still ends at `log_end`. On return, the view shows the
+    /// result.
     ///
     /// # Errors
     /// [`NotTaken`].

@@ -1,10 +1,12 @@
-//! Tells one reader which of its many partitions have changed, so that it never has to look at the others.
+//! Tells a reader which of its many partitions have changed, so that it never has to check the others.
 //!
-//! - A change is listed until the reader takes it. A reader that takes the list and then looks at the views misses nothing: a view
-//!   is published before its change is noted.
-//! - A reader that waits is woken once the changes since it last took the list weigh enough.
-//! - A reader may go away without a word, as the client of a fetch session does. After a number of changes that nobody has waited
-//!   for or taken, the list is *abandoned*: writers stop noting changes, and a reader that comes back must look at everything.
+//! The partitions' writers add their changes to the reader's list. Each change has a *weight*, such as the number of new bytes.
+//!
+//! - A change stays listed until the reader takes it. A reader that takes the list and then reads the views misses nothing, because a view
+//!   is published before its change is listed.
+//! - A waiting reader is woken when the total weight of the listed changes reaches its threshold.
+//! - A reader can disappear without notice, as the client of a fetch session does. After a number of changes that the reader has neither
+//!   waited for nor taken, the list is *abandoned*. Writers then stop adding to it, and a returning reader must check all its partitions.
 //!
 //! This file imports nothing of the crate, because the loom tests compile it by itself.
 
@@ -25,9 +27,9 @@ pub struct News<K>(Mutex<State<K>>);
 struct State<K> {
     changed: BTreeSet<K>,
     weight: u64,
-    /// The reader, and the weight that it waits for.
+    /// The waker of the waiting reader, and the total weight at which to wake it.
     waiting: Option<(Waker, u64)>,
-    /// How many more changes may be noted while nobody waits. `None` once the list is abandoned.
+    /// The number of further changes that the list accepts while the reader is not waiting. `None` once the list is abandoned.
     patience: Option<usize>,
 }
 
@@ -46,7 +48,7 @@ impl<K: Ord> News<K> {
         }))
     }
 
-    /// Lists a change, and wakes the reader if it has waited for this much.
+    /// Lists a change, and wakes the reader if the total weight has reached its threshold.
     ///
     /// # Errors
     /// The list is abandoned, and the writer need not call again.
@@ -67,10 +69,11 @@ impl<K: Ord> News<K> {
         Ok(())
     }
 
-    /// Takes the partitions that have changed, ends a wait, and renews the list's patience.
+    /// Removes and returns the changed partitions, and cancels the reader's wait. The list is abandoned after `patience` further changes
+    /// that the reader does not wait for.
     ///
     /// # Errors
-    /// The list is abandoned, and stays so.
+    /// The list has been abandoned, which is permanent.
     pub fn take(&self, patience: usize) -> Result<BTreeSet<K>, Abandoned> {
         let mut state = self.state();
         *state.patience.as_mut().ok_or(Abandoned)? = patience;
@@ -78,7 +81,7 @@ impl<K: Ord> News<K> {
         Ok(std::mem::take(&mut state.changed))
     }
 
-    /// Is ready once the changes since the last [`News::take`] weigh `wanted` together, or the list is abandoned.
+    /// Returns `Ready` once the changes since the last [`News::take`] have a total weight of at least `wanted`, or the list is abandoned.
     pub fn poll_weight(&self, wanted: u64, waker: &Waker) -> Poll<()> {
         let mut state = self.state();
         if state.weight >= wanted || state.patience.is_none() {

@@ -1,7 +1,7 @@
-//! What the controller may not know yet of where replicas lie.
+//! Collects the replicas whose directories may have to be reported to the controller.
 //!
-//! - Bounded by the replicas: each is noted once, however often it is in doubt.
-//! - Only the replica is noted, not its directory: that is looked up when the controller is told.
+//! - The set is bounded, because it lists each replica at most once.
+//! - The set stores only the replica's key. The reporting task looks up the current directory when it builds its report.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::ReplicaKey;
 
-/// The replicas that may lie elsewhere than the metadata say, for the one that tells the controller.
+/// The replicas whose actual directory may differ from the one in the metadata. One task takes them and reports them to the controller.
 #[derive(Debug, Default)]
 pub struct InDoubt {
     keys: Mutex<BTreeSet<ReplicaKey>>,
@@ -26,12 +26,12 @@ impl InDoubt {
         }
     }
 
-    /// Takes what was noted since the last time.
+    /// Removes and returns all listed replicas.
     pub fn take(&self) -> BTreeSet<ReplicaKey> {
         std::mem::take(&mut *self.keys.lock())
     }
 
-    /// Returns once something was noted since the last time that this returned.
+    /// Waits until a replica has been listed since this method last returned.
     pub async fn noted(&self) {
         self.noted.notified().await;
     }

@@ -1,8 +1,10 @@
-//! What a partition's producer ids count for in the ledger of clients' state.
+//! Charges a partition's producer ids to clients in the ledger of clients' state.
 //!
-//! - The total is measured: it is the number of producers that the log knows, on a leader and on a follower.
-//! - The log does not remember who brought an id. An id counts for its client until it would expire if it were never used again.
-//!   All others count for the unknown client.
+//! The total is the number of producers in the log's state, on both leaders and followers. The log does not record which client created an
+//! id, so this module tracks that in *shares*. A share counts the ids that one client created during one interval.
+//!
+//! An id is charged to its client until the time at which it would expire if it were never used again. All other ids are charged to the
+//! unknown client.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,14 +15,14 @@ use ottla_telemetry::holdings::{Hold, Holder, Holdings, Kind, Refusal, Size};
 
 /// The memory of one producer in one partition.
 const PRODUCER_BYTES: u64 = 200;
-/// A share takes new ids for this fraction of the time in which an id expires.
+/// The expiration time of producer ids is divided by this number to get the interval that one share covers.
 const SLICE_COUNT: u32 = 8;
-/// How many of the latest shares a new id may join.
+/// The number of recent shares that `add` searches for a match before it creates a new share.
 const SEARCH_MAX: usize = 64;
-/// How many shares one call may end because of their age.
+/// The maximum number of shares that one call of `expire` removes.
 const EXPIRY_MAX: usize = 10_000;
 
-/// Whether `holder` may make a partition remember one more producer.
+/// Checks whether the client `holder` may add another producer id to a partition.
 pub(crate) fn admit(holder: &Holder) -> Result<(), Refusal> {
     holder.admit(Kind::ProducerIds, size_of_ids(1))
 }
@@ -32,7 +34,7 @@ fn size_of_ids(count: u64) -> Size {
     }
 }
 
-/// The ids that one client has brought in one slice of time.
+/// The producer ids that one client has created during one interval.
 #[derive(Debug)]
 struct Share {
     holder: Holder,
@@ -44,18 +46,18 @@ struct Share {
 pub(crate) struct ProducerHolds {
     /// Oldest first.
     shares: VecDeque<Share>,
-    /// The ids in all shares.
+    /// The total number of ids in `shares`.
     attributed: u64,
     rest: Option<Hold>,
 }
 
 impl ProducerHolds {
-    /// The ids that the ledger knows of.
+    /// The number of ids that this partition has charged to the ledger.
     pub(crate) fn total(&self) -> u64 {
         self.attributed + self.rest.as_ref().map_or(0, |rest| rest.size().count)
     }
 
-    /// Counts an id that `holder` has brought.
+    /// Charges a new producer id to the client `holder`.
     pub(crate) fn add(&mut self, holder: &Holder, now: WallMillis, expiration: Duration) {
         self.attributed += 1;
         let mut latest = self.shares.iter_mut().rev().take(SEARCH_MAX);
@@ -69,7 +71,7 @@ impl ProducerHolds {
         }
     }
 
-    /// Ends the shares whose ids have all expired, unless they were used again. [`Self::measure`] must follow.
+    /// Removes the shares that are older than `expiration`. Call [`Self::measure`] afterwards, to account for ids that are still in use.
     pub(crate) fn expire(&mut self, now: WallMillis, expiration: Duration) {
         let is_over = |share: &&Share| share.slice_end.saturating_add(expiration) <= now;
         let oldest = self.shares.iter().take(EXPIRY_MAX);
@@ -79,7 +81,7 @@ impl ProducerHolds {
         }
     }
 
-    /// Makes the total `count`. If the shares have more, the oldest lose theirs, because those ids expire first.
+    /// Sets the total number of charged ids to `count`. Any excess is taken from the oldest shares, because their ids expire first.
     pub(crate) fn measure(&mut self, count: u64, holdings: &Arc<Holdings>) {
         while self.attributed > count
             && let Some(oldest) = self.shares.front_mut()

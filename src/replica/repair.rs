@@ -1,8 +1,11 @@
-//! What a replica shows of its damage, and the steps by which replicas repair each other.
+//! The interface through which replicas report their damage and repair each other.
 //!
-//! - R8: a damaged replica tells the controller so, and stays out of the ISR until it is whole.
-//! - Records pass only between replicas that are *aligned* in the same leader epoch: the leader, and the followers whose logs
-//!   it has found to be a prefix of its own. So a patch never mixes two histories.
+//! A replica with a hole describes it as a `Need`. Another replica reads (*lends*) those records, and the first one patches its log with
+//! them.
+//!
+//! - R8: a damaged replica reports its damage to the controller, and stays out of the ISR until it is repaired.
+//! - Records pass only between replicas that are *aligned* in the same leader epoch. The leader is always aligned. A follower is aligned
+//!   once the leader has confirmed that the follower's log is a prefix of its own. A patch therefore never mixes two histories.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -28,27 +31,27 @@ const EPOCHS_MAX: usize = 16;
 pub struct Condition {
     /// The leader epoch in which the replica leads or follows.
     pub leader_epoch: LeaderEpoch,
-    /// The last epoch in its log.
+    /// The last leader epoch in the log.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Where its latest epochs begin, in ascending order.
+    /// The log's latest epochs with their start offsets, in ascending order.
     pub epochs: Vec<EpochEntry>,
     /// The first offset that may be read.
     pub log_start: Offset,
-    /// How far it knows the partition to be committed.
+    /// The high watermark that the replica knows.
     pub high_watermark: Offset,
-    /// The offset after its last record.
+    /// The offset after the log's last record.
     pub log_end: Offset,
-    /// The offsets whose records it has lost, in ascending order.
+    /// The ranges of offsets that the replica lacks because of damage, in ascending order.
     pub holes: Vec<Range<Offset>>,
     /// Whether a segment has failed a check and is not salvaged yet.
     pub is_suspect: bool,
-    /// Whether it may lack synced records at its end.
+    /// Whether synced records may be missing at the end of the log.
     pub is_in_doubt: bool,
-    /// The offset at which the leader wants it to cut off committed records, which it refuses.
+    /// The offset at which the replica refuses to truncate for its leader, because it would lose committed records.
     pub conflict: Option<Offset>,
 }
 
-/// Records that a replica asks the others for.
+/// A range of missing records that a replica requests from the other replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
     /// The leader epoch in which the replica is aligned.
@@ -60,29 +63,29 @@ pub struct Need {
 /// Another replica's answer to a [`Need`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lent {
-    /// The front of what is needed.
+    /// The records for the first part of the requested range, or for all of it.
     Records {
-        /// All batches that exist below `end`.
+        /// All batches between the start of the requested range and `end`.
         records: Bytes,
-        /// The offset up to which they fill the hole.
+        /// The offset up to which `records` fill the hole.
         end: Offset,
     },
-    /// Retention or a client has deleted the front of what is needed.
+    /// Retention or a client has deleted the first part of the requested range.
     Deleted {
         /// Where the other replica's log starts.
         log_start: Offset,
     },
-    /// The other replica does not have the front of what is needed either.
+    /// The other replica also lacks the first part of the requested range.
     Lacks {
-        /// Where its records resume, or the end of what is needed.
+        /// The offset at which the other replica's records resume, or the end of the requested range.
         until: Offset,
     },
 }
 
-/// What a replica's driver has last published about its damage.
+/// The state of a replica's damage, as its driver last published it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trouble {
-    /// Whether the log has been opened. Until then the rest is not known.
+    /// Whether the log has been opened. The other fields are meaningful only after that.
     pub(crate) is_known: bool,
     pub(crate) is_suspect: bool,
     pub(crate) holes: Vec<Range<Offset>>,
@@ -91,17 +94,17 @@ pub(crate) struct Trouble {
     pub(crate) aligned: Option<LeaderEpoch>,
     /// Where the log ended before a hole at its end was cut off.
     pub(crate) former_end: Offset,
-    /// Set until the records of that hole are back.
+    /// Set from the truncation of a hole at the log's end until its records have been fetched again.
     pub(crate) refetch: Option<Refetch>,
 }
 
-/// A follower fetches records again that it has cut off. Until it has them, a delayed fetch from before the cut could make the
-/// leader add it to the ISR, so it still counts as damaged.
+/// The state of a follower that has truncated a hole and is fetching those records again. It counts as damaged until it has them, because a
+/// delayed fetch from before the truncation could otherwise make the leader add it to the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Refetch {
-    /// The leader epoch of the cut. A leader refuses fetches from earlier epochs.
+    /// The leader epoch of the truncation. A later epoch ends this state, because a leader rejects fetches from earlier epochs.
     pub(crate) leader_epoch: LeaderEpoch,
-    /// Whether the leader is known to have all that was cut off. Otherwise its high watermark has to suffice.
+    /// Whether the leader is known to have all truncated records. If not, the follower only has to reach the leader's high watermark.
     pub(crate) was_aligned: bool,
 }
 
@@ -188,7 +191,7 @@ impl Replica {
         }
     }
 
-    /// The holes that can be patched now. Asking also restarts a salvage that had to wait.
+    /// Returns the holes that can be patched now. Also makes the driver retry a postponed salvage.
     pub fn needs(&self) -> Vec<Need> {
         let Trouble {
             is_suspect, holes, ..
@@ -208,24 +211,25 @@ impl Replica {
             .collect()
     }
 
-    /// Reads about `bytes_max` bytes of what another replica needs, and may wait for the disk. `None` means that it cannot say now.
+    /// Reads about `bytes_max` bytes of the records that another replica needs, and may block on the disk. Returns `None` if this replica
+    /// is not aligned in the same epoch, or cannot read its log.
     pub fn lend(&self, need: &Need, bytes_max: u64) -> Option<Lent> {
         let (_, log) = self
             .aligned()
             .filter(|(epoch, _)| *epoch == need.leader_epoch)?;
-        // Whatever is lent is about to become another replica's only copy.
+        // Verify the records again when reading them, because they are about to become the other replica's only copy.
         log.distrust();
         lend_from(&log, &need.offsets, bytes_max)
     }
 
-    /// Fills the front of `need` with what another replica has lent. The answer says whether that was done.
+    /// Fills the start of `need` with the records from another replica. The receiver reports whether the patch succeeded.
     pub fn patch(&self, need: Need, lent: Lent) -> oneshot::Receiver<bool> {
         let (done, answer) = oneshot::channel();
         self.post(Event::Repair(Box::new(Order::Patch { need, lent, done })));
         answer
     }
 
-    /// Gives up the lost records, if this replica leads and `holes` are exactly its holes. The answer lists what was given up.
+    /// Skips the lost records, if this replica leads and `holes` are exactly its holes. The receiver gets the skipped ranges.
     pub fn skip(&self, holes: Vec<Range<Offset>>) -> oneshot::Receiver<Vec<Range<Offset>>> {
         let (done, answer) = oneshot::channel();
         self.post(Event::Repair(Box::new(Order::Skip { holes, done })));
@@ -233,7 +237,7 @@ impl Replica {
     }
 }
 
-/// What `log` has of `offsets`, or `None` if it cannot be read.
+/// Reads the records at `offsets` from `log` for another replica. Returns `None` if the log cannot be read.
 pub fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Option<Lent> {
     if offsets.start < log.log_start() {
         return Some(Lent::Deleted {
@@ -270,7 +274,8 @@ pub fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Opti
             end,
         });
     }
-    // The next batch reaches beyond what is needed. That is right only if compaction or a skip has left no record before it.
+    // The read was empty, so the next batch ends beyond the range. The range is truly empty only if that batch starts after the range
+    // (compaction) or has no records (a skip).
     let next = read(0, Offset::MAX).ok()?.read_to_vec().ok()?;
     let next = *BatchView::parse(&next).ok()?.header();
     let is_empty = next.base_offset() >= offsets.end || next.record_count() == 0;
@@ -284,7 +289,7 @@ pub fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Opti
     })
 }
 
-/// Joins ascending ranges that touch.
+/// Merges adjacent ranges. The input must be in ascending order.
 pub(crate) fn merged(ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
     let mut all: Vec<Range<Offset>> = Vec::new();
     for range in ranges {
@@ -297,7 +302,7 @@ pub(crate) fn merged(ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
 }
 
 impl Replicas {
-    /// The replicas that are suspect, have holes or have a conflict.
+    /// The replicas that are suspect, have holes, have a conflict, or are fetching a truncated hole again.
     pub fn damaged(&self) -> Vec<Arc<Replica>> {
         let keys = self.homes().damaged.keys.lock().clone();
         keys.into_iter()
@@ -305,7 +310,7 @@ impl Replicas {
             .collect()
     }
 
-    /// Returns once the damage of some replica has changed since it last returned. Only one task may wait for it.
+    /// Waits until the damage of some replica has changed since this method last returned. Only one task may call it.
     pub async fn damage_changed(&self) {
         self.homes().damaged.changed.notified().await;
     }
@@ -316,7 +321,7 @@ impl Replicas {
         let cleaned_to = home
             .map(|dir| dir.cleaned_to(log_key(replica.key())))
             .unwrap_or_default();
-        // A patch makes the cleaner go over the log again from the hole on.
+        // Report no more than the start of the first hole, because after a patch the cleaner processes the log again from there.
         replica
             .trouble()
             .holes

@@ -1,6 +1,7 @@
-//! The replicas of this broker: found without a lock, changed by one writer.
+//! The set of this broker's replicas, which are created, updated and removed as the metadata change.
 //!
-//! A topic is its id here: a topic that was deleted and made again under its name is another one.
+//! Lookups take no lock, and changes are made one at a time. Topics are identified by id, so a topic that is deleted and created again with
+//! the same name is a different topic.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -38,11 +39,10 @@ use super::view::View;
 use super::worker::WorkQueue;
 use super::{Replica, ReplicaKey};
 
-/// A change copies only the chunks that it touches. The order is that of the keys, so that a history can be repeated.
+/// A copy-on-write map, in which a change copies only the chunks that it touches. It iterates in key order, so that runs are reproducible.
 type Map = CowMap<ReplicaKey, Arc<Replica>>;
 
-/// The replicas by their key. It exists before the log directories do, because they tell it what
-/// happens to their logs.
+/// The replicas by key. The map is created before the log directories, because they send it the events of their logs.
 #[derive(Debug, Default)]
 pub struct ReplicaMap {
     all: ArcSwap<Map>,
@@ -73,7 +73,7 @@ impl LogEvents for ReplicaMap {
             DirectoryEvent::Offline => {
                 let all = self.all();
                 let lost = all.iter().filter(|r| r.directory() == Some(directory));
-                // Each of them also comes into doubt: the controller may not know yet where it lies.
+                // Each replica that goes offline is also reported to the controller, which may not know its directory yet.
                 lost.for_each(|replica| replica.offline());
                 self.directory_lost.notify_one();
             }
@@ -84,18 +84,18 @@ impl LogEvents for ReplicaMap {
     }
 }
 
-/// What the replicas need from the rest of the node.
+/// The queues and services that the rest of the node provides to the replicas.
 #[derive(Clone, Debug)]
 pub struct Outbound {
     /// Changes of in-sync sets, for the controller to decide.
     pub isr_proposals: IsrProposals,
     /// Partitions to fetch from their leaders.
     pub fetch_orders: FetchOrders,
-    /// Partitions with events that their submitter had no time for: a thread of its own works them off.
+    /// The queue of the worker thread, which processes the events that other threads have left unfinished.
     pub work: WorkQueue,
-    /// The time: what happens to a partition is dated here and nowhere else.
+    /// The only source of time for the replicas.
     pub clock: Arc<dyn Clock>,
-    /// Where traffic and truncations are counted.
+    /// The counters of traffic, truncations and repairs.
     pub counters: Arc<Counters>,
 }
 
@@ -104,23 +104,23 @@ pub struct Outbound {
 pub struct Replicas {
     me: BrokerId,
     map: Arc<ReplicaMap>,
-    /// One change of the map at a time.
+    /// Serializes changes to the map.
     changing: Mutex<()>,
     directories: Arc<Directories>,
     directory_moves: DirectoryMoves,
     storage: StorageConfig,
     lag_max: Duration,
     outbound: Outbound,
-    /// What every new replica shows, shared: an idle partition costs little.
+    /// The initial view of every new replica. It is shared to keep idle partitions small.
     unassigned: Arc<View>,
-    /// The settings that were last given to a replica. The next one usually has the same, and shares them.
+    /// The settings that were last given to a replica. The next replica usually has equal settings, and then shares this allocation.
     last_config: Mutex<Weak<PartitionConfig>>,
     agenda: Arc<Agenda>,
     last_fetches: Arc<LastFetches>,
 }
 
 impl Replicas {
-    /// No replicas yet, over directories that tell `map` of their events.
+    /// Creates an empty set of replicas. The directories in `dirs` must send their events to `map`.
     pub fn new(
         me: BrokerId,
         map: Arc<ReplicaMap>,
@@ -144,13 +144,13 @@ impl Replicas {
         }
     }
 
-    /// Starts the scans of logs that were not closed in order; partitions wait for theirs, the
-    /// others are served.
+    /// Starts the recovery scans of the logs that were not closed cleanly. Each such partition waits for its own scan, while the other
+    /// partitions are served.
     ///
     /// # Errors
-    /// The system has no more threads.
+    /// Fails if a thread cannot be started.
     pub fn recover(&self) -> std::io::Result<()> {
-        // A scan needs no more of a topic's settings than the layout of its indexes.
+        // The defaults suffice, because a scan uses a topic's settings only for the layout of the indexes.
         let config = Arc::new(LogConfig::default());
         self.directories
             .all()
@@ -175,8 +175,8 @@ impl Replicas {
         self.agenda.take_due(chore, self.outbound.clock.wall())
     }
 
-    /// Notes that a follower has sent a fetch. It then counts as caught up in every partition in which it is in sync and was last
-    /// seen with the whole log.
+    /// Records the time of a follower's fetch. The follower then counts as caught up in every partition where it is in the ISR and has
+    /// reported the leader's log end offset.
     pub fn heard_from(&self, follower: BrokerId) {
         self.last_fetches.note(follower, self.outbound.clock.mono());
     }
@@ -191,12 +191,12 @@ impl Replicas {
         self.directories.all()
     }
 
-    /// The directory that has a replica's log, or will.
+    /// The directory that has a replica's log, or in which the log will be created.
     pub fn home_of(&self, replica: &Replica) -> Option<&Arc<LogDir>> {
         self.directories.find(replica.directory()?)
     }
 
-    /// Whether a directory has not failed and is not known to hang. One that hangs may hold the lock of its journal.
+    /// Whether a directory has not failed and is not known to hang. Reading the journal of a hanging directory can block on its lock.
     pub fn answers(&self, dir: &LogDir) -> bool {
         dir.failure().is_none() && dir.oldest_call_age() < self.storage.stall
     }
@@ -210,18 +210,19 @@ impl Replicas {
         &self.directory_moves
     }
 
-    /// The replicas that may lie elsewhere than the metadata say.
+    /// The replicas whose actual directory may differ from the one in the metadata.
     pub fn in_doubt(&self) -> &InDoubt {
         self.directories.in_doubt()
     }
 
-    /// What the metadata should say of where a replica lies; `None` if nothing can be said.
+    /// Returns the directory id that the metadata should have for a replica, which may be `DIRECTORY_LOST` or `DIRECTORY_DAMAGED`. Returns
+    /// `None` if there is nothing to report.
     pub fn lies_in(&self, key: ReplicaKey) -> Option<DirectoryId> {
         let replica = self.map.find(key)?;
         let home = replica.directory()?;
         let dir = self.directories.find(home)?;
         if dir.failure().is_some() {
-            // The controller hears of the directory itself; what it holds for lost already stays so.
+            // The directory's failure is reported separately. A replica that the metadata already mark as lost must stay lost.
             let assigned = replica.assigned_directory();
             return (assigned != DIRECTORY_LOST).then_some(home);
         }
@@ -247,7 +248,7 @@ impl Replicas {
         })
     }
 
-    /// The directories whose calls do not come back are these now; returns those of which that is new.
+    /// Replaces the set of directories whose I/O hangs. Returns the directories that have started or stopped hanging.
     pub fn set_hanging(&self, hanging: BTreeSet<DirectoryId>) -> BTreeSet<DirectoryId> {
         let changed = self.directories.set_hanging(hanging);
         if !changed.is_empty() {
@@ -264,7 +265,7 @@ impl Replicas {
         changed
     }
 
-    /// Returns once a directory was lost since the last time, for the one that tells the controller.
+    /// Waits until a directory has failed since this method last returned. Used by the task that reports failures to the controller.
     pub async fn directory_lost(&self) {
         self.map.directory_lost.notified().await;
     }
@@ -274,28 +275,28 @@ impl Replicas {
         self.directories.cordoned()
     }
 
-    /// Keeps new replicas out of these directories, and out of no others.
+    /// Replaces the set of directories that accept no new replicas.
     pub fn set_cordoned(&self, cordoned: Vec<DirectoryId>) {
         self.directories.set_cordoned(cordoned);
         self.map.directory_states_changed.notify_one();
     }
 
-    /// Returns once a disk has filled up or has room again, or the cordon was set, since this last returned.
+    /// Waits until a disk fills up, a disk has space again, or the cordoned directories are set. A change since the last call counts too.
     pub async fn directory_states_changed(&self) {
         self.map.directory_states_changed.notified().await;
     }
 
-    /// What storage calls a partition.
+    /// Converts a replica's key to the storage crate's key for its log.
     pub fn log_key(key: ReplicaKey) -> LogKey {
         log_key(key)
     }
 
-    /// Tells the replicas the cluster's feature level, on which it depends whether they refuse to cut off committed records.
+    /// Sets the cluster's feature level. Among other things, it determines whether followers refuse to truncate committed records.
     pub fn set_feature_level(&self, level: u16) {
         self.directories.set_feature_level(level);
     }
 
-    /// Makes the replicas that are new and tells each what the metadata says of it.
+    /// Creates the new replicas, and passes each changed partition's metadata to its replica.
     pub fn apply(&self, changes: Vec<PartitionChange<'_>>) {
         self.apply_with_tiers(changes, &MetadataImage::default());
     }
@@ -337,11 +338,11 @@ impl Replicas {
             self.directories.doubt(key);
         }
         if assigned == DIRECTORY_DAMAGED || self.directories.was_salvaged(&replica) {
-            // Only an open log is repaired, or found to be whole.
+            // The log must be open to be repaired, or to be found intact.
             replica.ask_open();
         }
         if replica.directory().is_none() && self.holds_up_recovery(partition) {
-            // Opening gives it a new directory, so that it can tell the controller that its log is empty.
+            // Opening assigns the replica a new directory, so that it can report an empty log to the controller.
             replica.ask_open();
         }
         if partition.isr.contains(&self.me)
@@ -376,8 +377,8 @@ impl Replicas {
         });
     }
 
-    /// Whether an unclean recovery may be waiting for this broker, and could do without its log. If no other replica is known to
-    /// have held every record, the partition keeps waiting for the missing disk or for an operator.
+    /// Whether an unclean recovery may be waiting for this broker's report, and can proceed without this broker's log. This is false if
+    /// only this replica is known to have had every record. The partition then keeps waiting for the missing disk or for an operator.
     fn holds_up_recovery(&self, partition: &PartitionImage) -> bool {
         partition.leader.is_none()
             && partition.replicas.len() > 1
@@ -386,18 +387,18 @@ impl Replicas {
     }
 
     fn order(&self, order: FetchOrder) {
-        // Nobody fetches for a node that stops.
+        // The send fails only during a shutdown, when the fetchers have exited.
         let _ = self.outbound.fetch_orders.send(order);
     }
 
-    /// Brings the controller's answer to the partition that asked.
+    /// Passes the controller's answer to the replica that made the proposal.
     pub fn isr_answered(&self, proposal: &IsrProposal, answer: IsrAnswer) {
         if let Some(replica) = self.map.find(proposal.key) {
             replica.isr_answered(proposal.partition_epoch, answer);
         }
     }
 
-    /// Brokers were fenced or stop, as of this version: no leader here waits for them.
+    /// Tells all leaders on this broker that `brokers` are fenced or shutting down, as of the metadata version `since`.
     pub fn brokers_gone(&self, brokers: &[BrokerId], since: ImageVersion) {
         for replica in self.all() {
             for id in brokers {
@@ -406,14 +407,15 @@ impl Replicas {
         }
     }
 
-    /// A follower's directory went, as of this version: its leader does not wait for it.
+    /// Tells one partition's leader that a follower's replica is offline or barred from the ISR, as of the metadata version `since`.
     pub fn replica_gone(&self, key: ReplicaKey, follower: BrokerId, since: ImageVersion) {
         if let Some(replica) = self.map.find(key) {
             replica.follower_gone(follower, since);
         }
     }
 
-    /// Removes replicas and their logs. Whoever still asks them is told so: the topic is gone, or others have the partition.
+    /// Removes replicas and their logs. Further requests get `refusal`, which says whether the topic was deleted or the partition has
+    /// moved.
     pub fn delete(&self, keys: &[ReplicaKey], refusal: Refusal) {
         let eviction = match refusal {
             Refusal::Gone => Eviction::TopicDeleted { is_kept: false },
@@ -427,7 +429,7 @@ impl Replicas {
         }
     }
 
-    /// Removes the replicas of deleted topics that are kept. Their logs are closed, and stay.
+    /// Removes the replicas of deleted topics that are kept for a restore. Their logs are closed, but not deleted.
     pub fn keep(&self, keys: &[ReplicaKey]) {
         let kept: Vec<_> = keys.iter().filter_map(|key| self.map.find(*key)).collect();
         for replica in &kept {
@@ -469,7 +471,8 @@ impl Replicas {
         }
     }
 
-    /// Has the judge decide about each log on the disks that `image` does not place there. No log may be open yet.
+    /// Asks the judge whether to remove each log that `image` does not assign to the directory it is in. Call this before any log is
+    /// opened.
     pub fn evict_strays(&self, image: &MetadataImage) {
         self.purge_strays(|topic| image.is_purged(topic));
         for dir in self.directories.all() {
@@ -510,21 +513,21 @@ impl Replicas {
             .collect()
     }
 
-    /// Gives a replica other settings.
+    /// Applies new topic settings to a replica.
     pub fn configure(&self, key: ReplicaKey, config: &TopicConfig) {
         if let Some(replica) = self.map.find(key) {
             replica.configure(self.partition_config(config, key));
         }
     }
 
-    /// Closes every log in order and waits for it; requests are refused from now on.
+    /// Closes every log cleanly, and waits until all are closed. All further requests are refused.
     pub fn close(&self) {
-        // Nothing is ever sent: it returns when the last sender has been dropped.
+        // Nothing is ever sent on this channel, so `recv` returns when the last sender has been dropped.
         let _ = self.begin_to_close().recv();
         self.forget();
     }
 
-    /// Has every log closed in order; the receiver is cut off once that is done.
+    /// Starts closing every log cleanly. The returned receiver disconnects when all logs are closed.
     pub fn begin_to_close(&self) -> mpsc::Receiver<()> {
         let (closing, closed) = mpsc::sync_channel::<()>(0);
         for replica in self.all() {
@@ -533,7 +536,7 @@ impl Replicas {
         closed
     }
 
-    /// Lets all replicas go: the directories know the map, and the replicas the directories, so none is freed else.
+    /// Removes all replicas from the map. This breaks the reference cycle from the directories through the map to the replicas and back.
     pub fn forget(&self) {
         self.change(|map| *map = Map::default());
     }
@@ -569,14 +572,14 @@ impl Replicas {
     }
 }
 
-/// A partition that is new or different, as far as this broker holds a replica of it.
+/// A new or changed partition of which this broker has a replica.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionChange<'a> {
     /// The partition.
     pub key: ReplicaKey,
     /// The topic's name.
     pub topic: &'a Arc<str>,
-    /// Its replicas, leader and epochs by the new metadata.
+    /// The partition's replicas, leader and epochs in the new metadata.
     pub partition: &'a PartitionImage,
     /// The topic's settings.
     pub config: &'a TopicConfig,
@@ -598,7 +601,7 @@ fn leadership(partition: &PartitionImage) -> Leadership {
     }
 }
 
-/// A number that is the same for a log at every start, and different from its neighbours'.
+/// Returns the seed for a log's segment jitter. It is stable across restarts, and differs between partitions.
 fn jitter_of(key: ReplicaKey) -> u64 {
     let [.., a, b, c, d] = key.topic.to_bytes();
     let topic = u64::from(u32::from_be_bytes([a, b, c, d]));

@@ -1,4 +1,4 @@
-//! What is asked of a partition, and how the asker is told.
+//! The requests that change a partition's log, and the callback that delivers their results.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use ottla_telemetry::holdings::{self, Holder};
 pub use super::core::effect::{Acks, FollowerFetch, Refusal};
 use super::driver::Event;
 
-/// Who asked; told once per request. Called by whoever holds the partition's lock: must not block,
-/// and must not submit to a partition.
+/// Receives the result of each request exactly once. Its methods run under the partition's lock, so they must not block or submit to a
+/// partition.
 pub trait Asker: fmt::Debug + Send + Sync {
-    /// The part of the request that was submitted as `part` is decided.
+    /// Delivers the result of the request that was submitted with the index `part`.
     fn decided(&self, part: usize, outcome: Result<Done, RequestError>);
 
-    /// The client for which new producer ids count. Without one, they are never refused.
+    /// The client to which new producer ids are charged. With `None`, new ids are never refused.
     fn holder(&self) -> Option<&Holder> {
         None
     }
 }
 
-/// Whom to tell about a request, and which of its partitions the answer is about.
+/// The destination of a request's result.
 #[derive(Clone, Debug)]
 pub struct AskedBy {
-    /// Told once, when the request is decided.
+    /// Receives the result exactly once.
     pub asker: Arc<dyn Asker>,
-    /// Which of the asker's partitions this is.
+    /// An index by which the asker tells the partitions of its request apart.
     pub part: usize,
 }
 
@@ -41,37 +41,38 @@ impl AskedBy {
     }
 }
 
-/// What a request has taken of the memory that requests may have: given back when the last clone is dropped.
+/// A request's share of the memory budget, which is released when the last clone is dropped.
 pub type Holding = Arc<dyn fmt::Debug + Send + Sync>;
 
 /// A batch as its producer sent it.
 #[derive(Debug)]
 pub struct Batch {
-    /// Who writes it.
+    /// The origin of the batch.
     pub writer: Writer,
-    /// Exactly one batch, in the request's own buffer: offsets and epoch are stamped there.
+    /// Exactly one batch, in the request's receive buffer. The leader writes the offset and the epoch directly into this buffer.
     pub bytes: BytesMut,
-    /// Whether the request's version knows zstd.
+    /// Whether the request's API version allows zstd compression.
     pub accepts_zstd: bool,
-    /// What is known of it, if somebody has looked already.
+    /// The result of validation, if the batch has already been validated.
     pub checked: Option<Checked>,
     /// When the topic was deleted, if it has been restored recently.
     pub topic_deleted_at: Option<WallMillis>,
-    /// What the buffer counts for, also when the request has been answered or its connection is gone.
+    /// Keeps the buffer charged to the memory budget, even after the request has been answered or its connection has closed.
     pub holding: Option<Holding>,
 }
 
-/// Who writes a batch.
+/// The origin of a batch, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writer {
     /// A producer, whose batches are checked.
     Client,
-    /// A producer whose batch begins a transaction here, which was verified in this leader epoch and holds in no other.
+    /// A producer whose batch opens a transaction in this partition. The transaction's verification is valid only in the given leader
+    /// epoch.
     Verified(LeaderEpoch, TxnContext),
-    /// A transaction coordinator, of any broker: the batch is a marker.
+    /// A transaction coordinator on any broker, which writes a marker.
     Marker(TxnVersion),
-    /// A coordinator of this broker, whose decisions hold in this leader epoch and no other. Its batch may be as large as a
-    /// segment, because the records of one decision are not divided.
+    /// A coordinator on this broker, whose batch is valid only in the given leader epoch. The batch may be as large as a segment, because
+    /// the records of one decision are never split.
     Coordinator(LeaderEpoch, TxnContext),
 }
 
@@ -80,26 +81,26 @@ pub enum Writer {
 pub struct Produce {
     /// The batch.
     pub batch: Batch,
-    /// What the producer waits for.
+    /// The acknowledgement that the producer requires.
     pub acks: Acks,
-    /// When the producer stops waiting: it is refused with `TimedOut` then.
+    /// The time at which the request fails with `TimedOut`.
     pub deadline: MonoMillis,
-    /// Whom to tell what became of it.
+    /// The destination of the result.
     pub by: AskedBy,
 }
 
-/// A client's wish to drop the records below an offset.
+/// A client's request to delete the records below an offset.
 #[derive(Debug)]
 pub struct DeleteRecords {
     /// The first offset to keep; `None` is the high watermark.
     pub before: Option<Offset>,
     /// When the client stops waiting.
     pub deadline: MonoMillis,
-    /// Whom to tell what became of it.
+    /// The destination of the result.
     pub by: AskedBy,
 }
 
-/// What a client asks of a partition.
+/// A client's request to change a partition.
 #[derive(Debug)]
 pub enum Request {
     /// Append a batch.
@@ -109,7 +110,7 @@ pub enum Request {
 }
 
 impl Request {
-    /// What it takes of the queue's bytes.
+    /// The number of bytes that the request counts towards the queue's limit.
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Produce(produce) => produce.batch.bytes.len(),
@@ -117,12 +118,12 @@ impl Request {
         }
     }
 
-    /// Whether there must be a log to write to.
+    /// Whether the request appends records, and therefore needs the log's files to exist.
     pub(crate) fn is_write(&self) -> bool {
         matches!(self, Self::Produce(_))
     }
 
-    /// When its asker stops waiting.
+    /// The time at which the request times out.
     pub(crate) fn deadline(&self) -> MonoMillis {
         match self {
             Self::Produce(produce) => produce.deadline,
@@ -130,7 +131,7 @@ impl Request {
         }
     }
 
-    /// Drops all but whom to tell.
+    /// Drops the request's content, and returns the destination of its result.
     pub(crate) fn into_asker(self) -> AskedBy {
         match self {
             Self::Produce(produce) => produce.by,
@@ -139,7 +140,7 @@ impl Request {
     }
 }
 
-/// A request on its way into a partition's queue.
+/// A request that is waiting to enter a partition's queue.
 #[derive(Debug)]
 pub struct Submission(pub(super) Option<Event>);
 
@@ -149,16 +150,16 @@ impl From<Request> for Submission {
     }
 }
 
-/// A request that ended as it should.
+/// The result of a successful request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Done {
-    /// Where the batch begins; 0 for other requests.
+    /// The offset of the batch's first record, or 0 for `DeleteRecords`.
     pub base_offset: Offset,
-    /// The append time, if that is what the topic's records are timed by.
+    /// The time of the append, if the topic uses `LogAppendTime`.
     pub log_append_time: Option<WallMillis>,
     /// Where the log starts.
     pub log_start: Offset,
-    /// The leader epoch under which it was done.
+    /// The leader epoch of the append, or 0 for `DeleteRecords`.
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -176,13 +177,13 @@ impl Done {
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
-    /// The partition does not do this now.
+    /// The partition cannot serve the request in its current state.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The batch is not acceptable, or the log takes none now.
+    /// The batch is invalid, or the log accepts no batches at the moment.
     #[error(transparent)]
     Prepare(#[from] PrepareError),
-    /// The group that the batch was written with failed.
+    /// The write that contained this batch has failed.
     #[error("the write failed: {0}")]
     Write(WriteFailure),
     /// The batch has the sequence numbers of another one, which its producer sent before the topic was deleted and restored.
@@ -190,18 +191,18 @@ pub enum RequestError {
         "the producer used these sequence numbers for other records before the topic was deleted and restored: restart the producer"
     )]
     UsedSequence,
-    /// The partition does not know the batch's producer, and its client may not make the broker remember another one.
+    /// The batch has a new producer id, and its client is not allowed to create any more.
     #[error(transparent)]
     TooManyProducers(holdings::Refusal),
 }
 
-/// Why a group was not written.
+/// The reason why a group of batches could not be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteFailure {
-    /// It heals.
+    /// The disk is full. Writes succeed again once it has space.
     #[error("no space left on the disk")]
     DiskFull,
-    /// It passes.
+    /// The process is temporarily out of file descriptors or memory.
     #[error("out of file descriptors or memory")]
     OutOfResources,
     /// The directory is offline.

@@ -1,4 +1,4 @@
-//! What a topic's configuration means to a replica and to its log.
+//! Translates a topic's configuration into the settings of a replica and of its log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,28 +13,27 @@ use ottla_storage::validate::{Policy, RecordChecks, TimestampPolicy};
 use super::core::effect::Settings;
 use super::core::policy::{LogPolicy, Writers};
 
-/// A batch that decompresses to more than this is not cleaned: the cleaner holds it in memory. So no compacted topic takes
-/// one.
+/// The largest decompressed batch that the cleaner processes, since it holds the batch in memory. Compacted topics reject larger batches.
 const CLEANED_RECORDS_BYTES_MAX: usize = 256 << 20;
-/// The size of a compacted log's segments. A file's positions have 31 bits, and what is left of batches may be larger than
-/// they were, because it is compressed anew.
+/// The maximum segment size of a compacted log. File positions have 31 bits, and this leaves a margin because a cleaned batch can grow when
+/// it is compressed again.
 const CLEANED_SEGMENT_SIZE_MAX: u32 = i32::MAX.unsigned_abs() - (128 << 20);
 
-/// A topic's configuration, taken apart for one of its partitions.
+/// A topic's configuration for one partition, grouped by the component that uses it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PartitionConfig {
-    /// For the partition's decisions: commits and the in-sync set.
+    /// The core's settings for commits and the ISR.
     pub(crate) settings: Settings,
-    /// For the log: segments, retention, flushes.
+    /// The log's settings for segments, retention and flushes.
     pub(crate) log: Arc<LogConfig>,
-    /// For the checks of clients' batches.
+    /// The validation rules for clients' batches.
     pub(crate) policy: Policy,
-    /// Where the records come from, which tells a mirror's producers from this cluster's.
+    /// The origin of the topic's records. The driver uses it to distinguish a mirror source's producers from this cluster's.
     pub(crate) origin: TopicOrigin,
 }
 
 impl PartitionConfig {
-    /// `jitter` is a number that is fixed for the partition.
+    /// `jitter` is the partition's fixed seed for `segment.jitter.ms`.
     pub(crate) fn new(
         topic: &TopicConfig,
         storage: &StorageConfig,
@@ -127,7 +126,6 @@ fn size(bytes: u32) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// What the log obeys.
 fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogConfig {
     LogConfig {
         segment: SegmentConfig {
@@ -144,7 +142,7 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
             file_delete_delay: topic.file_delete_delay,
         },
         flush: FlushConfig {
-            // If every record is flushed anyway, a count or an age would only force syncs past the write-ahead log.
+            // With `flush.on.ack` every record is flushed anyway. These two limits would only add syncs that bypass the write-ahead log.
             messages: topic
                 .flush_messages
                 .filter(|_| !topic.flush_on_ack)
@@ -170,7 +168,7 @@ fn segment_size(topic: &TopicConfig) -> u32 {
     }
 }
 
-/// A segment of a compacted log ends in time for the cleaner to have it within `max.compaction.lag.ms`.
+/// The age at which a segment rolls. A compacted log rolls within `max.compaction.lag.ms`, so that the cleaner can process the segment.
 fn segment_age_max(topic: &TopicConfig) -> Duration {
     if topic.cleanup.compact {
         topic.segment_age_max.min(topic.compaction_lag_max)
@@ -198,7 +196,7 @@ fn compaction(topic: &TopicConfig) -> CompactionConfig {
     }
 }
 
-/// A share of `max` that differs from log to log, so that they do not all roll at once.
+/// Returns a duration below `max` that differs from log to log, so that the logs do not all roll at once.
 fn part_of(max: Duration, jitter: u64) -> Duration {
     let millis = u64::try_from(max.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(if millis == 0 { 0 } else { jitter % millis })
@@ -221,7 +219,7 @@ mod tests {
         (topic, config.storage)
     }
 
-    /// The cleaner refused what produce had accepted: one such batch, and the partition was not compacted any more.
+    /// Regression: the broker accepted batches that were too large for the cleaner. One such batch stopped the partition's compaction.
     #[test]
     fn a_compacted_topic_takes_only_what_can_be_cleaned() {
         for (policy_of, accepted) in [
@@ -238,7 +236,7 @@ mod tests {
             assert_eq!(policy.record_size_max, 1000);
             let log = log_config(&topic, &storage, 7);
             assert_eq!(policy.decompressed_size_max, accepted, "{policy_of}");
-            // The setting may have been larger when the log's batches came.
+            // The cleaner ignores `max.decompressed.message.bytes`, which may have been larger when the batches were written.
             assert_eq!(log.compaction.records_bytes_max, 256 << 20);
             let room = i32::MAX.unsigned_abs() - log.segment.bytes;
             assert_eq!(room > 0, topic.cleanup.compact);
@@ -246,7 +244,7 @@ mod tests {
         }
     }
 
-    /// A jitter above the age made a segment too old with its second batch.
+    /// Regression: a jitter larger than the maximum segment age made each segment roll at its second batch.
     #[test]
     fn the_jitter_is_a_part_of_the_age() {
         let (topic, storage) = config(&[

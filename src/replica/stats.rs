@@ -1,4 +1,4 @@
-//! What metrics read of a replica, without its lock and without opening its log. No decision rests on it.
+//! Reads a replica's offsets for metrics, without taking its lock or opening its log. No decision depends on these values.
 
 use std::sync::MutexGuard;
 
@@ -35,7 +35,7 @@ pub struct Extent {
 }
 
 impl Replica {
-    /// The offsets that a follower lacks. One that has not fetched in this leader epoch lacks at least those of the epoch.
+    /// The number of offsets by which a follower lags. If it has not fetched in this leader epoch, the lag counts from the epoch's start.
     pub fn follower_lag(&self, led: &Led, follower: BrokerId) -> u64 {
         let ends = self.follower_ends.lock();
         let last = ends
@@ -47,9 +47,9 @@ impl Replica {
 }
 
 impl Replicas {
-    /// From the view of an open log, or from the journal. `None` if the log is offline or waits for recovery.
+    /// Returns the offsets from the view if the log is open, or else from the journal. `None` if the log is offline or awaits recovery.
     pub fn extent(&self, replica: &Replica, image: &MetadataImage) -> Option<Extent> {
-        // A sole replica's whole log is committed, also beyond the high watermark that a crash has left in the journal.
+        // With only one replica, the whole log is committed, even if a crash has left an older high watermark in the journal.
         let is_only_replica = || {
             let key = replica.key();
             let partition = image

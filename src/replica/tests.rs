@@ -1,6 +1,6 @@
-//! One replica over a real log on a simulated disk: what its askers hear, and what its readers see.
+//! Tests of one replica with a real log on a simulated disk. They check the results of requests and the published views.
 //!
-//! The directory has no threads of its own: its I/O happens when the test says so.
+//! The directory has no threads, so its I/O runs only when a test calls `run_io`.
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicI64;
@@ -32,7 +32,7 @@ mod damage;
 mod directories;
 mod directory_moves;
 
-/// What an asker heard, in words.
+/// Records the result of each request as text.
 #[derive(Debug, Default)]
 struct Heard(Mutex<Vec<Option<String>>>);
 
@@ -63,7 +63,7 @@ impl Watch for Seen {
     }
 }
 
-/// The system's clocks, each ahead by so many milliseconds.
+/// The system's clocks, each shifted by an adjustable number of milliseconds.
 #[derive(Debug, Default)]
 struct ShiftedClock {
     mono: AtomicU64,
@@ -93,7 +93,7 @@ struct World {
     proposals: Mutex<tokio::sync::mpsc::UnboundedReceiver<isr_change::IsrProposal>>,
     dir: Arc<LogDir>,
     replicas: Replicas,
-    /// What was left over for a thread that has time.
+    /// The worker thread's queue, which `run_io` processes.
     line: Mutex<mpsc::Receiver<Arc<Replica>>>,
     heard: Arc<Heard>,
     leader_epoch: u16,
@@ -109,7 +109,7 @@ fn key() -> ReplicaKey {
     }
 }
 
-/// What replicas want of a node of which nobody listens, but for the line, which the tests work off themselves.
+/// Returns an `Outbound` and the receiver of its work queue, which the tests process themselves. The other queues have no receivers.
 fn outbound() -> (Outbound, mpsc::Receiver<Arc<Replica>>) {
     #[expect(
         clippy::disallowed_methods,
@@ -141,7 +141,7 @@ impl World {
         world
     }
 
-    /// The scans of an unclean stop have not begun yet.
+    /// Starts on `disk` without running the recovery scans.
     fn unrecovered_on(disk: SimDisk, flags: Vec<(String, String)>) -> Self {
         let map = Arc::new(ReplicaMap::default());
         let clock = Arc::new(ShiftedClock::default());
@@ -233,7 +233,7 @@ impl World {
         self.replicas.find(key().topic, key().partition).unwrap()
     }
 
-    /// Lets the I/O thread, and the one that works for partitions, do what is due.
+    /// Runs all pending work of the I/O thread and of the worker thread.
     fn run_io(&self) {
         loop {
             self.dir.run_pending();
@@ -244,7 +244,7 @@ impl World {
         }
     }
 
-    /// The log was made earlier, and is empty and open.
+    /// Creates a world whose log already exists, and is empty and open.
     fn opened(flags: &[(&str, &str)]) -> Self {
         let world = Self::new(flags);
         let made = Arc::new(Mutex::new(None));
@@ -335,7 +335,7 @@ impl World {
         }
     }
 
-    /// What a consumer may read from the start: the offset and epoch of each batch.
+    /// Returns the offset and the leader epoch of each batch that a consumer can read.
     fn visible(&self) -> Vec<(i64, i32)> {
         let led = self.led();
         let limits = ReadLimits {
@@ -364,7 +364,7 @@ impl World {
     }
 }
 
-/// Longer than a test takes to come to its next line, and short enough to wait for.
+/// A timeout that tests exceed by advancing the clock. It is long enough not to expire by itself between two lines of a test.
 const SHORT: Duration = Duration::from_secs(10);
 const LONG: Duration = Duration::from_mins(1);
 
@@ -390,8 +390,7 @@ fn said(text: &str) -> Option<String> {
     Some(text.to_owned())
 }
 
-/// Nothing is opened until it is needed, so that a start costs the same however many partitions there are; what waits for the
-/// opening is served after it.
+/// Logs are opened on demand, so that startup time does not depend on the number of partitions. A request waits until its log is open.
 #[test]
 fn a_log_is_made_when_something_is_written_to_it() {
     let world = World::new(&[]);
@@ -403,7 +402,7 @@ fn a_log_is_made_when_something_is_written_to_it() {
     assert_eq!(world.visible(), [(0, 0)]);
 }
 
-/// Whoever asked for the offsets of a topic had a directory made and synced for each of its partitions.
+/// Regression: a request for a topic's offsets created and synced a directory for each of its partitions.
 #[test]
 fn a_partition_is_looked_at_without_a_trace_on_the_disk() {
     let mut world = World::new(&[]);
@@ -425,7 +424,7 @@ fn a_partition_is_looked_at_without_a_trace_on_the_disk() {
     world.replica().retain();
     world.run_io();
     assert_eq!((world.disk.counts(), world.dir.log_count()), (before, 0));
-    // The leader epoch under which it was looked at is that of its first record.
+    // The first record gets the leader epoch that began while the log had no files.
     let part = world.produce(Acks::All, LONG);
     world.run_io();
     assert_eq!(world.heard(part), said("at 0 from 0"));
@@ -434,7 +433,7 @@ fn a_partition_is_looked_at_without_a_trace_on_the_disk() {
     assert_eq!(end_of_first.map(|found| found.end.get()), Some(1));
 }
 
-/// A disk that was full just when a follower had to cut its log kept the replica offline until the next start.
+/// Regression: if the disk was full when a follower had to truncate its log, the replica stayed offline until the next start.
 #[test]
 fn a_follower_that_can_not_cut_its_log_yet_cuts_it_later() {
     let mut world = World::new(&[]);
@@ -460,11 +459,11 @@ fn a_follower_that_can_not_cut_its_log_yet_cuts_it_later() {
     }
 }
 
-/// A new leader had deleted its records up to where a follower's diverged ones ended. No epoch was left to show that, so the
-/// follower kept them, and their producers' state.
+/// Regression: a new leader's log started exactly at the end of a follower's diverged records. The leader had no epoch left to reveal the
+/// divergence, so the follower kept those records and their producer state.
 #[test]
 fn a_follower_drops_what_its_leader_can_not_compare() {
-    // The leader's epoch at the second answer, what the first one said was committed, and the last epoch that is left.
+    // Each case has the leader epoch of the second response, the high watermark of the first, and the log's expected last epoch.
     for (epoch, committed, left) in [(4_u16, 0_u32, None), (4, 1, Some(3)), (3, 0, Some(3))] {
         let mut world = World::opened(&[]);
         let mut records = batch(1, 10);
@@ -494,7 +493,7 @@ fn a_follower_drops_what_its_leader_can_not_compare() {
     }
 }
 
-/// The same for a follower: its leader has nothing for it yet.
+/// A follower creates no files until its leader sends the first record.
 #[test]
 fn a_follower_makes_its_log_for_the_first_record() {
     let mut world = World::new(&[]);
@@ -541,13 +540,12 @@ fn a_follower_makes_its_log_for_the_first_record() {
     assert_eq!(goes_on_at(), (true, (Offset::from(1_u32), last_epoch)));
 }
 
-/// A client hears at its deadline that a batch was not appended, and sends it again: what had waited for a long scan was
-/// there once for each try.
+/// Regression: batches that timed out during a long recovery scan were still appended afterwards, once for each of the client's retries.
 #[test]
 fn what_waits_for_a_log_is_dropped_at_its_deadline() {
     let world = World::new(&[]);
     let in_time = world.produce(Acks::All, LONG);
-    // Last, for whatever comes after it may find its deadline past.
+    // This request is submitted last, because submitting another one could already expire it.
     let late = world.produce(Acks::All, SHORT);
     world.clock.skip(SHORT * 2);
     assert_eq!(world.heard(late), None);
@@ -559,7 +557,7 @@ fn what_waits_for_a_log_is_dropped_at_its_deadline() {
     assert_eq!(world.visible(), [(0, 0)]);
 }
 
-/// Its request may have been answered, or its connection be gone: as long as it waits it counts.
+/// A waiting batch counts against the memory budget, even if its request has been answered or its connection has closed.
 #[test]
 fn a_batch_holds_its_share_until_it_is_appended_or_dropped() {
     let world = World::new(&[("flush.on.ack", "true")]);
@@ -594,8 +592,7 @@ fn what_waits_for_a_log_is_carried_out_in_order() {
     assert_eq!(world.heard(second), said("at 1 from 1"));
 }
 
-/// Whoever waited for a log that could not be made was woken by each failure and asked again at once: a core did nothing
-/// else.
+/// Regression: each failure to create a log woke the waiting requests, which retried at once and kept a data core fully busy.
 #[test]
 fn a_log_that_can_not_be_made_is_left_alone_for_a_while() {
     let world = World::new(&[]);
@@ -620,7 +617,8 @@ fn a_log_that_can_not_be_made_is_left_alone_for_a_while() {
     assert_eq!(world.led().log.log_end(), Offset::from(1_u32));
 }
 
-/// It waited for some other log to be opened or deleted, and if there was none, for ever; so did the node's stop.
+/// Regression: a log whose path was occupied was retried only when another log was opened or deleted. It could therefore wait for ever, and
+/// block the node's shutdown.
 #[test]
 fn a_log_whose_place_is_taken_is_tried_again_and_holds_up_no_stop() {
     let taken = || {
@@ -651,7 +649,7 @@ fn a_log_whose_place_is_taken_is_tried_again_and_holds_up_no_stop() {
     }
 }
 
-/// What was shown while nobody led is not shown any more once this broker does.
+/// When this broker becomes the leader, it replaces the view that it published while the partition had no leader.
 #[test]
 fn a_partition_that_had_no_leader_is_served_when_it_has_one() {
     let world = World::new(&[]);
@@ -670,7 +668,7 @@ fn a_partition_that_had_no_leader_is_served_when_it_has_one() {
     assert!(matches!(**replica.view(), View::Closed));
 }
 
-/// R7, R4: what was acknowledged is visible, under the leader's epoch and at dense offsets.
+/// R7, R4: acknowledged records are visible, with the leader's epoch and with consecutive offsets.
 #[test]
 fn appends_are_visible_when_they_are_acknowledged() {
     let world = World::opened(&[]);
@@ -682,7 +680,7 @@ fn appends_are_visible_when_they_are_acknowledged() {
     assert_eq!(world.led().high_watermark(), Offset::from(6_u32));
 }
 
-/// With `flush.on.ack` neither producers nor consumers learn of what is not flushed.
+/// With `flush.on.ack`, records are neither acknowledged nor visible until they are flushed.
 #[test]
 fn with_flush_on_ack_nothing_is_told_before_its_flush() {
     let world = World::opened(&[("flush.on.ack", "true")]);
@@ -699,7 +697,7 @@ fn with_flush_on_ack_nothing_is_told_before_its_flush() {
     assert_eq!(world.visible().len(), 3);
 }
 
-/// Kafka's users rely on `flush.messages=1`, which once acknowledged a write before its fsync.
+/// Regression: with `flush.messages=1`, a write was acknowledged before its fsync. Kafka's users rely on that setting for durability.
 #[test]
 fn only_a_flush_after_each_message_delays_the_acknowledgement() {
     for (count, before_flush) in [("1", None), ("2", said("at 0 from 0"))] {
@@ -711,7 +709,7 @@ fn only_a_flush_after_each_message_delays_the_acknowledgement() {
     }
 }
 
-/// S7: a failed sync takes the directory offline, and nobody who waited hears of success.
+/// S7: a failed sync takes the directory offline, and no pending write is acknowledged.
 #[test]
 fn a_failed_flush_is_never_a_success() {
     let world = World::opened(&[("flush.on.ack", "true")]);
@@ -733,7 +731,7 @@ fn a_failed_flush_is_never_a_success() {
     ));
 }
 
-/// Decision 0022: a full disk refuses appends and heals; what was there stays readable.
+/// Decision 0022: appends fail while the disk is full, and succeed again once it has space. Existing records stay readable.
 #[test]
 fn a_full_disk_refuses_and_heals() {
     let world = World::opened(&[]);
@@ -759,7 +757,7 @@ fn a_batch_that_breaks_a_rule_does_not_harm_its_neighbours() {
     let bad = world.produce_bytes(Acks::All, LONG, &damaged);
     let none = world.produce_bytes(Acks::All, LONG, b"");
     let also_good = world.produce(Acks::All, LONG);
-    // All four wait for the log, so they are one turn.
+    // All four requests wait for the log, so they are processed in one turn.
     world.run_io();
     assert_eq!(world.heard(good), said("at 0 from 0"));
     assert!(
@@ -792,7 +790,7 @@ fn a_deadline_ends_the_wait_for_a_flush() {
     world.replica().tick();
     let late = "timed out waiting for all in-sync replicas to acknowledge the write";
     assert_eq!(world.heard(part), said(late));
-    // The flush comes later, and tells nobody twice.
+    // The flush finishes after the timeout, and must not answer the request a second time.
     world.run_io();
     assert_eq!(world.visible().len(), 1);
 }
@@ -850,7 +848,7 @@ fn watchers_hear_how_many_bytes_became_visible() {
     assert_eq!(seen.0.lock().len(), 1);
 }
 
-/// A topic that is deleted and made again under its name begins anew.
+/// The log must be removed, so that a new topic with the same name starts empty.
 #[test]
 fn a_deleted_partition_refuses_and_its_log_is_removed() {
     let world = World::opened(&[]);
@@ -879,7 +877,7 @@ fn a_partition_deleted_while_it_is_opened_is_removed_too() {
     drop(replica);
 }
 
-/// S6: what was acknowledged after its flush is there after a power cut, at the same offsets.
+/// S6: records that were flushed and acknowledged survive a power cut, at the same offsets.
 #[test]
 fn what_was_flushed_survives_a_power_cut() {
     for seed in 0..20 {
@@ -907,7 +905,7 @@ fn what_was_flushed_survives_a_power_cut() {
     }
 }
 
-/// After an unclean stop a log is scanned before it is opened: what needs it waits, and is served after the scan.
+/// After an unclean shutdown, a log is scanned before it is opened. Its requests wait, and are served after the scan.
 #[test]
 fn a_log_that_waits_for_its_scan_is_opened_after_it() {
     let world = World::opened(&[("flush.on.ack", "true")]);
@@ -932,7 +930,7 @@ fn a_log_that_waits_for_its_scan_is_opened_after_it() {
     );
 }
 
-/// Retention is not only for topics that somebody uses: what a restart left closed shrinks too, and stays closed.
+/// Retention also applies to a log that has not been opened since a restart, and does not open it.
 #[test]
 fn retention_takes_from_a_log_that_nobody_has_opened() {
     let flags = |bytes| {
@@ -954,7 +952,7 @@ fn retention_takes_from_a_log_that_nobody_has_opened() {
         log.unwrap().log_start
     };
     world = world.stopped_and_started();
-    // One that could not be opened once was left alone from then on.
+    // Regression: after one failed attempt to open a log, retention skipped that log permanently.
     world.disk.spend_descriptors(true);
     world.replica().ask_open();
     world.run_io();
@@ -974,7 +972,7 @@ fn retention_takes_from_a_log_that_nobody_has_opened() {
 }
 
 impl World {
-    /// A stop in order as broker epoch 3, and a start.
+    /// Shuts down cleanly with broker epoch 3, and starts again on the same disk.
     fn stopped_and_started(self) -> Self {
         self.close();
         let Self {
@@ -990,7 +988,7 @@ impl World {
         Self::on(disk, flags)
     }
 
-    /// Closes all logs while the directory's I/O goes on; hangs if a partition is forgotten.
+    /// Closes all logs while running the directory's I/O. Hangs if a partition never finishes closing.
     fn close(&self) {
         std::thread::scope(|scope| {
             let closing = scope.spawn(|| self.replicas.close());
@@ -1002,7 +1000,7 @@ impl World {
     }
 }
 
-/// A client was told that this broker does not lead, looked for who does, and found this broker.
+/// Regression: a leader that could not create its log answered "not the leader", so the client refreshed its metadata and came back.
 #[test]
 fn a_leader_without_room_for_its_log_says_so() {
     let world = World::new(&[]);
@@ -1015,7 +1013,7 @@ fn a_leader_without_room_for_its_log_says_so() {
     assert_eq!(world.heard(again), offline);
 }
 
-/// A stop waits for logs that can be closed, and for no others.
+/// A shutdown waits only for the logs that can be closed.
 #[test]
 fn a_stop_does_not_wait_for_what_can_not_be_closed() {
     let offline = World::opened(&[("flush.on.ack", "true")]);
@@ -1053,8 +1051,7 @@ fn a_clean_stop_closes_every_log() {
     assert_eq!(again.visible(), [(0, 0)]);
 }
 
-/// KAFKA-7415: a leader that had written nothing yet did not know its own epoch, and took its followers' logs for ones of
-/// another.
+/// KAFKA-7415: a leader must record its epoch before its first write, or it cannot tell followers where the earlier epochs end.
 #[test]
 fn a_leader_knows_where_its_epoch_begins_before_it_writes() {
     let mut world = World::opened(&[]);
@@ -1069,8 +1066,7 @@ fn a_leader_knows_where_its_epoch_begins_before_it_writes() {
     assert_eq!(end_of(&world, 0), Some((0, 1)));
 }
 
-/// KAFKA-15510: after an answer without records the follower asked without an epoch, so that no leader could tell it that
-/// its log had parted.
+/// KAFKA-15510: after an empty response, a follower must still send its last epoch, or the leader cannot detect a divergence.
 #[test]
 fn an_answer_without_records_leaves_the_last_epoch_as_it_was() {
     let mut world = World::opened(&[]);
@@ -1081,7 +1077,7 @@ fn an_answer_without_records_leaves_the_last_epoch_as_it_was() {
         other => panic!("not followed: {other:?}"),
     };
     let mut records = batch(1, 10);
-    // Stamped by the leader: the epoch in bytes 12 to 16.
+    // Write the leader epoch into the batch header, as a leader does.
     records[12..16].copy_from_slice(&3_i32.to_be_bytes());
     for records in [records, Vec::new()] {
         world.replica().leader_said(FromLeader {

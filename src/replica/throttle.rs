@@ -1,10 +1,10 @@
-//! How fast replicas that are not in sync are copied (KIP-73), so that moves leave room for clients.
+//! Throttles the replication to replicas that are not in sync (KIP-73), so that moves leave bandwidth for clients.
 //!
-//! - Each broker has one rate for what it sends as a leader and one for what it fetches as a follower. Topics say which of
-//!   their replicas these are for. With `balance.enable` they are for every move: nobody names those of the controller.
-//! - A replica in sync is never held back: producers wait for it.
-//! - An answer is never cut for it. What it took beyond the rate is waited for afterwards, so the mean holds however large
-//!   answers are.
+//! Each broker has one rate for sending as a leader, and one for fetching as a follower. A topic's settings list the replicas to which the
+//! rates apply. With `balance.enable` they apply to every move, because the controller's own moves appear in no such list.
+//!
+//! - An in-sync replica is never throttled, because producers wait for it.
+//! - The throttle never shortens a response. It delays later responses instead, so the average rate holds for responses of any size.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,20 +15,20 @@ use ottla_platform::sync::Mutex;
 use ottla_storage::pace::TokenBucket;
 use ottla_storage::time::MonoMillis;
 
-/// What may have been saved up while nothing was copied.
+/// The longest idle time for which unused bandwidth is saved up.
 const SAVED_MAX: Duration = Duration::from_secs(1);
 
-/// The side of a copy.
+/// The side of replication to which a throttle applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// Who sends.
+    /// The broker that sends the records.
     Leader,
-    /// Who fetches.
+    /// The broker that fetches the records.
     Follower,
 }
 
 impl Side {
-    /// The topic's config that names replicas on this side.
+    /// The name of the topic setting that lists the throttled replicas for this side.
     const fn replicas_key(self) -> &'static str {
         match self {
             Self::Leader => topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS.key.name,
@@ -37,10 +37,10 @@ impl Side {
     }
 }
 
-/// One rate, and what it leaves at this moment.
+/// A limit on bytes per second, enforced by a token bucket.
 #[derive(Debug)]
 pub struct Throttle {
-    /// Bytes a second; the largest number is no limit.
+    /// The limit in bytes per second. `u64::MAX` means no limit.
     rate: AtomicU64,
     covers_all_moves: AtomicBool,
     bucket: Mutex<TokenBucket>,
@@ -62,7 +62,7 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    /// Sets the rate; `None`: there is none.
+    /// Sets the rate. `None` removes the limit.
     pub fn set(&self, bytes_per_second: Option<u64>) {
         let rate = bytes_per_second.unwrap_or(u64::MAX);
         self.rate.store(rate, Ordering::Relaxed);
@@ -72,12 +72,12 @@ impl Throttle {
         Some(self.rate.load(Ordering::Relaxed)).filter(|rate| *rate < u64::MAX)
     }
 
-    /// Whether there is a rate at all.
+    /// Whether a limit is set.
     pub fn is_set(&self) -> bool {
         self.rate().is_some()
     }
 
-    /// How long nothing may pass from now on; `None`: something may.
+    /// Returns how long the caller must wait before it checks again, or `None` if it may transfer bytes now.
     pub fn closed_for(&self, now: MonoMillis) -> Option<Duration> {
         let rate = self.rate()?;
         let mut bucket = self.bucket.lock();
@@ -88,19 +88,19 @@ impl Throttle {
         (!wait.is_zero()).then(|| wait.clamp(Duration::from_millis(1), SAVED_MAX))
     }
 
-    /// So many bytes have passed.
+    /// Charges transferred bytes to the throttle.
     pub fn passed(&self, now: MonoMillis, bytes: u64) {
         if let Some(rate) = self.rate() {
             self.bucket.lock().take_bytes(now, rate, bytes);
         }
     }
 
-    /// Says whether the rate is also for replicas that are being added and that no topic names.
+    /// Sets whether the throttle applies to every replica that a move is adding, even if its topic does not list it.
     pub fn cover_all_moves(&self, covers: bool) {
         self.covers_all_moves.store(covers, Ordering::Relaxed);
     }
 
-    /// Whether the rate is for the copy to a follower, on the side of `me`.
+    /// Whether the throttle applies to the partition's replication to `follower`. `me` is this broker, and `side` is its role.
     pub fn covers(
         &self,
         image: &MetadataImage,

@@ -1,4 +1,4 @@
-//! What tiered storage asks of a replica (decision 0039). The replica's log start is only the start of its local records.
+//! The interface through which tiered storage controls a replica (decision 0039). A replica's log start refers only to its local records.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::remote::RemoteLog;
@@ -11,7 +11,7 @@ use crate::core::policy::Tier;
 use crate::driver::Event;
 use crate::{Replica, ReplicaKey};
 
-/// What the partition's writer is told.
+/// A message from tiered storage to the partition's driver.
 #[derive(Debug)]
 pub(crate) enum Told {
     Policy(Tier),
@@ -20,12 +20,12 @@ pub(crate) enum Told {
 }
 
 impl Replica {
-    /// Whether the replica has left its retention to tiered storage.
+    /// Whether the topic is tiered, so that tiered storage controls the replica's retention.
     pub fn is_tiered(&self) -> bool {
         self.config.load().settings.policy.is_tiered
     }
 
-    /// Like [`Self::drop_uploaded`], with the remote log that [`Self::learn_of_tier`] last passed on.
+    /// Like [`Self::drop_uploaded`], but checks against the remote log from the last call of [`Self::learn_of_tier`].
     pub fn start_locally_at(&self, leader_epoch: LeaderEpoch, offset: Offset) {
         self.tell(Told::Remove(Removal::Uploaded {
             leader_epoch,
@@ -34,7 +34,8 @@ impl Replica {
         }));
     }
 
-    /// Drops the local records below an offset, if the `recorded` remote log reaches it and this broker still leads in `leader_epoch`.
+    /// Deletes the local records below `below`, if the `recorded` remote log reaches that offset and this broker still leads in
+    /// `leader_epoch`.
     pub fn drop_uploaded(&self, leader_epoch: LeaderEpoch, below: Offset, recorded: &RemoteLog) {
         self.tell(Told::Remove(Removal::Uploaded {
             leader_epoch,
@@ -43,12 +44,13 @@ impl Replica {
         }));
     }
 
-    /// Gives a follower the producers that it cannot learn from its log, once that log begins at the end of `earlier`.
+    /// Gives a follower the producer state of records that precede its local log. The state is applied once the log start reaches the end
+    /// of `earlier`.
     pub fn inherit_producers(&self, earlier: ProducerStates) {
         self.tell(Told::Producers(earlier));
     }
 
-    /// Passes on what the metadata say about the partition's remote log.
+    /// Passes the state of the partition's remote log from the metadata to the driver.
     pub fn learn_of_tier(&self, image: &MetadataImage) {
         let ReplicaKey { topic, partition } = self.key();
         let state = image

@@ -1,9 +1,10 @@
-//! What readers see of a partition: one moment of it, whole, without a lock.
+//! The *view* of a partition: a consistent snapshot that readers use without taking a lock.
 //!
-//! - A view never changes. Its high watermark, last stable offset and log belong together, and
-//!   R1 `log_start <= high_watermark <= log_end` holds in it.
-//! - A watcher that registers and then looks at the view misses nothing: either the view shows the
-//!   change, or the change finds the watcher.
+//! The partition's writer publishes a new view after each change, and then notifies the registered watchers.
+//!
+//! - A view is immutable. Its high watermark, last stable offset and log are from the same moment, and they satisfy R1
+//!   (`log_start <= high_watermark <= log_end`).
+//! - A watcher that registers and then reads the view misses no change. Either the view includes the change, or the watcher is notified.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,39 +20,41 @@ pub use super::core::partition::EpochState;
 use super::news::News;
 use ottla_metadata::BrokerId;
 
-/// One moment of a partition.
+/// A snapshot of a partition.
 #[derive(Clone, Debug)]
 pub enum View {
-    /// Its log is not open; asking for it opens it.
+    /// The log is not open. `Replica::ask_open` opens it.
     Closed,
-    /// It answers every request with this.
+    /// The partition refuses every request for this reason.
     Refused(Refusal),
-    /// This broker leads it.
+    /// This broker leads the partition.
     Led(Led),
-    /// This broker follows another one, or nobody for now.
+    /// This broker is a follower. The partition may currently have no leader.
     Followed(Followed),
 }
 
-/// One moment of a partition that this broker follows.
+/// A snapshot of a partition that this broker follows.
 #[derive(Clone, Debug)]
 pub struct Followed {
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
     /// The leader's epoch, or the last leader's if there is none.
     pub leader_epoch: LeaderEpoch,
-    /// How far the partition is known to be committed.
+    /// The high watermark that this follower knows.
     pub high_watermark: Offset,
-    /// Whether this log's end may be told to the leader: it is not being truncated, and it is flushed where it must be.
+    /// Whether the follower may fetch from its log end, which acknowledges all its records. The log must be ready for appends and, with
+    /// `flush.on.ack`, flushed.
     pub is_fetchable: bool,
-    /// How far the log is flushed, if it takes further records and only a flush keeps it from being fetchable.
+    /// The log's flushed end, if `is_fetchable` is false only because of a pending flush. The log can accept further records meanwhile.
     pub flushing_from: Option<Offset>,
-    /// The log start that the leader is told. It stays behind records that are being copied again, so that the ISR waits for them (R12).
+    /// The log start to report to the leader. It excludes earlier records that are still being copied again, so that the follower does not
+    /// count as in sync without them (R12).
     pub reported_start: Offset,
     /// The log.
     pub log: Arc<LogView>,
 }
 
-/// One moment of a partition that this broker leads.
+/// A snapshot of a partition that this broker leads.
 #[derive(Clone, Debug)]
 pub struct Led {
     /// The leader epoch, where it began, and the high watermark.
@@ -61,11 +64,11 @@ pub struct Led {
 }
 
 impl Followed {
-    /// Where the next fetch goes on, and the last epoch that the log knows: of the log itself, whatever the last answer
-    /// brought. One without records says nothing of an epoch (KAFKA-15510).
+    /// Returns the offset and the last leader epoch for the next fetch. Both come from the log instead of the last response, because an
+    /// empty response carries no epoch (KAFKA-15510).
     ///
-    /// There is an epoch as soon as there are records, because every batch carries its leader's and a log that lost its
-    /// epochs finds them there. So no follower has to begin at its high watermark for want of an epoch, as Kafka's does.
+    /// A log with records always has an epoch, because every batch carries one and lost epochs are rebuilt from the batches. Unlike in
+    /// Kafka, a follower therefore never has to fall back to its high watermark.
     pub fn goes_on_at(&self) -> (Offset, Option<LeaderEpoch>) {
         (self.log.log_end(), self.log.last_epoch())
     }
@@ -79,7 +82,8 @@ impl super::Replica {
 }
 
 impl Led {
-    /// Where an epoch ends in the log. A mirrored log does not list the leader's own epoch, which then counts as beginning at its end.
+    /// Returns where `epoch` ends in the log. A mirrored log does not list the leader's own epoch, so that epoch is treated as starting at
+    /// the log's end.
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
         self.log.end_offset_for(epoch).or_else(|| {
             let before = self
@@ -93,30 +97,30 @@ impl Led {
         })
     }
 
-    /// R7: consumers see what is below.
+    /// R7: consumers see only the records below this offset.
     pub fn high_watermark(&self) -> Offset {
         self.state.high_watermark
     }
 
-    /// R7: `read_committed` consumers see what is below.
+    /// R7: `read_committed` consumers see only the records below this offset.
     pub fn last_stable_offset(&self) -> Offset {
         self.log.last_stable_offset(self.state.high_watermark)
     }
 }
 
-/// What changed between two views, for whoever waits.
+/// The difference between two consecutive views, as reported to watchers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// Bytes that consumers may now read and could not before. It is `u64::MAX` if there are some and their number is not known.
+    /// The number of bytes that have become visible to consumers. `u64::MAX` means that some have, but their number is unknown.
     pub visible_bytes: u64,
-    /// Bytes that were appended: followers may read them at once.
+    /// The number of appended bytes, which followers can read at once.
     pub appended_bytes: u64,
-    /// Something else changed: look again.
+    /// Whether something else may have changed, such as the role or the log start. The watcher must then read the view again.
     pub is_other: bool,
 }
 
 impl Change {
-    /// What the change counts towards the bytes that a consumer's fetch waits for.
+    /// The number of bytes that the change counts towards the minimum size of a consumer's fetch.
     pub fn for_consumers(self) -> u64 {
         if self.is_other {
             u64::MAX
@@ -125,7 +129,7 @@ impl Change {
         }
     }
 
-    /// What the change counts towards the bytes that a follower's fetch waits for. A new high watermark alone is no reason to answer.
+    /// The number of bytes that the change counts towards the minimum size of a follower's fetch. A new high watermark alone counts as 0.
     pub fn for_followers(self) -> u64 {
         if self.is_other {
             u64::MAX
@@ -135,19 +139,19 @@ impl Change {
     }
 }
 
-/// Someone who waits for a partition to change.
+/// A watcher, which is notified of a partition's changes.
 pub trait Watch: fmt::Debug + Send + Sync {
     /// Called by the writer after each change; must not block, and must not submit to a partition.
     fn changed(&self, change: Change);
 
-    /// Tells of a change, and returns whether the watcher wants to hear of further ones.
+    /// Reports a change, and returns whether the watcher wants to stay registered.
     fn stays_after(&self, change: Change) -> bool {
         self.changed(change);
         true
     }
 }
 
-/// Watches one partition for a reader of many, and lists its changes in the reader's [`News`].
+/// Watches one of a reader's partitions, and lists its changes in the reader's [`News`].
 #[derive(Debug)]
 pub struct Subscriber<K> {
     news: Arc<News<K>>,
@@ -156,7 +160,7 @@ pub struct Subscriber<K> {
 }
 
 impl<K> Subscriber<K> {
-    /// The reader knows the partition as `key`, and `weigh` says how much a change counts for it.
+    /// Creates a subscriber that lists the partition as `key`. `weigh` computes the weight of each change.
     pub fn new(news: Arc<News<K>>, key: K, weigh: fn(Change) -> u64) -> Arc<Self> {
         Arc::new(Self { news, key, weigh })
     }
@@ -172,7 +176,7 @@ impl<K: Copy + Ord + fmt::Debug + Send + Sync> Watch for Subscriber<K> {
     }
 }
 
-/// The latest view of a partition, and who waits for the next.
+/// The latest view of a partition, and the partition's watchers.
 #[derive(Debug)]
 pub(crate) struct Published {
     view: ArcSwap<View>,
@@ -186,7 +190,7 @@ struct Watchers {
 }
 
 impl Published {
-    /// Begins with a view that many partitions may share.
+    /// Starts with an initial view, which many partitions may share.
     pub(crate) fn new(view: Arc<View>) -> Self {
         Self {
             view: ArcSwap::new(view),
@@ -198,14 +202,14 @@ impl Published {
         self.view.load()
     }
 
-    /// Shows the view to readers, then tells who waits.
+    /// Makes the view visible to readers, and then notifies the watchers.
     pub(crate) fn publish(&self, view: View, change: Change) {
         self.view.store(Arc::new(view));
         let waiting = &mut self.watchers.lock().waiting;
         waiting.retain(|_, watcher| watcher.stays_after(change));
     }
 
-    /// Registers a watcher; it is forgotten by [`Published::forget`].
+    /// Registers a watcher, and returns the id with which [`Published::forget`] removes it.
     pub(crate) fn watch(&self, watcher: Arc<dyn Watch>) -> u64 {
         let mut watchers = self.watchers.lock();
         let id = watchers.next;

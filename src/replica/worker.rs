@@ -1,10 +1,11 @@
-//! Works off what threads other than the cores' have left over at a partition.
+//! The worker thread, which processes the events that other threads leave in a partition's queue.
 //!
-//! - The quorum's thread, the one that applies metadata and those of the disks tell partitions of decisions and of
-//!   completed work. Whoever does that may hold the partition's lock while clients queue their requests; appending
-//!   those must not keep it from elections, or from the other partitions.
-//! - A busy partition is worked on for a few turns and goes to the end of the line: no other one waits for long.
-//! - The thread ends with the last queue to it.
+//! The quorum's thread, the thread that applies metadata and the I/O threads all send events to partitions. Clients may queue requests
+//! while such a thread holds a partition's lock. Appending those requests would delay elections or other partitions, so the thread passes
+//! the partition to the worker instead.
+//!
+//! - After a few turns, a busy partition goes to the back of the worker's queue, so that no other partition waits for long.
+//! - The thread exits when the last sender of its queue is dropped.
 
 use std::io;
 use std::sync::Arc;
@@ -13,16 +14,16 @@ use std::thread;
 
 use super::Replica;
 
-/// Turns of one partition before the next one's.
+/// The maximum number of turns that one partition gets before the worker moves on to the next.
 const TURN_COUNT: usize = 16;
 
-/// Where partitions with something left to do go. Bounded by the partitions: each is in the line once.
+/// The queue of partitions with unfinished work. It is bounded, because it holds each partition at most once.
 pub type WorkQueue = Sender<Arc<Replica>>;
 
 /// Starts the thread.
 ///
 /// # Errors
-/// The system has no more threads.
+/// Fails if the thread cannot be started.
 #[expect(
     clippy::disallowed_methods,
     reason = "bounded by the partitions, each of which is in the line at most once"

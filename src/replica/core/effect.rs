@@ -1,4 +1,4 @@
-//! What happens to a partition, what it asks for in turn, and how a request on it ends.
+//! The inputs and outputs of a partition's state machine: its events, its effects, and the outcomes of requests.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,29 +12,29 @@ use super::judge::Removal;
 use super::policy::{Author, LogPolicy, Tier};
 use crate::isr_change::IsrAnswer;
 
-/// Names one request that waits for this partition; never used twice.
+/// Identifies one pending request of this partition. Tickets are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Ticket(pub(crate) u64);
 
-/// What a producer waits for.
+/// A producer's `acks` setting, which determines when its request completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// `acks=0`: nothing; the request is over once it is decided whether the batches are appended.
+    /// `acks=0`: the request completes as soon as the batch has been appended or rejected.
     None,
-    /// `acks=1`: the leader has appended (and flushed, with `flush.on.ack`).
+    /// `acks=1`: the request completes when the leader has appended the batch and, with `flush.on.ack`, flushed it.
     Leader,
-    /// `acks=all`: every member of the in-sync set has.
+    /// `acks=all`: the request completes when every member of the ISR has the batch.
     All,
 }
 
-/// What the metadata says about a partition that this broker leads.
+/// The metadata of a partition that this broker leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Leadership {
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
-    /// All who hold a copy, this broker among them.
+    /// All brokers that have a replica, including this one.
     pub(crate) replicas: BTreeSet<BrokerId>,
-    /// How many of them count for `min.insync.replicas`.
+    /// The number of replicas that count towards `min.insync.replicas`.
     pub(crate) settled_count: usize,
     /// The committed in-sync set.
     pub(crate) isr: BTreeSet<BrokerId>,
@@ -43,7 +43,7 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    /// The proposal that grants a handover: the in-sync set without its leader.
+    /// Builds the proposal with which the leader `me` grants a handover. It proposes the current ISR without the leader.
     pub(crate) fn grant(&self, me: BrokerId) -> Effect {
         let others = self.isr.iter().filter(|id| **id != me);
         Effect::ProposeIsr {
@@ -54,7 +54,7 @@ impl Leadership {
     }
 }
 
-/// What the metadata says about a partition that another broker leads, or nobody.
+/// The metadata of a partition that another broker leads, or that has no leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Following {
     pub(crate) leader: Option<BrokerId>,
@@ -64,34 +64,35 @@ pub(crate) struct Following {
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
     /// Whether the leader was elected from outside the ISR and the ELR, and may lack records.
     pub(crate) is_recovering: bool,
-    /// Whether the controller knows that this replica is damaged, and lets another one lead. It is then not eligible.
+    /// Whether the controller has marked this replica as damaged and another replica leads. This replica cannot be elected then.
     pub(crate) is_replaced: bool,
 }
 
-/// A follower's fetch, as the leader sees it: everything below `offset` is in the follower's log.
+/// A follower's fetch, as the leader sees it. It shows that the follower has all records below `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
     /// The broker that fetches.
     pub follower: BrokerId,
-    /// The registration under which it fetches; `None` if it did not say.
+    /// The follower's broker epoch, or `None` if the fetch did not include it.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// Whether the metadata lets it be in sync: registered under that epoch, not fenced, not shutting down.
+    /// Whether the metadata allow the follower in the ISR. It must be registered with `broker_epoch`, and be neither fenced nor shutting
+    /// down.
     pub is_eligible: bool,
     /// The version of the metadata by which `is_eligible` was decided.
     pub judged_by: ImageVersion,
-    /// The epoch in which it takes this broker for the leader.
+    /// The leader epoch that the follower believes to be current.
     pub leader_epoch: LeaderEpoch,
     /// The fetch offset, which is the end of the follower's log.
     pub offset: Offset,
-    /// Where the follower's log starts: `DeleteRecords` waits until every in-sync replica has deleted the records.
+    /// The follower's log start offset. `DeleteRecords` waits until every in-sync replica has deleted the records.
     pub log_start: Offset,
-    /// Where the leader's log ended when the fetch was read.
+    /// The leader's log end offset at the time when it read the records for this fetch.
     pub leader_end: Offset,
-    /// Where the records end that the leader has sent beyond `offset`, if there are any. They never count as acknowledged.
+    /// The end of the records that the leader has already sent beyond `offset`, if any. Such records never count as acknowledged.
     pub sent_end: Option<Offset>,
 }
 
-/// What a leader answered to this follower's fetch, besides the records.
+/// The offsets that a leader reports in its fetch response to this follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderState {
     /// The leader's high watermark.
@@ -103,35 +104,35 @@ pub struct LeaderState {
 /// The settings that a partition's decisions depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
-    /// `min.insync.replicas`: with fewer in sync the high watermark stands still.
+    /// `min.insync.replicas`. The high watermark does not advance while the ISR is smaller than this.
     pub(crate) min_insync_replicas: MinInsyncReplicas,
-    /// `flush.on.ack`: this replica counts as far as it is flushed, not as far as it has appended.
+    /// `flush.on.ack`. If set, only the records that this replica has flushed count towards acknowledgements.
     pub(crate) flush_on_ack: bool,
     /// `replica.lag.time.max.ms`: a follower that has not caught up for this long is out of sync.
     pub(crate) lag_max: Duration,
     pub(crate) policy: LogPolicy,
 }
 
-/// Where the log of the partition lies: what the driver reads off it after every change.
+/// The offsets of the partition's log. The driver reports them to the core after every change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogBounds {
     pub(crate) start: Offset,
     /// The log end offset.
     pub(crate) end: Offset,
-    /// All below is on stable storage.
+    /// All records below this offset are on stable storage.
     pub(crate) flushed_end: Offset,
 }
 
-/// One thing that happened.
+/// An input of a partition's state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// The metadata names this broker the leader, or says so again with another in-sync set.
+    /// The metadata make this broker the leader, or update a partition that it already leads.
     Lead {
         leadership: Leadership,
         bounds: LogBounds,
         high_watermark: Offset,
     },
-    /// The metadata names another leader, or nobody.
+    /// The metadata make another broker the leader, or leave the partition without a leader.
     Follow {
         following: Following,
         bounds: LogBounds,
@@ -139,7 +140,7 @@ pub(crate) enum Event {
     },
     /// A follower has asked this leader for records.
     FollowerFetch(FollowerFetch),
-    /// From this version on the metadata do not let this follower be in sync, until it fetches as one that may.
+    /// As of this metadata version, the follower is not allowed in the ISR. Only a later fetch can make it eligible again.
     FollowerGone(BrokerId, ImageVersion),
     /// It is time to look for followers that lag.
     CheckIsr,
@@ -148,14 +149,14 @@ pub(crate) enum Event {
         partition_epoch: PartitionEpoch,
         answer: IsrAnswer,
     },
-    /// The leader has sent what follows this log's end (perhaps nothing), and it is in the log as far as it is good.
+    /// This follower has received a fetch response, possibly an empty one, and the driver has appended as much of it as it could.
     Replicated {
         leader_epoch: LeaderEpoch,
         state: LeaderState,
         bounds: LogBounds,
     },
-    /// The leader's log parted from this one: in its `epoch`, or in the one before, it ends at `end`. `own` is where
-    /// this log's largest epoch that is not above `epoch` ends, if it has one.
+    /// The leader reports that this log has diverged from its own, in which `epoch` ends at `end`. `own` is this log's largest epoch that
+    /// does not exceed `epoch`, together with that epoch's end offset.
     Diverged {
         leader_epoch: LeaderEpoch,
         epoch: LeaderEpoch,
@@ -168,11 +169,11 @@ pub(crate) enum Event {
         start: Offset,
         end: Offset,
     },
-    /// The whole log was thrown away as the core wished, or a mirror has cut the leader's log; it lies here now.
+    /// The driver has discarded the whole log, or a mirror has truncated the leader's log. The event carries the new bounds.
     Restarted(LogBounds),
     /// The topic's or the broker's settings changed.
     Configure(Settings),
-    /// The metadata describe the remote log. This comes before the order to lead.
+    /// The state of the remote log according to the metadata. This event precedes the `Lead` event for the same metadata.
     Tier(Tier),
     /// A client's batches wait to be appended.
     Produce {
@@ -188,32 +189,32 @@ pub(crate) enum Event {
         deadline: MonoMillis,
         end: Offset,
     },
-    /// A client asks to drop what is below an offset (`None`: below the high watermark).
+    /// A client asks to delete the records below `before`. `None` stands for the high watermark.
     DeleteRecords {
         ticket: Ticket,
         before: Option<Offset>,
         deadline: MonoMillis,
     },
-    /// It is time to look for what need not be kept any longer.
+    /// It is time to apply retention.
     Retain,
-    /// The log's bounds moved: an append, a flush, a new start.
+    /// The log's bounds have changed, for example through an append, a flush or a new log start.
     Moved(LogBounds),
-    /// Time passed.
+    /// Time has passed, so pending requests may have timed out.
     Tick,
-    /// The directory is lost until the process restarts (S7).
+    /// The log or its directory is offline until the process restarts (S7).
     Offline,
-    /// The partition is not this broker's any more.
+    /// The partition is no longer assigned to this broker. All further requests get the given refusal.
     Stop(Refusal),
-    /// The node stops, and others may lead.
+    /// The node is shutting down, so this replica gives up its role.
     Resign,
 }
 
-/// How a request ends.
+/// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// As asked, as far as the producer's `acks` wants it.
+    /// The write has succeeded, with the guarantee that the producer's `acks` requires.
     Done,
-    /// Records below this offset are gone.
+    /// The records below `log_start` have been deleted.
     Deleted {
         log_start: Offset,
     },
@@ -243,29 +244,29 @@ pub enum Refusal {
     Mirrored,
 }
 
-/// One thing to do, in the order given.
+/// An action for the driver, which carries out the effects in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Append the ticket's batches, stamped with this epoch. Neighbours share one write.
+    /// Append the ticket's batches, stamped with `leader_epoch`. Consecutive appends share one write.
     Append {
         ticket: Ticket,
         acks: Acks,
         deadline: MonoMillis,
         leader_epoch: LeaderEpoch,
     },
-    /// Note in the log where the epoch starts, even if nothing is ever appended in it.
+    /// Record the start of the epoch in the log, even if nothing is ever appended in that epoch.
     StartEpoch(LeaderEpoch),
-    /// Put this request to the judge, and carry out the verdict.
+    /// Ask the judge whether these records may be removed, and carry out its verdict.
     Remove(Removal),
-    /// Ask the controller for another in-sync set.
+    /// Ask the controller to change the ISR.
     ProposeIsr {
         leader_epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
         isr: Vec<(BrokerId, Option<BrokerEpoch>)>,
     },
-    /// Bring the log up to its end to stable storage; `Moved` says when that is done.
+    /// Flush the log up to its end. The driver sends a `Moved` event when the flush has finished.
     Flush,
-    /// The request is decided.
+    /// Complete the ticket's request with this outcome.
     Answer { ticket: Ticket, outcome: Outcome },
 }
 

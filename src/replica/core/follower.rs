@@ -1,9 +1,9 @@
-//! One follower's copy of a partition: what it does with what the leader sends.
+//! The follower's role: decides how a replica reacts to its leader's fetch responses.
 //!
-//! - R6: it truncates to where the leader's epochs and its own part, never to the high watermark (KIP-101, KIP-279).
-//! - An answer that belongs to another leader epoch is ignored. One that says that the logs part says nothing about the high
-//!   watermark (KAFKA-14704).
-//! - R1: its high watermark is the leader's, within its own log; it may move back.
+//! - R6: a follower truncates its log where its leader epochs diverge from the leader's, never at the high watermark (KIP-101, KIP-279).
+//! - A follower ignores responses from another leader epoch. It also takes no high watermark from a response that reports a divergence
+//!   (KAFKA-14704).
+//! - R1: a follower takes the leader's high watermark, limited to the bounds of its own log. That high watermark may decrease.
 
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
@@ -29,7 +29,7 @@ impl Follower {
         }
     }
 
-    /// Under `flush.on.ack` what is not flushed can't be acknowledged: sees that it will be.
+    /// Requests a flush if `flush.on.ack` is set and the log has unflushed records, because the follower cannot acknowledge them yet.
     pub(crate) fn flush(&mut self, settings: Settings, effects: &mut Effects) {
         let is_behind = self.bounds.flushed_end < self.bounds.end;
         if settings.flush_on_ack && is_behind && !self.flush_in_flight {
@@ -46,7 +46,7 @@ impl Follower {
         self.high_watermark
     }
 
-    /// Newer metadata of the same leader epoch.
+    /// Applies newer metadata from the same leader epoch.
     pub(crate) fn update(&mut self, following: Following) {
         if following.partition_epoch >= self.following.partition_epoch {
             self.following = following;
@@ -68,7 +68,7 @@ impl Follower {
             HighWatermark::at_start_of_epoch(high_watermark, &self.bounds).offset();
     }
 
-    /// What the leader sent is in the log.
+    /// Takes the leader's high watermark and log start from a fetch response whose records the driver has already appended.
     pub(crate) fn replicated(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -86,10 +86,10 @@ impl Follower {
         }
     }
 
-    /// Whether this log must start anew before it takes records of a leader whose log starts at `leader_start`.
+    /// Whether this log must be discarded before it accepts records from a leader whose log starts at `leader_start`.
     ///
-    /// That leader has deleted the epochs that would show a divergence. Moving the log start would only hide such records: their
-    /// producers' state would stay, and a crash could bring them back.
+    /// If the leader's log starts where this one ends, the leader has deleted the epochs that would reveal a divergence. Moving the log
+    /// start would only hide diverged records. Their producer state would remain, and a crash could bring the records back.
     pub(crate) fn must_restart(
         &self,
         leader_start: Offset,
@@ -100,7 +100,7 @@ impl Follower {
             && last_epoch < Some(self.following.leader_epoch)
     }
 
-    /// The leader's log parted from this one.
+    /// Requests a truncation after the leader has reported that the two logs diverge.
     pub(crate) fn diverged(
         &self,
         leader_epoch: LeaderEpoch,
@@ -113,7 +113,7 @@ impl Follower {
         }
         let to = match own {
             Some((own_epoch, own_end)) if own_epoch == epoch => own_end.min(end),
-            // The next fetch asks about that earlier epoch.
+            // This log lacks `epoch`, so cut it at the end of its own earlier epoch. The next fetch checks that epoch with the leader.
             Some((_, own_end)) => own_end,
             None => end,
         };
@@ -121,7 +121,7 @@ impl Follower {
         effects.push(Effect::Remove(Removal::Diverged(to)));
     }
 
-    /// The end of this log is not in the leader's.
+    /// Handles the leader's report that this log's end offset is outside the leader's log.
     pub(crate) fn out_of_range(
         &self,
         leader_epoch: LeaderEpoch,
@@ -138,7 +138,7 @@ impl Follower {
         }
     }
 
-    /// The whole log was thrown away: the high watermark goes with it (KAFKA-9491).
+    /// Resets the high watermark to the new log start after the whole log was discarded (KAFKA-9491).
     pub(crate) fn restarted(&mut self, bounds: LogBounds) {
         self.lies(bounds);
         self.high_watermark = bounds.start;

@@ -1,4 +1,4 @@
-//! The high watermark of one led partition.
+//! The high watermark of a partition that this broker leads.
 //!
 //! - R1: `log_start <= high_watermark <= log_end`.
 //! - R2: within one leader epoch the high watermark never moves back.
@@ -7,13 +7,13 @@ use ottla_storage::ids::Offset;
 
 use super::effect::LogBounds;
 
-/// The end (exclusive) of what every in-sync replica holds.
+/// The offset below which every in-sync replica has all records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HighWatermark(Offset);
 
 impl HighWatermark {
-    /// The high watermark that a new leader starts from: what it knew as a follower or from its
-    /// journal, which a crash may have left outside of the log.
+    /// Returns the initial high watermark of an epoch, which is `known` limited to the log's bounds. `known` comes from the replica's
+    /// previous role or from the journal, and can be outside the log after a crash.
     pub(crate) fn at_start_of_epoch(known: Offset, bounds: &LogBounds) -> Self {
         Self(known.clamp(bounds.start, bounds.end.max(bounds.start)))
     }
@@ -22,9 +22,9 @@ impl HighWatermark {
         self.0
     }
 
-    /// Moves to the lowest of what this replica (`own_end`) and the followers hold; whether it moved.
+    /// Advances to the lowest end offset among this replica (`own_end`) and the followers. Returns whether the high watermark changed.
     ///
-    /// Followers' claims come from the network: bounded by the leader's end, never asserted.
+    /// The followers' offsets come from the network, so they are capped at `own_end` instead of being checked by an assertion.
     pub(crate) fn advance(
         &mut self,
         own_end: Offset,
@@ -47,7 +47,7 @@ mod tests {
     }
 
     proptest! {
-        /// R2 and R4: it never moves back, and it moves only to where every replica is.
+        /// R2 and R4: the high watermark never decreases, and it advances only to an offset that every replica has reached.
         #[test]
         fn it_is_monotone_and_bounded_by_every_replica(
             now in offset(),
@@ -63,7 +63,7 @@ mod tests {
             }
         }
 
-        /// R1 at the start of an epoch, whatever was remembered.
+        /// R1 holds at the start of an epoch, regardless of the stored high watermark.
         #[test]
         fn it_starts_inside_the_log(known in offset(), start in offset(), length in 0_u64..1000) {
             let end = start.saturating_add(length);

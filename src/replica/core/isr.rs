@@ -1,26 +1,26 @@
-//! The in-sync replicas of one partition, as the leader counts them.
+//! The leader's view of a partition's ISR: the set that the controller has committed, and at most one proposed change.
 //!
-//! - A leader is a member of its own in-sync set.
-//! - With fewer committed members than the effective minimum nothing new is promised (R3).
-//! - A change that was asked for and not answered may have been made: whoever is in either set must hold a record before
-//!   it is committed (R4). So an expansion counts from the moment it is proposed, a shrink only once it is committed.
+//! - A leader is a member of its own ISR.
+//! - While the committed ISR is smaller than the effective minimum, no further records are committed (R3).
+//! - The controller may already have applied an unanswered proposal, so the members of both sets must have a record before it is committed
+//!   (R4). So an expansion counts from the moment it is proposed, a shrink only once it is committed.
 
 use std::collections::BTreeSet;
 
 use ottla_config::MinInsyncReplicas;
 use ottla_metadata::{BrokerId, PartitionEpoch};
 
-/// The committed in-sync set, and the one that was asked for.
+/// The committed ISR and the proposed ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Isr {
     committed: BTreeSet<BrokerId>,
-    /// At most one change is on its way; with the partition epoch at which it was asked for.
+    /// The proposal in flight, if any, with the partition epoch at which it was made.
     pending: Option<(PartitionEpoch, BTreeSet<BrokerId>)>,
     settled_count: usize,
 }
 
 impl Isr {
-    /// What the metadata says: whatever was pending is decided by it.
+    /// Creates the ISR that the metadata state, with no pending proposal.
     pub(crate) fn new(committed: BTreeSet<BrokerId>, settled_count: usize) -> Self {
         Self {
             committed,
@@ -37,7 +37,7 @@ impl Isr {
         self.pending.is_some()
     }
 
-    /// Whether the proposal made at this epoch is the one that is pending.
+    /// Whether a proposal is pending and was made at this partition epoch.
     pub(crate) fn is_pending_at(&self, epoch: PartitionEpoch) -> bool {
         self.pending.as_ref().is_some_and(|(at, _)| *at == epoch)
     }
@@ -47,31 +47,30 @@ impl Isr {
         pending.is_some_and(|(_, members)| !members.contains(&replica))
     }
 
-    /// Asks for another set.
+    /// Records that the leader has proposed `members` at the partition epoch `at`.
     pub(crate) fn propose(&mut self, at: PartitionEpoch, members: BTreeSet<BrokerId>) {
         self.pending = Some((at, members));
     }
 
-    /// The pending change was certainly not made; who was to be let in by it.
+    /// Drops a proposal that the controller has certainly not applied. Returns the replicas that the proposal would have added.
     pub(crate) fn revert(&mut self) -> BTreeSet<BrokerId> {
         let asked_for = self.pending.take().map(|(_, members)| members);
         &asked_for.unwrap_or_default() - &self.committed
     }
 
-    /// Installs a set that is committed; what was pending is decided.
+    /// Installs a committed ISR, and clears the pending proposal.
     pub(crate) fn commit(&mut self, members: BTreeSet<BrokerId>) {
         self.committed = members;
         self.pending = None;
     }
 
-    /// Whether a replica is in the committed set or in the one that was asked for.
+    /// Whether a replica is in the committed ISR or in the proposed ISR.
     pub(crate) fn may_contain(&self, replica: BrokerId) -> bool {
         let is_asked_for = |(_, members): &(_, BTreeSet<BrokerId>)| members.contains(&replica);
         self.committed.contains(&replica) || self.pending.as_ref().is_some_and(is_asked_for)
     }
 
-    /// Whether there are as many committed members as `min.insync.replicas` asks for. A partition with fewer
-    /// settled replicas than that can't be held to more than it has.
+    /// Whether the committed ISR satisfies `min.insync.replicas`. That minimum is capped at the number of replicas that count towards it.
     pub(crate) fn suffices(&self, min_insync_replicas: MinInsyncReplicas) -> bool {
         let wanted = min_insync_replicas.of(self.settled_count);
         self.committed.len() >= wanted.min(self.settled_count)
@@ -105,7 +104,7 @@ mod tests {
         assert!(!isr.may_contain(third) && !isr.suffices(MinInsyncReplicas::Derived));
     }
 
-    /// A topic got three replicas, its leader went on with the minimum of one, and the controller took two for granted.
+    /// Regression: after a topic grew to three replicas, its leader kept using a minimum of one, while the controller assumed two.
     #[test]
     fn the_minimum_follows_the_replicas_that_count_now() {
         for (settled, is_enough) in [(1, true), (2, true), (3, false), (5, false)] {

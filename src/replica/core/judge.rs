@@ -1,8 +1,11 @@
-//! Decides every step that removes or hides records of a partition's log (decision 0042).
+//! The *judge*, which decides every step that removes or hides records of a partition's log (decision 0042).
 //!
-//! - A request names its reason and carries its evidence. Only `driver::remove` carries out the verdict.
-//! - A request that the evidence, the role or the policy does not support is declined. It may be late, or come from a faulty peer.
-//! - A log that breaks an invariant loses no records, whatever the request. Its replica stops instead.
+//! Code that wants to remove records builds a request, which states the reason and the offsets or epochs that justify it. The judge
+//! compares the request with the replica's state, and returns either a step or an objection. Only `driver::remove` carries out the step.
+//!
+//! - The judge declines a request that its evidence, the replica's role or the topic's policy does not support. Such a request may be
+//!   outdated, or come from a faulty peer.
+//! - No request removes records from a log that breaks an invariant. The replica stops instead.
 
 use std::ops::Range;
 
@@ -19,36 +22,38 @@ pub(crate) enum Removal {
     Diverged(Offset),
     /// The leader's log ends at the offset.
     LeaderEnds(Offset),
-    /// The leader's log starts at the offset, and this log cannot be continued or compared with it.
+    /// The leader's log starts at the offset. This log ends at or before that offset, so the two logs have no records to compare.
     BehindLeader(Offset),
     /// The leader has deleted the records below the offset.
     LeaderDeleted(Offset),
     /// The periodic check of the topic's limits for age and size.
     Retention,
-    /// A follower's log starts at the offset, and the leader's own limits have expired all records below it.
+    /// A follower's log starts at the offset, and the leader's own retention settings have expired all records below it.
     Expired(Offset),
     /// A client asks to delete the records below the offset.
     DeleteRecords(Offset),
-    /// The mirror that serves this leader epoch has seen its source's log start at the offset.
+    /// The mirror that writes in this leader epoch has found that its source's log starts at the offset.
     SourceDeleted(LeaderEpoch, Offset),
-    /// The mirror that serves this leader epoch was reversed, and its source lacks the records from the offset on.
+    /// The mirror that writes in this leader epoch was reversed, and its source lacks the records from the offset on.
     Reversal(LeaderEpoch, Offset),
-    /// Local retention has expired the records below an offset. Without `recorded`, the floor that the core knows is the evidence.
+    /// Local retention has expired the records below `below`. `recorded` is the end of the remote log. If it is `None`, the judge uses the
+    /// end that the core knows.
     Uploaded {
         leader_epoch: LeaderEpoch,
         below: Offset,
         recorded: Option<Offset>,
     },
-    /// The replica is about to lead. The epochs are those of its record before the floor and of its last record.
+    /// The replica is about to lead, and its log may not continue the remote log. `at_floor` is the leader epoch of the local record just
+    /// before the remote log's end. `at_end` is the leader epoch of the last local record.
     MissesRemoteLog {
         at_floor: Option<LeaderEpoch>,
         at_end: Option<LeaderEpoch>,
     },
     /// The log ends with this hole, which replication can fill.
     DamagedEnd(Range<Offset>),
-    /// An aligned replica cannot fill the hole, because its own log starts at `start`.
+    /// The replica that was asked to fill the hole has deleted those records. Its log starts at `start`.
     LenderDeleted { hole: Range<Offset>, start: Offset },
-    /// An operator gives up the ranges `confirmed`. The log's `holes` are unknown while a segment awaits its salvage.
+    /// An operator skips the lost ranges in `confirmed`. `holes` lists the log's holes, or is `None` while a segment awaits its salvage.
     GivenUp {
         confirmed: Box<[Range<Offset>]>,
         holes: Option<Box<[Range<Offset>]>>,
@@ -56,7 +61,7 @@ pub(crate) enum Removal {
 }
 
 impl Removal {
-    /// The reason, as the node's log states it.
+    /// Returns the reason for the removal, for log messages.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Diverged(_) => "this replica's log has diverged from the leader's",
@@ -85,7 +90,7 @@ impl Removal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Deleted,
-    /// They may be the only copy of committed records, so their files are renamed.
+    /// The files are renamed and kept, because they may hold the only copy of committed records.
     SetAside,
 }
 
@@ -98,17 +103,17 @@ pub(crate) enum Step {
     Restart(Offset, Fate),
     /// Moves the log's start up to the offset.
     AdvanceStart(Offset),
-    /// Removes the committed segments that the settings no longer keep.
+    /// Removes the committed segments that have exceeded the retention limits.
     Expire,
-    /// Lets readers pass the log's holes.
+    /// Fills the log's holes with empty batches, so that readers can continue past them.
     SkipHoles,
 }
 
-/// Why the log stays as it is.
+/// The reason why the judge declines a removal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Objection {
     Unfounded,
-    /// R9: the leader lacks committed records from the offset on, and nobody has chosen to lose them.
+    /// R9: the leader lacks committed records from the offset on, and no unclean election has authorized their loss.
     Conflict(Offset),
     Broken(Breach),
 }
@@ -139,7 +144,7 @@ pub(crate) struct Facts {
     pub(crate) floor: Option<Floor>,
     pub(crate) bounds: LogBounds,
     pub(crate) last_epoch: Option<LeaderEpoch>,
-    /// Whether the metadata record unclean elections. At older feature levels a follower has to believe its leader.
+    /// Whether the metadata record unclean elections. At older feature levels they do not, so a follower has to trust its leader.
     pub(crate) knows_unclean_elections: bool,
     /// `flush.on.ack`.
     pub(crate) flushes_on_ack: bool,
@@ -162,7 +167,7 @@ impl Facts {
         }
     }
 
-    /// Decides a request about some of the log's records.
+    /// Returns the step that carries out `removal`, or the reason why the removal is not allowed.
     pub(crate) fn judge(&self, removal: &Removal) -> Result<Step, Objection> {
         use Standing::{Follows, Leads};
         self.check().map_err(Objection::Broken)?;
@@ -183,7 +188,8 @@ impl Facts {
             }
             (&Removal::LeaderDeleted(start), Follows { .. })
             | (&Removal::Expired(start), Leads(_)) => Some(advance(start)),
-            // R12: a follower's own clock and settings delete nothing. A closed log is judged only for its leader.
+            // R12: a follower deletes nothing by its own clock and settings. The second arm also covers closed logs, for which the driver
+            // requests retention only on the leader.
             (Removal::Retention, Follows { .. }) => Some(Step::AdvanceStart(self.bounds.start)),
             (Removal::Retention, _) => Some(Step::Expire),
 
@@ -237,7 +243,9 @@ impl Facts {
         step.ok_or(Objection::Unfounded)
     }
 
-    /// R9: a follower cuts off committed records only after an unclean election that somebody chose.
+    /// Decides whether a follower may truncate its log at `to`, and whether it sets the removed records aside.
+    ///
+    /// R9: a follower removes committed records only after an unclean election that an operator or the topic's setting chose.
     fn fate_of_end(
         &self,
         to: Offset,
@@ -246,8 +254,9 @@ impl Facts {
     ) -> Result<Fate, Objection> {
         let is_overruled = self.last_epoch < following.unclean_epoch;
         let is_committed = to.max(self.bounds.start) < committed;
-        // One synced replica can be elected alone, and this log's high watermark may date from before a power cut. Such an election
-        // follows an epoch without a leader.
+        // Records above the high watermark may have been acknowledged too, because this log's high watermark may date from before a power
+        // cut. With `flush.on.ack`, the controller can elect a replica without comparing it with the others. Such an election follows an
+        // epoch without a leader, so it leaves a gap in the epochs.
         let has_missed_epoch = self
             .last_epoch
             .is_some_and(|last| last.get() < following.leader_epoch.get() - 1);
@@ -272,18 +281,19 @@ pub(crate) enum Eviction {
     Purged,
     /// The broker has seen the metadata move the replica to another broker.
     Reassigned,
-    /// The metadata give this broker no such replica, and do not say why.
+    /// The metadata do not assign this replica to this broker, and do not record a reason.
     Stray,
-    /// The metadata name another directory, which has the log too. A twin was closed cleanly and has the same bounds.
+    /// The metadata name another directory, which also has this log. `is_twin` means that both copies were closed cleanly and have the same
+    /// bounds.
     Superseded { is_twin: bool },
-    /// The replica was switched to another directory, whose journal should now know the copy.
+    /// The replica has moved to another directory. `has_copy` says whether that directory's journal lists the copy.
     Moved { has_copy: bool },
 }
 
 impl Eviction {
-    /// Decides the fate of the log, and states the reason for the node's log. `None` means that the log stays.
+    /// Returns the fate of the log and a reason for the log message, or `None` if the log must stay.
     ///
-    /// S11: a log is never deleted because a record about it is missing, since the metadata may be the part that is wrong.
+    /// S11: a log is never deleted only because the metadata do not mention it, since the metadata may be wrong.
     pub(crate) fn judge(self) -> Option<(Fate, &'static str)> {
         Some(match self {
             Self::TopicDeleted { is_kept: true } | Self::Moved { has_copy: false } => return None,

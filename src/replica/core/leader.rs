@@ -1,14 +1,15 @@
-//! A partition's leader during one leader epoch: what it promises, and when it has kept it.
+//! The leader's role during one leader epoch.
 //!
-//! - A request waits here for an offset to be reached and is answered exactly once: when that is so,
-//!   at its deadline, or when the epoch ends. Its offset means nothing under another leader epoch,
-//!   so nothing that waits survives the end.
-//! - R3: the high watermark stands still while the in-sync set is below its minimum.
-//! - R4: it moves only to where every replica is that is in sync or may be: see [`Isr`].
-//! - A follower joins the in-sync set only with everything that is committed, and with everything that was there when the
-//!   epoch began: else it could be elected without it. It must also have dropped what the leader has deleted, or its election
-//!   would bring those records back.
-//! - R14: the leader grants a handover only when the followers have all that it has acknowledged: see [`handover`].
+//! The leader tracks its followers' progress, advances the high watermark, and proposes changes to the ISR. It holds each pending request
+//! until the high watermark, the flushed end or the log start reaches that request's offset.
+//!
+//! - Each request is answered exactly once: when its offset is reached, at its deadline, or when the epoch ends. No request outlives the
+//!   epoch, because its offset may refer to other records in a later epoch.
+//! - R3: the high watermark does not advance while the ISR is below its minimum size.
+//! - R4: the high watermark never passes a replica that is, or may be, in the ISR. See [`Isr`].
+//! - To join the ISR, a follower must have all committed records, and all records from before this epoch. Otherwise it could be elected
+//!   without them. It must also have deleted the records that the leader has deleted, or its election would bring them back.
+//! - R14: the leader grants a handover only when the followers have every record that it has acknowledged. See [`handover`].
 
 mod handover;
 
@@ -27,7 +28,7 @@ use super::judge::Removal;
 use super::progress::Progress;
 use crate::isr_change::IsrAnswer;
 
-/// Requests that wait for an offset to be reached, by that offset.
+/// The deadlines of pending requests, ordered by the offset that each request waits for.
 #[derive(Clone, Debug, Default)]
 struct Waiting(BTreeMap<(Offset, Ticket), MonoMillis>);
 
@@ -65,7 +66,7 @@ pub(crate) struct Leader {
     epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     isr: Isr,
-    /// Every other replica. The values are boxed because a node of the map has room for eleven.
+    /// The progress of every other replica. The values are boxed because each node of a `BTreeMap` allocates room for eleven values.
     followers: BTreeMap<BrokerId, Box<Progress>>,
     epoch_start: Offset,
     bounds: LogBounds,
@@ -81,7 +82,7 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    /// Begins a leader epoch. What the log holds is authoritative up to its end; nothing is truncated.
+    /// Begins a leader epoch. The leader's whole log is authoritative, so nothing is truncated.
     pub(crate) fn new(
         now: MonoMillis,
         me: BrokerId,
@@ -116,7 +117,7 @@ impl Leader {
         }
     }
 
-    /// Begins the next epoch of the same leader. A flush in flight goes on.
+    /// Begins a later epoch with the same broker as leader. A flush in flight carries over.
     pub(crate) fn succeed(
         &self,
         now: MonoMillis,
@@ -127,7 +128,8 @@ impl Leader {
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
         next.flush_in_flight = self.flush_in_flight;
         next.promised_alone = self.promised_alone.min(bounds.end);
-        // In an epoch in between, of which this broker was not told, a follower may have truncated.
+        // The followers' progress is valid only in the very next epoch. If this broker has missed an epoch, a follower may have truncated
+        // its log during it.
         let is_next = self.epoch.next() == Some(next.epoch);
         for (id, progress) in &mut next.followers {
             if let Some(known) = self.followers.get(id).filter(|_| is_next) {
@@ -154,11 +156,11 @@ impl Leader {
         self.partition_epoch
     }
 
-    /// Takes over newer metadata of the same leader epoch: they decide what was pending. What does not come after the
-    /// state known here is known already, from the answer to this leader's own proposal.
+    /// Applies newer metadata from the same leader epoch, which also resolves any pending ISR proposal. If the partition epoch is not
+    /// newer, the ISR is left unchanged, because the controller's answer to a proposal has already brought it up to date.
     pub(crate) fn update(&mut self, now: MonoMillis, leadership: Leadership) {
         if leadership.partition_epoch >= self.partition_epoch {
-            // An answer does not say this.
+            // The controller's answer to a proposal does not include this flag, so take it from an equal partition epoch too.
             self.is_handing_over = leadership.is_handing_over;
         }
         if leadership.partition_epoch <= self.partition_epoch {
@@ -179,7 +181,7 @@ impl Leader {
         self.isr = Isr::new(leadership.isr, leadership.settled_count);
     }
 
-    /// A follower has shown how far it is.
+    /// Records a follower's fetch, which may advance the high watermark and expand the ISR.
     pub(crate) fn fetched(
         &mut self,
         now: MonoMillis,
@@ -204,8 +206,9 @@ impl Leader {
         progress.is_some_and(|progress| progress.is_set_back_by(fetch))
     }
 
-    /// The log is about to end at `end`. A member of the ISR that had everything was caught up until its last fetch, even though
-    /// its session did not report this partition again. Other followers get no such credit, so that they hold up no commit.
+    /// Called before the log end grows to `end`. Marks each ISR member that has the whole log as caught up at the time of its last fetch of
+    /// any partition, because a fetch session omits idle partitions. Followers outside the ISR are not marked, so that they do not delay
+    /// commits.
     pub(crate) fn before_growth(
         &mut self,
         end: Offset,
@@ -221,7 +224,8 @@ impl Leader {
         }
     }
 
-    /// Whether time alone can change something: a member of the ISR lags, a commit is held up, or a request waits.
+    /// Whether the passing of time alone can change the leader's state. That is so while an ISR member lags, records are uncommitted, or a
+    /// request is pending.
     pub(crate) fn depends_on_time(&self) -> bool {
         let lags = |id: &BrokerId| {
             let end = self
@@ -240,7 +244,7 @@ impl Leader {
             || self.isr.committed().iter().any(lags)
     }
 
-    /// A follower was fenced or stops: commits don't wait for it any more, unless it is in the in-sync set.
+    /// Handles a follower that has become ineligible, for example by being fenced. Commits stop waiting for it, unless it is in the ISR.
     pub(crate) fn follower_gone(
         &mut self,
         now: MonoMillis,
@@ -254,7 +258,7 @@ impl Leader {
         }
     }
 
-    /// Asks for a follower to be let in, if it has what a member must have.
+    /// Proposes adding the follower to the ISR, if it is eligible and has caught up.
     fn expand(&mut self, follower: BrokerId, effects: &mut Effects) {
         let Some(progress) = self.followers.get(&follower) else {
             return;
@@ -272,7 +276,7 @@ impl Leader {
         }
     }
 
-    /// Asks for followers that have not caught up for too long to be let go.
+    /// Proposes removing from the ISR the followers that have lagged for longer than `lag_max`.
     pub(crate) fn check_isr(&mut self, now: MonoMillis, settings: Settings, effects: &mut Effects) {
         if self.isr.is_changing() {
             return;
@@ -306,7 +310,7 @@ impl Leader {
         self.isr.propose(self.partition_epoch, members);
     }
 
-    /// The controller has answered the proposal of `at`.
+    /// Handles the controller's answer to the ISR proposal that was made at the partition epoch `at`.
     pub(crate) fn isr_answered(
         &mut self,
         now: MonoMillis,
@@ -335,7 +339,7 @@ impl Leader {
                 self.isr.commit(isr.into_iter().collect());
                 self.advance(now, settings, effects);
             }
-            // It may have been carried out: the metadata decides it.
+            // The controller may have applied the change, so it stays pending until the metadata show the result.
             IsrAnswer::Ambiguous => {}
             IsrAnswer::NotApplied => {
                 for id in self.isr.revert() {
@@ -379,7 +383,8 @@ impl Leader {
         });
     }
 
-    /// The ticket's batches are in the log and end at `end` (earlier than the log, for a duplicate).
+    /// Answers the request for an appended batch, or makes it wait as `acks` requires. `end` is the batch's end offset, which can be below
+    /// the log's end, for example for a duplicate.
     pub(crate) fn appended(
         &mut self,
         now: MonoMillis,
@@ -426,7 +431,7 @@ impl Leader {
         self.settle(effects);
     }
 
-    /// The log moved: see how far that brings the high watermark, and who waited for it.
+    /// Records the log's new bounds, advances the high watermark, and answers the requests that are now complete.
     pub(crate) fn moved(
         &mut self,
         now: MonoMillis,
@@ -439,7 +444,7 @@ impl Leader {
         self.advance(now, settings, effects);
     }
 
-    /// A mirror has cut the log, or begun it anew. What the followers have reported was about the old log.
+    /// Resets the state after a mirror has truncated or discarded the log. The followers' progress referred to the old log.
     pub(crate) fn restarted(&mut self, now: MonoMillis, bounds: LogBounds) {
         self.high_watermark = HighWatermark::at_start_of_epoch(self.high_watermark(), &bounds);
         self.epoch_start = bounds.end;
@@ -460,7 +465,7 @@ impl Leader {
         };
         if self.isr.suffices(settings.min_insync_replicas) {
             let (isr, end) = (&self.isr, self.bounds.end);
-            // A follower outside the set that keeps up counts, too: it is about to be let in.
+            // Also wait for a caught-up follower outside the ISR, because it is about to join.
             let counts = |id: &BrokerId, progress: &Progress| {
                 isr.may_contain(*id)
                     || (progress.is_eligible() && progress.is_caught_up(now, end, settings.lag_max))
@@ -470,7 +475,7 @@ impl Leader {
             self.high_watermark.advance(own_end, ends);
         }
         if settings.flush_on_ack && !self.flush_in_flight && own_end < self.bounds.end {
-            // What is appended while this flush runs shares the next one: group commit.
+            // Group commit: all records that are appended during this flush share the next flush.
             self.flush_in_flight = true;
             effects.push(Effect::Flush);
         }
@@ -488,7 +493,7 @@ impl Leader {
         }
     }
 
-    /// The leader epoch is over: whatever waits is refused, because nobody here can keep the promise.
+    /// Refuses all pending requests at the end of the leader epoch, because this broker can no longer complete them.
     pub(crate) fn end(&mut self, refusal: Refusal, effects: &mut Effects) {
         for waiting in [
             &mut self.for_high_watermark,
@@ -504,7 +509,7 @@ impl Leader {
             .settle(self.high_watermark.offset(), Outcome::Done, effects);
         self.for_flush
             .settle(self.bounds.flushed_end, Outcome::Done, effects);
-        // Records are gone once they are gone from every replica that may lead next, or fetches.
+        // A deletion is complete once it has reached every possible ISR member, and every eligible follower that has fetched.
         let log_start = self
             .followers
             .iter()

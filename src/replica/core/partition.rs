@@ -1,9 +1,10 @@
-//! One replica of one partition: which role it plays, and who may speak to it in that role.
+//! The top of a replica's state machine. It tracks the replica's role, passes events to that role, and refuses requests that the role
+//! cannot serve.
 //!
-//! - R5: it never acts under an older leader epoch than one it has seen.
-//! - Every `Produce` and `DeleteRecords` ends in exactly one `Answer` (after `Append`, once the
-//!   driver has reported `Appended` or has itself refused the ticket).
-//! - Once offline or stopped it refuses everything; nothing leads back.
+//! - R5: a replica never acts under a leader epoch older than the latest one that it has seen.
+//! - Every `Produce` and `DeleteRecords` gets exactly one answer. After an `Append` effect, the driver must either report `Appended` or
+//!   fail the ticket itself.
+//! - A replica that has gone offline or stopped refuses all requests permanently.
 
 use std::cmp::Ordering;
 
@@ -20,18 +21,18 @@ use super::judge::Removal;
 use super::leader::Leader;
 use super::policy::{Author, Floor, LogPolicy, Tier, Writers};
 
-/// What readers see of the epoch in which this broker leads, besides the log itself.
+/// The state of this broker's leader epoch, which is published to readers together with the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochState {
     pub leader_epoch: LeaderEpoch,
     /// Where the log ended when the epoch began.
     pub epoch_start: Offset,
     pub high_watermark: Offset,
-    /// From here on all followers in sync have the log; nowhere while one of them has not fetched in this epoch.
+    /// The highest log start offset among the in-sync followers. It is `Offset::MAX` until all of them have fetched in this epoch.
     pub common_start: Offset,
 }
 
-/// What a replica is to its partition now.
+/// A summary of a replica's current role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Leads(EpochState),
@@ -58,20 +59,20 @@ impl Standing {
 
 #[derive(Clone, Debug)]
 enum Role {
-    /// Nothing was said yet about who leads.
+    /// The replica has not been given a role yet.
     Unassigned,
     Leader(Leader),
     Follower(Follower),
-    /// Over, with the reason that every request gets.
+    /// The replica has stopped permanently, and every request gets this refusal.
     Ended(Refusal),
 }
 
-/// The decisions of one replica.
+/// The state machine of one replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Partition {
     me: BrokerId,
     settings: Settings,
-    /// It is boxed because few partitions have one.
+    /// Boxed to save memory, because few partitions are tiered.
     tier: Option<Box<Tier>>,
     role: Role,
 }
@@ -86,7 +87,6 @@ impl Partition {
         }
     }
 
-    /// What it is now.
     pub(crate) fn standing(&self) -> Standing {
         match &self.role {
             Role::Unassigned => Standing::Refuses(Refusal::NotLeader),
@@ -108,7 +108,7 @@ impl Partition {
         self.settings.policy
     }
 
-    /// Whether the mirror that serves `leader_epoch` may write.
+    /// Whether the partition is mirrored, and this broker leads it in `leader_epoch`.
     pub(crate) fn is_mirrored_in(&self, leader_epoch: LeaderEpoch) -> bool {
         self.policy().writers == Writers::Mirror
             && matches!(&self.role, Role::Leader(leader) if leader.epoch() == leader_epoch)
@@ -126,22 +126,22 @@ impl Partition {
         }
     }
 
-    /// How far it knows the partition to be committed, if it plays a part in it.
+    /// The high watermark, or `None` if the replica neither leads nor follows.
     pub(crate) fn high_watermark(&self) -> Option<Offset> {
         Some(self.standing().position()?.1)
     }
 
-    /// Whether [`Event::CheckIsr`] could change anything, now or later, if no other event came before it.
+    /// Whether the partition needs periodic [`Event::CheckIsr`] events. If not, they have no effect until some other event arrives.
     pub(crate) fn depends_on_time(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.depends_on_time())
     }
 
-    /// Whether a fetch shows its follower to have less than this leader knows of.
+    /// Whether this replica leads, and `fetch` reports less progress than is already recorded for its follower.
     pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.is_set_back_by(fetch))
     }
 
-    /// Precedes [`Event::Moved`], and tells a leader when each follower last sent a fetch for any partition.
+    /// Tells a leader when each follower last fetched any partition. Call this before [`Event::Moved`].
     pub(crate) fn before_growth(
         &mut self,
         end: Offset,
@@ -150,8 +150,8 @@ impl Partition {
         self.with_leader(|leader| leader.before_growth(end, last_fetch_of));
     }
 
-    /// The replica will lead once its log is ready. If it has not led so far, it has acknowledged nothing, and grants a handover
-    /// without opening the log.
+    /// Handles a leadership that cannot start until the log is ready. A replica that is not leading yet has acknowledged nothing, so it
+    /// grants a requested handover without opening the log.
     pub(crate) fn lead_later(&self, leadership: &Leadership, effects: &mut Effects) {
         if leadership.is_handing_over && !matches!(self.role, Role::Leader(_)) {
             effects.push(leadership.grant(self.me));
@@ -184,8 +184,8 @@ impl Partition {
             Event::CheckIsr => {
                 self.with_leader(|leader| {
                     leader.check_isr(now, settings, effects);
-                    // A follower outside the set that stopped keeping up no longer holds up commits, and requests time
-                    // out here when no other event comes.
+                    // The high watermark may advance, because commits stop waiting for a lagging follower outside the ISR. Requests also
+                    // time out here, in case no other event arrives.
                     leader.advance(now, settings, effects);
                     leader.expire(now, effects);
                 });
@@ -342,7 +342,7 @@ impl Partition {
                 follower.high_watermark()
             }
             Role::Leader(leader) => {
-                // A leader epoch has one leader from its beginning to its end, so metadata of this one can't make it a follower.
+                // The leader never changes within a leader epoch, so only a later epoch can turn this leader into a follower.
                 if following.leader_epoch <= leader.epoch()
                     || following.partition_epoch < leader.partition_epoch()
                 {
@@ -359,7 +359,7 @@ impl Partition {
 
     fn end(&mut self, refusal: Refusal, effects: &mut Effects) {
         self.with_leader(|leader| leader.end(refusal, effects));
-        // A partition that is gone stays gone, whatever then happens to its directory.
+        // A deleted partition keeps reporting `Gone`, even if its directory fails later.
         if !matches!(self.role, Role::Ended(Refusal::Gone)) {
             self.role = Role::Ended(refusal);
         }
@@ -377,7 +377,8 @@ impl Partition {
         }
     }
 
-    /// Like [`Self::leader`], for a request that the policy must admit. Leaders up to the epoch `held` refuse it.
+    /// Like [`Self::leader`], but also refuses the request if the policy does not admit its author, if the author's epoch is outdated, or
+    /// if the leader epoch is at most `held`.
     fn leader_for(
         &mut self,
         (ticket, author): (Ticket, Author),
@@ -398,7 +399,7 @@ impl Partition {
         None
     }
 
-    /// The leader, or the refusal of `ticket`.
+    /// Returns the leader's state. If this replica does not lead, refuses `ticket` and returns `None`.
     fn leader(&mut self, ticket: Ticket, effects: &mut Effects) -> Option<&mut Leader> {
         let refusal = match &mut self.role {
             Role::Leader(leader) => return Some(leader),

@@ -1,4 +1,5 @@
-//! The rules that a mirror or tiered storage sets for a partition: who writes, who moves the start, and what a leader must contain.
+//! The restrictions on mirrored and tiered partitions. They determine who may write, how the log start advances, and which records a leader
+//! must have.
 //!
 //! - X1: only the mirror changes a mirrored log, and that log has only the source's leader epochs.
 //! - T4: a replica leads only with a log that continues the remote log.
@@ -20,7 +21,7 @@ pub(crate) enum Writers {
     #[default]
     Clients,
     Mirror,
-    /// A mirror has ended, and only the markers that abort its open transactions are written.
+    /// Mirroring has stopped, and the log accepts only the markers that abort its open transactions.
     Markers,
 }
 
@@ -30,7 +31,7 @@ pub(crate) enum Author {
     Client,
     /// A transaction coordinator that writes a marker.
     Marker,
-    /// A writer whose batch was decided or verified in this leader epoch, and is valid in no other.
+    /// A writer whose batch was built or verified in this leader epoch, and is valid only in that epoch.
     InEpoch(LeaderEpoch),
 }
 
@@ -43,12 +44,13 @@ impl LogPolicy {
         }
     }
 
-    /// Whether age and size move the start. A mirrored log follows its source instead, and a tiered one waits for its uploads.
+    /// Whether retention by age and size advances the log start. A mirrored log follows its source's start instead, and a tiered log must
+    /// wait for its uploads.
     pub(crate) fn has_retention(self) -> bool {
         self.writers != Writers::Mirror && !self.is_tiered
     }
 
-    /// The epoch that a leader notes in its log, unless the log is mirrored.
+    /// The epoch that a leader records in its log, or `None` if the log is mirrored (X1).
     pub(crate) fn epoch_in_log(self, leader_epoch: LeaderEpoch) -> Option<LeaderEpoch> {
         (self.writers != Writers::Mirror).then_some(leader_epoch)
     }
@@ -58,7 +60,7 @@ impl LogPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tier {
     pub(crate) floor: Option<Floor>,
-    /// The store may already have other records at the next offsets, so no leader may write up to and including this epoch.
+    /// Leaders up to and including this epoch must not write, because the object store may already have other records at the next offsets.
     pub(crate) no_writes_until: Option<LeaderEpoch>,
 }
 
@@ -79,8 +81,8 @@ impl Floor {
         }
     }
 
-    /// Whether a local log lacks uploaded records or has others in their place, which takes an unclean election or a loss of
-    /// data. `epoch_at` gives the leader epoch of a local record.
+    /// Whether a local log lacks uploaded records, or has different records at their offsets. This can happen only after an unclean
+    /// election or a loss of data. `epoch_at` returns the leader epoch of a local record.
     pub fn is_missed_by(
         &self,
         log_end: Offset,
@@ -99,8 +101,8 @@ impl Floor {
         let differs = at_floor
             .zip(self.last_epoch)
             .is_some_and(|(local, remote)| local != remote);
-        // A log with records of the uploader, or of a later leader, has already been found to agree. This also holds for
-        // a mirrored log, because a leader copies only epochs below its own (X2).
+        // If the log has records from the uploader's epoch or a later one, it has already been found to agree with the remote log. This
+        // also holds for a mirrored log, because a leader copies only epochs below its own (X2).
         log_end < self.end || (differs && at_end < self.uploader_epoch)
     }
 }

@@ -1,4 +1,4 @@
-//! What a leader knows of one follower: how far it is, and since when it has not kept up.
+//! A leader's record of one follower: its log's offsets, and the time at which it was last caught up.
 
 use std::time::Duration;
 
@@ -8,23 +8,23 @@ use ottla_storage::time::MonoMillis;
 
 use super::effect::FollowerFetch;
 
-/// One follower in one leader epoch. It counts from its first fetch in that epoch; until then it is taken to hold nothing.
+/// The progress of one follower in one leader epoch. Until the follower's first fetch, the leader assumes that it has no records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     log_end: Option<Offset>,
     log_start: Offset,
     broker_epoch: Option<BrokerEpoch>,
     is_eligible: bool,
-    /// The metadata that let it be in sync no more: what was judged by older ones is out of date.
+    /// The metadata version that last made the follower ineligible. A fetch that was checked against an older version cannot undo that.
     gone_since: ImageVersion,
-    /// When it last had all that the leader had; `None` is never.
+    /// When the follower last had the leader's whole log, or `None` if it never has.
     caught_up_at: Option<MonoMillis>,
-    /// Its last fetch, and where the leader's log ended then.
+    /// The time of the follower's last fetch, and the leader's log end offset at that time.
     last_fetch: Option<(MonoMillis, Offset)>,
 }
 
 impl Progress {
-    /// At the beginning of a leader epoch: a member of the in-sync set has `lag_max` to show itself.
+    /// Returns the progress at the start of a leader epoch. An ISR member counts as caught up now, so it has `lag_max` to send a fetch.
     pub(crate) fn at_start(now: MonoMillis, is_in_sync: bool) -> Self {
         Self {
             caught_up_at: is_in_sync.then_some(now),
@@ -32,7 +32,7 @@ impl Progress {
         }
     }
 
-    /// The same follower in the next epoch of the same leader: what it holds, it still holds.
+    /// Carries the progress over to the same leader's next epoch. The follower's offsets remain valid.
     pub(crate) fn carried_over(
         self,
         now: MonoMillis,
@@ -46,7 +46,7 @@ impl Progress {
         }
     }
 
-    /// Takes in a fetch that was found to belong to this leader epoch, unless another one of an older process came late.
+    /// Records a fetch whose leader epoch the caller has checked. Ignores a delayed fetch from an older broker epoch.
     pub(crate) fn fetched(&mut self, now: MonoMillis, fetch: &FollowerFetch) {
         if fetch.broker_epoch < self.broker_epoch {
             return;
@@ -56,10 +56,10 @@ impl Progress {
         } else if let Some((at, end)) = self.last_fetch
             && fetch.offset >= end
         {
-            // It has what there was when it last asked: it keeps up with a log that grows.
+            // The follower has reached the leader's log end as of its previous fetch, so it counts as caught up at that time.
             self.caught_up_at = self.caught_up_at.max(Some(at));
         }
-        // With several answers in flight, a later fetch acknowledges what there was then.
+        // Keep the earlier time and log end while the records up to that end are still in flight. A later fetch will acknowledge them.
         let is_on_its_way =
             |(_, end): &(MonoMillis, Offset)| fetch.offset < *end && fetch.sent_end >= Some(*end);
         self.last_fetch = self
@@ -72,7 +72,7 @@ impl Progress {
         self.is_eligible = self.admits(fetch);
     }
 
-    /// Whether a fetch shows less than is known, as one does that arrives late from an abandoned connection.
+    /// Whether `fetch` reports less progress than is already recorded, as a delayed fetch from an abandoned connection can.
     pub(crate) fn is_set_back_by(&self, fetch: &FollowerFetch) -> bool {
         Some(fetch.offset) < self.log_end
             || fetch.log_start < self.log_start
@@ -83,18 +83,18 @@ impl Progress {
         fetch.is_eligible && fetch.judged_by >= self.gone_since
     }
 
-    /// The follower still had all that the leader had at this moment.
+    /// Records that the follower still had the leader's whole log at the time `at`.
     pub(crate) fn confirm(&mut self, at: Option<MonoMillis>) {
         self.caught_up_at = self.caught_up_at.max(at);
     }
 
-    /// From this version on the metadata do not let it be in sync.
+    /// Marks the follower as ineligible for the ISR as of the metadata version `since`.
     pub(crate) fn gone(&mut self, since: ImageVersion) {
         self.is_eligible = false;
         self.gone_since = self.gone_since.max(since);
     }
 
-    /// The controller has not let it in, or has taken it out. Commits do not wait for it until it fetches again.
+    /// Records that the controller has rejected the follower or removed it from the ISR. Commits do not wait for it until it fetches again.
     pub(crate) fn refused(&mut self) {
         self.is_eligible = false;
     }
@@ -120,7 +120,7 @@ impl Progress {
         last.is_some_and(|at| now.since(at) <= time)
     }
 
-    /// Whether it has everything, or had so not longer than `lag_max` ago.
+    /// Whether the follower has the leader's whole log now, or had it within the last `lag_max`.
     pub(crate) fn is_caught_up(
         &self,
         now: MonoMillis,
@@ -155,7 +155,7 @@ mod tests {
         }
     }
 
-    /// KAFKA-15221: a fetch that a process sent before it died showed a log that its successor did not have any more.
+    /// KAFKA-15221: a delayed fetch from a dead process can report records that the restarted broker no longer has.
     #[test]
     fn what_older_metadata_or_an_older_process_say_comes_too_late() {
         let now = MonoMillis::ZERO;
@@ -180,7 +180,7 @@ mod tests {
         assert_eq!(progress.broker_epoch(), BrokerEpoch::from_wire(7));
     }
 
-    /// R13.
+    /// R13: records that the leader has only sent do not count as the follower's progress.
     #[test]
     fn answers_in_flight_keep_a_follower_caught_up_only_while_it_acknowledges_them() {
         let is_caught_up = |acknowledged: fn(u32) -> u32, unsent: u32| {

@@ -1,7 +1,7 @@
-//! The thread that copies logs to other directories, and lets each copy take its log's place.
+//! The thread that copies logs to other directories, and then switches each replica to its copy.
 //!
-//! The switch goes in this order, so that the directory which the metadata names has the whole log at every moment: the log is
-//! closed, the rest is copied, the controller notes the new directory, the old log is removed, the new one is opened.
+//! A switch closes the log, copies the remaining records, waits until the controller has recorded the new directory, removes the old log,
+//! and opens the new one. This order ensures that the directory named in the metadata always has the whole log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,30 +21,30 @@ use crate::replicas::Replicas;
 use crate::view::View;
 use crate::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 
-/// After a round of copying that was this small or this short, writes may wait for the next one.
+/// If a round of copying stays within either of these limits, so little is left that writes can wait while the rest is copied.
 const LAST_ROUND_BYTES: u64 = 1 << 20;
 const LAST_ROUND_TIME: Duration = Duration::from_millis(50);
-/// A log that grows as fast as it is copied lets other moves have their turn after so many rounds.
+/// The maximum number of consecutive rounds for one log, so that a log that grows as fast as it is copied does not block other moves.
 const ROUNDS_MAX: usize = 4;
-/// A long wait is cut into pieces of this length, so that a stop or a deletion is noticed.
+/// The longest uninterrupted wait. After it, the thread checks for a shutdown or a deleted replica.
 const WAIT_MAX: Duration = Duration::from_millis(100);
-/// Between two looks at whether the metadata names the new directory; writes wait meanwhile.
+/// How often a switch checks whether the metadata name the new directory. Writes are blocked until they do.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
-/// What became of one turn.
+/// The state of a move after the thread has worked on it.
 #[derive(Debug)]
 enum Course {
-    /// The replica is in its new directory, or not on this broker any more.
+    /// The move has finished or failed permanently, or the replica is no longer on this broker.
     Over,
-    /// It can't begin just now.
+    /// Copying cannot start yet.
     Waits,
-    /// The copy is behind, or the switch has to wait.
+    /// The copy has not caught up yet, or the switch has to wait.
     Copying(Box<FutureLog>),
 }
 
 pub(super) struct Mover<C> {
     pub(super) replicas: Arc<Replicas>,
-    /// Whether the controller has answered lately. Without one, a switch would keep writes waiting.
+    /// Returns whether the controller has responded recently. Without a controller, a switch could not finish and would block writes.
     pub(super) has_controller: C,
 }
 
@@ -78,8 +78,8 @@ impl<C: Fn() -> bool> Mover<C> {
         self.replicas.homes().find(id)
     }
 
-    /// Gives each new move its `-future` directory and removes those of moves that are over: the next start goes by them.
-    /// That of the replica which is being copied is left for later.
+    /// Creates the `-future` directory of each new move, and removes that of each ended move. After a restart, these directories determine
+    /// which moves resume. The replica `copying` is skipped until a later call.
     fn update_disks(&self, copying: Option<ReplicaKey>) {
         for (key, to, is_wanted) in self.moves().take_changed(copying) {
             let (Some(dir), log) = (
@@ -90,7 +90,7 @@ impl<C: Fn() -> bool> Mover<C> {
             };
             let replica = self.replicas.find(key.topic, key.partition);
             if let Some(replica) = replica.filter(|_| is_wanted) {
-                // What goes wrong here is met again when its turn comes.
+                // An error can be ignored here, because it will occur again when the copying starts.
                 let _ = dir.note_future(log, replica.topic());
             } else if let Err(error) = dir.remove_future(log) {
                 tracing::warn!(%log, %error, "could not remove the copy that a cancelled move between directories has left");
@@ -141,7 +141,7 @@ impl<C: Fn() -> bool> Mover<C> {
             return Err(MoveError::Offline);
         }
         if to.log(log_key(wanted.key)).is_some() {
-            // An earlier move was cut short and left it there.
+            // An earlier move was interrupted, and left a copy of the log in the destination.
             if replica.assigned_directory() == from.id() {
                 let eviction = Eviction::Superseded { is_twin: false };
                 evict(
@@ -160,7 +160,7 @@ impl<C: Fn() -> bool> Mover<C> {
         }
         replica.ask_open();
         let Some(mut copy) = copy else {
-            // Nothing was ever written to it. With files it moves like any other.
+            // The log has never been written to. Create its files, so that it can be moved like any other log.
             replica.ask_for_files();
             return Ok(Course::Waits);
         };
@@ -181,7 +181,7 @@ impl<C: Fn() -> bool> Mover<C> {
         Ok(Course::Copying(Box::new(copy)))
     }
 
-    /// Copies for a few rounds. Returns whether little is left.
+    /// Copies for at most `ROUNDS_MAX` rounds. Returns whether the copy has nearly caught up.
     fn catch_up(
         &self,
         replica: &Replica,
@@ -205,7 +205,7 @@ impl<C: Fn() -> bool> Mover<C> {
         Ok(false)
     }
 
-    /// Waits if these bytes came too fast, and says whether to go on.
+    /// Charges `bytes` to the throttle, and waits if the rate is exceeded. Returns whether the copying should continue.
     fn pace(&self, replica: &Replica, wanted: Move, bytes: u64) -> bool {
         let moves = self.moves();
         moves.throttle.passed(moves.clock.mono(), bytes);
@@ -219,7 +219,7 @@ impl<C: Fn() -> bool> Mover<C> {
         false
     }
 
-    /// Whether nothing is known that would keep writes waiting for long.
+    /// Whether a switch can be expected to finish quickly, so that it does not block writes for long.
     fn may_switch(&self, replica: &Replica, from: &LogDir, to: &LogDir) -> bool {
         self.works(from)
             && self.works(to)
@@ -227,12 +227,12 @@ impl<C: Fn() -> bool> Mover<C> {
             && (self.has_controller)()
     }
 
-    /// Whether the replica is neither deleted nor offline, and the node does not stop.
+    /// Whether the replica is neither deleted nor offline, and the node is not shutting down.
     fn is_served(&self, replica: &Replica) -> bool {
         !self.moves().is_over() && !matches!(**replica.view(), View::Refused(_))
     }
 
-    /// Lets the copy take the log's place. Whatever comes of it, the replica hears whether its log is open again.
+    /// Replaces the log with its copy. On every path, the replica receives either a reopened log or an error.
     fn switch(
         &self,
         replica: &Replica,
@@ -253,12 +253,12 @@ impl<C: Fn() -> bool> Mover<C> {
                 && !replica.is_kept.load(Ordering::Acquire)
         };
         loop {
-            // On either way out both directories keep the log, and at the next start the metadata says which one counts.
+            // After either early return, both directories keep the log. At the next start, the metadata determine which copy is used.
             if to.failure().is_some() {
                 replica.opened(Err(OpenFailure::Offline));
                 return Err(MoveError::Offline);
             }
-            // In this order: a replica leaves the map before it refuses requests.
+            // This check must precede `is_deleted`, because a deleted replica leaves the map before it starts to refuse requests.
             let is_served = self.is_served(replica);
             if replica.assigned_directory() == to.id() || is_deleted() {
                 break;
@@ -276,7 +276,8 @@ impl<C: Fn() -> bool> Mover<C> {
         Ok(())
     }
 
-    /// Removes the log that has moved. A disk that is not well keeps no writes waiting: what stays there, the next start finds.
+    /// Removes the original log after a move. Stops waiting for the removal if the old disk fails, hangs or is full, so that writes are not
+    /// blocked. The next start cleans up any leftovers.
     fn remove_old(&self, from: &LogDir, to: &LogDir, key: ReplicaKey) {
         let (alive, ended) = mpsc::sync_channel::<()>(0);
         let eviction = Eviction::Moved {
@@ -293,7 +294,7 @@ impl<C: Fn() -> bool> Mover<C> {
         dir.failure().is_none() && !self.replicas.homes().hangs(dir.id())
     }
 
-    /// Opens the log as soon as that is possible.
+    /// Opens the log, and retries temporary failures for as long as the replica is in service.
     fn reopen(&self, replica: &Replica, home: &LogDir) -> Result<OpenedLog, OpenFailure> {
         let mut is_scanned = false;
         loop {
@@ -306,7 +307,8 @@ impl<C: Fn() -> bool> Mover<C> {
             if !self.is_served(replica) {
                 return Err(failure);
             }
-            // It could not be closed in order. The directory would scan it only when it has room, which further moves may have to make.
+            // The log could not be closed cleanly, so start its recovery scan now. By itself, the directory would scan only once it has
+            // free space, which may depend on further moves.
             if failure == OpenFailure::Unrecovered && !std::mem::replace(&mut is_scanned, true) {
                 let scanned = home.recover(&config);
                 scanned.map_err(|_| OpenFailure::Offline)?;

@@ -1,8 +1,9 @@
-//! Appending: neighbouring produces share one write.
+//! Appends producers' batches on the leader. Consecutive produce requests form a *group*, which shares one write.
 //!
-//! - Prepare each, write once, commit; a failed or short write fails the group, and no producer of it hears of
-//!   success.
-//! - A batch that the log cannot take before its disk has caught up waits, and so does everything behind it.
+//! The driver prepares each batch, writes the whole group, and then commits it to the log.
+//!
+//! - A failed or short write fails the whole group, so none of its batches is acknowledged.
+//! - If the log cannot accept a batch until its disk has caught up, that batch and all later requests wait.
 
 use std::collections::HashMap;
 
@@ -20,7 +21,7 @@ use super::super::producer_holds;
 use super::super::request::{Batch, Done, Produce, Request, RequestError, Writer};
 use super::{Asked, Driver, Log, Turn};
 
-/// A batch that is to be appended with its neighbours.
+/// A batch that the core has admitted, and that will be appended as part of a group.
 #[derive(Debug)]
 pub(super) struct ToAppend {
     pub(super) ticket: Ticket,
@@ -31,20 +32,20 @@ pub(super) struct ToAppend {
     pub(super) result: Option<Result<Prepared, RequestError>>,
 }
 
-/// The producers that one group of appends makes known to the log.
+/// The new producer ids in one group of appends.
 struct Newcomers<'a> {
     asked: &'a HashMap<Ticket, Asked>,
     admitted: Vec<(ProducerId, &'a Holder)>,
 }
 
 impl Newcomers<'_> {
-    /// Asks the ledger of clients' state, if this is a client's first batch of a producer that the log does not know.
+    /// If the log does not know the batch's producer id, checks that the client may create another one, and remembers the id.
     fn admit(&mut self, log: &mut PartitionLog, append: &ToAppend) -> Result<(), RequestError> {
         let batch = BatchView::parse(&append.batch.bytes).ok();
         let Some(id) = batch.and_then(|batch| batch.header().producer_id()) else {
             return Ok(());
         };
-        // During a truncation the log knows no producer, and refuses the batch by itself.
+        // During a truncation the log has no producer state. No check is needed then, because the log refuses the batch anyway.
         let is_new = log.is_ready()
             && log.producers().get(id).is_none()
             && self.admitted.iter().all(|(admitted, _)| *admitted != id);
@@ -60,7 +61,7 @@ impl Newcomers<'_> {
 }
 
 impl Driver {
-    /// Appends the produces that came one after the other, in as few writes as their bytes allow.
+    /// Appends the batches collected so far in this turn, in as few writes as their size allows.
     pub(super) fn append_group(&mut self, now: MonoMillis) {
         let mut appends = std::mem::take(&mut self.turn.appends);
         let mut start = 0;
@@ -108,7 +109,7 @@ impl Driver {
         self.turn.appends = appends;
     }
 
-    /// Turns batches back into requests. The core admits them again later, because this broker may not lead by then.
+    /// Turns batches back into waiting requests. The core must admit them again later, because this broker may no longer lead by then.
     fn hold_back(&mut self, now: MonoMillis, appends: Vec<ToAppend>) {
         let requests = appends.into_iter().filter_map(|append| {
             Some(Request::Produce(Produce {
@@ -161,8 +162,8 @@ impl Driver {
     }
 }
 
-/// Whether a batch repeats the one that has its sequence numbers. A producer counts from 0 again for a topic that it takes for a
-/// new one, so in a restored topic the timestamps must agree too.
+/// Whether `batch` is a retry of `first`, which has the same sequence numbers. A producer restarts its sequence at 0 if it believes that a
+/// topic is new. In a topic that was deleted and restored, the timestamps are therefore checked too.
 fn is_repeat(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
     let Some(deleted_at) = batch.topic_deleted_at else {
         return true;
@@ -174,9 +175,9 @@ fn is_repeat(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
     }
 }
 
-/// Prepares as many batches from the front as one group takes, writes and commits them; how many.
+/// Prepares, writes and commits as many batches from the front of `appends` as fit into one group.
 ///
-/// Each that was taken has a result afterwards. None is taken if the first one has to wait for the disk.
+/// Returns the number of batches handled, each of which now has a result. Returns 0 if the first batch has to wait for the disk.
 fn append_one_group(
     log: &mut PartitionLog,
     appends: &mut [ToAppend],
@@ -188,7 +189,7 @@ fn append_one_group(
 ) -> usize {
     let mut count = 0;
     let mut group = log.begin();
-    // It is validated by who made it, and only a segment limits it.
+    // The policy for batches from coordinators, which validate their own records. Only the segment size limits such a batch.
     let own = Policy {
         message_size_max: policy.segment_size_max,
         compression: None,
@@ -245,7 +246,7 @@ fn append_one_group(
         Err(error) => {
             drop(group);
             for append in appends.iter_mut().take(count) {
-                // A duplicate may be one of a batch of this very group, so it fails as well.
+                // Duplicates fail too, because their original batch may be in this same group.
                 if matches!(append.result, Some(Ok(_))) {
                     append.result = Some(Err(RequestError::from(&error)));
                 }

@@ -1,7 +1,7 @@
-//! The driver's side of the agenda: it does the periodic work, and lists the replica when there will be more.
+//! Runs a replica's periodic work, and schedules its next run in the agenda.
 //!
-//! Any event that may have changed the log or its settings lists the replica for the next round. Only that visit works out when
-//! the next one is due, so an append pays a few comparisons.
+//! Any event that may have changed the log or its settings schedules the replica for the next round. The exact due time is computed only in
+//! that round, so scheduling costs an append just a few comparisons.
 
 use std::sync::atomic::Ordering;
 
@@ -12,8 +12,8 @@ use super::super::core::effect;
 use super::{Driver, Event, Log};
 
 impl Event {
-    /// Whether the event can make records or producers expire earlier. Those that only move the high watermark cannot: a log whose
-    /// retention waits for the high watermark stays listed.
+    /// Whether the event can make records or producers expire earlier. Events that only move the high watermark do not count, because a log
+    /// whose retention waits for the high watermark stays scheduled anyway.
     pub(super) fn may_change_log(&self) -> bool {
         !matches!(
             self,
@@ -32,7 +32,7 @@ impl Driver {
         let next = match chore {
             Chore::CheckIsr => {
                 self.decide(now, effect::Event::CheckIsr);
-                // The end of the turn lists the replica again if that is needed.
+                // At the end of the turn, `plan_chores` schedules another check if one is needed.
                 Some(NEVER)
             }
             Chore::Retain => self.retain(now),
@@ -41,7 +41,7 @@ impl Driver {
         self.entries.set(chore, next.unwrap_or(NEXT_ROUND));
     }
 
-    /// Forgets a slice of the producers that have expired and returns when the next one may, or `None` if that is not known.
+    /// Removes a limited number of expired producers. Returns when the next producer can expire, or `None` if that is not known.
     fn expire_producers(&mut self) -> Option<WallMillis> {
         let now = self.clock.expiry();
         let due = match &mut self.log {
@@ -49,7 +49,7 @@ impl Driver {
                 log.expire_producers(now);
                 self.producer_holds
                     .expire(now, log.config().producers.expiry);
-                // A truncation that is under way may bring other producers back.
+                // The due time is unknown during a truncation, which may restore other producers.
                 log.is_ready().then(|| log.producer_expiry_due())
             }
             _ => Some(NEVER),
@@ -61,11 +61,11 @@ impl Driver {
         due
     }
 
-    /// Tells the ledger of clients' state how many producers the log knows.
+    /// Reports the log's number of producers to the ledger of clients' state.
     pub(super) fn count_producers(&mut self) {
         let mut count = 0;
         if let Log::Open(log) = &mut self.log {
-            // A truncation that is under way will bring most of them back.
+            // The producer state is empty during a truncation. Keep the old count, because most producers will be restored.
             if log.producers().is_empty() && self.producer_holds.total() > 0 && !log.is_ready() {
                 return;
             }
@@ -84,12 +84,12 @@ impl Driver {
         self.decide(now, effect::Event::Retain);
         match &mut self.log {
             Log::Open(log) => log.retention_due(self.clock.wall()),
-            // It has no records, or an event will announce that it is open.
+            // Either the log has no records, or the event that opens it will schedule retention again.
             _ => Some(NEVER),
         }
     }
 
-    /// Lists the replica for whatever the turn has made necessary.
+    /// Schedules the chores that this turn has made necessary.
     pub(super) fn plan_chores(&mut self) {
         if !self.entries.is_in_next_round(Chore::CheckIsr)
             && (self.core.depends_on_time()

@@ -1,8 +1,8 @@
-//! A follower's side of the log: what the leader sent is appended, what the leader does not have is cut off.
+//! Applies a leader's fetch responses to a follower's log, by appending records or by truncating those that the leader lacks.
 //!
-//! - An answer is taken only if it answers what this log is now: the same leader epoch, the same end, no truncation under way.
-//!   Anything else is an answer to an older question.
-//! - What can't be appended stays away from the log; whoever fetches sees that nothing moved, and pauses.
+//! - A response is applied only if its leader epoch and fetch offset still match the log, and no truncation is in progress. Any other
+//!   response is outdated.
+//! - Records that cannot be appended are dropped. The fetcher then sees that the log has not grown, and backs off.
 
 use ottla_metadata::feature::Feature;
 use ottla_storage::Offset;
@@ -17,7 +17,7 @@ use super::super::repair::Refetch;
 use super::Driver;
 use super::log::{Log, bounds};
 
-/// No producer is expected to retry a batch that so many committed records have followed.
+/// No producer is expected to retry a batch that is more than this many records below the high watermark.
 const RECENT_RECORDS_MAX: u64 = 100_000;
 
 impl Driver {
@@ -54,7 +54,7 @@ impl Driver {
                 }
 
                 let mut result = Ok(0);
-                // A hole at the end is about to be cut off, and replication then fills it.
+                // Do not append after a hole at the end of the log. That hole is about to be truncated and fetched again.
                 if !records.is_empty() && !has_hole_at_end {
                     let behind = state.high_watermark.since(log.log_end());
                     let is_catching_up = behind.is_some_and(|it| it > RECENT_RECORDS_MAX);
@@ -103,14 +103,15 @@ impl Driver {
         self.decide(now, event);
     }
 
-    /// R12: whether a replica is in sync only with all records that its leader retains. A tiered one may leave them to the store.
+    /// R12: whether a follower needs all records that its leader retains to be in sync. A tiered follower can rely on the object store
+    /// instead.
     pub(super) fn shares_start(&self) -> bool {
         Feature::Checkups.exists_at(self.directories.feature_level())
             && !self.core.policy().is_tiered
     }
 
-    /// A log that was never written is as good as an empty one, until the leader has something for it: then it is made, and
-    /// the next fetch brings the same.
+    /// Handles a fetch response for a log that has no files yet, and is therefore empty. Unless the response is empty too, the driver
+    /// creates the files and drops the response. The next fetch returns the same data.
     fn hear_first(&mut self, now: MonoMillis, from: FromLeader) {
         if from.offset > Offset::ZERO {
             return;
@@ -133,7 +134,8 @@ impl Driver {
         }
     }
 
-    /// A follower stays aligned when its leader begins the next epoch. A fetch session would not say so again for an idle partition.
+    /// Keeps a follower aligned when the same leader begins the next epoch. For an idle partition, the fetch session would send no response
+    /// to confirm that the logs still agree.
     pub(super) fn carry_alignment(&mut self, next: &Following) {
         let before = self.core.follower().map(Follower::following);
         let goes_on = before.is_some_and(|before| {

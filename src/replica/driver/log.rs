@@ -1,10 +1,10 @@
-//! The log of a partition: where it is on its way from closed to open to gone.
+//! The life cycle of a partition's log, from opening it to closing or removing it.
 //!
-//! - It is opened by its directory's I/O thread when it is first needed; until then requests wait in the queue.
-//! - One that was never written has no files. The partition plays its part without them, and the first write waits until they
-//!   are made.
-//! - On its way to another directory it can be read as it was. Writes and other parts wait until it is open again.
-//! - Once it is doomed or gone nothing brings it back: what waits is refused.
+//! - The directory's I/O thread opens the log when it is first needed. Requests wait until then.
+//! - A log that has never been written to has no files. The replica can lead or follow without them, and the first write waits until they
+//!   are created.
+//! - While a log is closed for a repair or a move, readers use its last view. Writes and role changes wait until it is open again.
+//! - A log in the state `Doomed` or `Gone` is never used again, and waiting requests are refused.
 
 use std::sync::{Arc, mpsc};
 
@@ -19,34 +19,33 @@ use super::super::directories::{Opening, log_key};
 use super::super::{OPEN_PAUSE, OpenFailure, OpenedLog};
 use super::{Driver, Part};
 
-/// Where the log is.
+/// The state of a partition's log.
 #[derive(Debug)]
 pub(super) enum Log {
     Closed,
-    /// The I/O thread is at it; whether a scan has ended meanwhile.
+    /// The I/O thread is opening the log. `is_scanned` is set if the log's recovery scan finishes in the meantime.
     Opening {
         is_scanned: bool,
     },
-    /// It waits for its scan.
+    /// The log is waiting for its recovery scan.
     Recovering,
-    /// It can't be opened just now: requests are refused, and one that comes later tries again.
+    /// The log cannot be opened at the moment. Requests are refused, and a later request triggers another attempt.
     Unavailable,
-    /// Nothing was ever written to it, and it takes nothing on the disk. The first write has it made, but not before this
-    /// moment.
+    /// The log has never been written to, and has no files. The first write at or after the given time creates them.
     Unwritten(MonoMillis),
-    /// It is being made, for a write that waits.
+    /// The I/O thread is creating the log's files.
     Making,
     Open(Box<PartitionLog>),
-    /// It is being repaired, or is on its way to another directory; readers see it as it was.
+    /// The log is closed for a repair or for a move to another directory. Readers use this last view of it.
     Moving(Arc<LogView>),
-    /// It is on its way here, and goes on from here at once.
+    /// The replica has stopped while its log was being opened. The driver disposes of the log as soon as it is open.
     Doomed(Disposal),
-    /// There is none, and never will be.
+    /// The replica has stopped, and will never have a log again.
     Gone,
 }
 
 impl Log {
-    /// Whether requests wait for it.
+    /// Whether requests have to wait until the log is open.
     pub(super) fn is_awaited(&self) -> bool {
         matches!(
             self,
@@ -55,20 +54,20 @@ impl Log {
     }
 }
 
-/// What to do with the log once the partition has ended here, also if it is still being opened then.
+/// The action to take on the log of a replica that has stopped.
 #[derive(Debug)]
 pub(super) enum Disposal {
-    /// It is offline, or its topic is kept: its files stay.
+    /// Keep the files, for example because the log is offline or its deleted topic is kept.
     Keep,
     Evict(Eviction),
     Close(Closing),
 }
 
-/// Dropped when a log is closed: the node's stop waits until all clones are.
+/// A guard that is dropped once a log is closed. A shutdown waits until all clones have been dropped.
 pub(crate) type Closing = mpsc::SyncSender<()>;
 
-/// Gets a log that moves to another directory; [`Replica::opened`](super::super::Replica::opened) tells when it is open again.
-/// Dropped if there is none to be had now.
+/// The channel on which the driver hands out its log for a move to another directory. The driver drops the sender if the log is not
+/// available. The mover returns the log through [`Replica::opened`](super::super::Replica::opened).
 pub(crate) type Departure = mpsc::SyncSender<PartitionLog>;
 
 impl Driver {
@@ -79,7 +78,7 @@ impl Driver {
         }
     }
 
-    /// Sees to the retention of a log that is not open. The cleaner takes only from open ones.
+    /// Applies retention to a closed log. Opens the log if it may need compaction, because the cleaner works only on open logs.
     ///
     /// Returns when retention is due again, or `None` if that is not known yet.
     pub(super) fn retain_closed(&mut self, now: MonoMillis) -> Option<WallMillis> {
@@ -118,7 +117,7 @@ impl Driver {
         }
     }
 
-    /// Has a log made that was never written, because now something is to be.
+    /// Starts creating the files of a log that has never been written to, unless a recent attempt has failed.
     pub(super) fn make(&mut self, now: MonoMillis) {
         let is_due = matches!(self.log, Log::Unwritten(after) if after <= now);
         if let Some(replica) = self.replica.upgrade().filter(|_| is_due) {
@@ -151,7 +150,7 @@ impl Driver {
         log.set_config(self.config.log.clone());
         // Until the broker has heard from the other replicas, any of them may still need a tombstone or a marker.
         log.hold_deletes();
-        // A log that was made or scanned just now does not know an epoch in which nothing was written.
+        // A newly created or recovered log does not list an epoch without records, so record the current epoch again.
         if let Standing::Leads(state) = self.core.standing()
             && let Some(epoch) = self.core.policy().epoch_in_log(state.leader_epoch)
         {
@@ -169,19 +168,19 @@ impl Driver {
         }
     }
 
-    /// The log is open again, after a move or a repair.
+    /// Handles the result of reopening the log after a move or a repair.
     fn arrived(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         match result {
             Ok(OpenedLog { log, .. }) => {
                 self.take_log(log);
-                // A hole may have been filled, so the fetches that wait at it have to look again.
+                // A repair may have filled a hole, so wake the fetches that are waiting at it.
                 self.shown = None;
                 self.check_invariants(now);
                 self.moved(now);
                 self.play_waiting(now);
             }
             Err(OpenFailure::Offline) => self.end(now, effect::Event::Offline, Disposal::Keep),
-            // The node stops.
+            // The mover reports these failures only if it has given up because the node is shutting down.
             Err(OpenFailure::Unavailable | OpenFailure::Unrecovered) => {
                 self.end(now, effect::Event::Resign, Disposal::Keep);
             }
@@ -195,7 +194,7 @@ impl Driver {
                 self.take_log(log);
                 self.moved(now);
             }
-            // What waits is refused, and what comes later tries again.
+            // The waiting writes are refused. The first write after the pause triggers another attempt.
             Err(OpenFailure::Unavailable | OpenFailure::Unrecovered) => {
                 self.log = Log::Unwritten(now.saturating_add(OPEN_PAUSE));
             }
@@ -226,10 +225,10 @@ impl Driver {
                 self.opened_high_watermark = high_watermark;
                 self.play_waiting(now);
             }
-            // The end of the scan came first, and is not announced again.
+            // The recovery scan has finished in the meantime, and no further event will announce that, so retry now.
             Err(OpenFailure::Unrecovered) if is_scanned => self.start_opening(now),
             Err(OpenFailure::Unrecovered) => self.log = Log::Recovering,
-            // To readers it is closed as before. They are not woken: they would ask again at once, for ever.
+            // Readers still see a closed log. They are not woken, because they would retry at once in an endless loop.
             Err(OpenFailure::Unavailable) => {
                 self.log = Log::Unavailable;
                 if let Some(replica) = self.replica.upgrade() {
@@ -263,7 +262,7 @@ impl Driver {
             LogEvent::Recovered { .. } => match &mut self.log {
                 Log::Recovering => self.start_opening(now),
                 Log::Opening { is_scanned } => *is_scanned = true,
-                // Only an open log reports its holes, and nobody may read this one for a long time.
+                // Open a salvaged log now. Only an open log reports its holes, and no reader may open this one for a long time.
                 Log::Closed => {
                     let replica = self.replica.upgrade();
                     if replica.is_some_and(|it| self.directories.was_salvaged(&it)) {
@@ -272,7 +271,7 @@ impl Driver {
                 }
                 _ => {}
             },
-            // Every turn ends with a look at the requests that wait.
+            // Nothing to do here, because the end of every turn resumes the waiting requests.
             LogEvent::CaughtUp => {}
             LogEvent::CleanerWaits => {
                 if let Log::Open(log) = &mut self.log {
@@ -289,7 +288,7 @@ impl Driver {
         }
     }
 
-    /// Nothing leads back from here: what waits is refused, and the log is let go.
+    /// Stops the replica permanently. Pending requests are refused, and the log is handled as `disposal` says.
     pub(super) fn end(&mut self, now: MonoMillis, event: effect::Event, disposal: Disposal) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
@@ -304,7 +303,7 @@ impl Driver {
                 self.log = Log::Doomed(disposal);
             }
             Log::Doomed(earlier) => self.log = Log::Doomed(later_of(earlier, disposal)),
-            // An offline log still goes with its topic.
+            // An offline log must still be removed when its replica is deleted.
             Log::Gone if matches!(disposal, Disposal::Evict(_)) => self.dispose(None, disposal),
             Log::Gone => {}
         }
@@ -328,7 +327,7 @@ impl Driver {
     }
 }
 
-/// A log that waits for its opening to be deleted is deleted, whatever else happens.
+/// Chooses between two disposals of a log that is still being opened. The later one wins, unless the earlier one is an eviction.
 fn later_of(earlier: Disposal, later: Disposal) -> Disposal {
     match (earlier, later) {
         (earlier @ Disposal::Evict(_), _) => earlier,

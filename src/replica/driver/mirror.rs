@@ -1,6 +1,6 @@
-//! The leader's side of a mirrored log.
+//! Applies a mirror's changes to the leader's log.
 //!
-//! X3: after a promotion, no producer is checked against what a producer of the source wrote.
+//! X3: after a promotion, no producer's batch is checked against the state of a producer from the source cluster.
 
 use ottla_config::TopicOrigin;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError};
@@ -13,7 +13,8 @@ use super::log::Log;
 use super::remove::NotRemoved;
 
 impl Driver {
-    /// Runs before a leader appends. Replaying or following the log brings the source's producers back, so this is repeated after that.
+    /// Removes the source cluster's producers from a promoted log before the leader appends to it. Replaying or replicating the log
+    /// restores those producers, so the removal is repeated after either.
     pub(super) fn forget_foreign_producers(&mut self) {
         if let TopicOrigin::Promoted {
             first_epoch,
@@ -31,7 +32,7 @@ impl Driver {
     pub(super) fn mirror(&mut self, now: MonoMillis, asked: Asked) {
         let result = self.take_step(now, &asked);
         self.publish();
-        // A mirror that has stopped waiting looks at the view.
+        // If the mirror has stopped waiting, it learns the result from the view.
         let _ = asked.done.send(result);
     }
 
@@ -53,7 +54,7 @@ impl Driver {
             Step::Append(records) => {
                 let appended = log.append_history(records, self.clock.wall());
                 let count = log.log_end().since(asked.log_end).unwrap_or(0);
-                // The batches before a fault are in the log too, and readers must wake up for them.
+                // After an error, the earlier batches are still in the log. Count at least one byte for them, so that readers are woken.
                 let bytes = appended
                     .as_ref()
                     .map_or_else(|_| count.min(1), |it| it.bytes);

@@ -1,4 +1,4 @@
-//! What a turn shows and says, in that order: whoever hears of an append can read it.
+//! Ends a turn by publishing the new view and then answering requests. In this order, an acknowledged append is always in the view.
 
 use super::super::core::effect::{Outcome, Refusal};
 use super::super::core::partition::Standing;
@@ -97,12 +97,13 @@ impl Driver {
             && before != Some(standing)
             && let Some(replica) = self.replica.upgrade()
         {
-            // The controller would leave the leadership here. It is told what the view shows, so that comes first.
+            // Report the offline replica, or the controller would leave the leadership here. The report is built from the view, so the view
+            // must be published first.
             self.directories.doubt(replica.key());
         }
     }
 
-    /// Whether the partition has something to do once its log is open.
+    /// Whether the replica will lead, or fetch from a leader, once its log is open.
     fn waits_for_log(&self) -> bool {
         match &self.part {
             Some(Part::Lead(_)) => true,
@@ -111,7 +112,7 @@ impl Driver {
         }
     }
 
-    /// What the view shows that the last one did not.
+    /// Computes how `view` differs from the last published view.
     fn change(&mut self, view: &View) -> Change {
         let appended_bytes = std::mem::take(&mut self.turn.appended_bytes);
         let other = Change {
@@ -131,11 +132,10 @@ impl Driver {
         if before.leader_epoch != after.leader_epoch || was.0 != bounds.0 {
             return other;
         }
-        // The end of a transaction shows `read_committed` consumers more than its marker's bytes.
+        // When a transaction ends, `read_committed` consumers can read its records too, and not only the appended marker.
         let ends_transaction =
             was_stable < before.high_watermark && was_stable != self.shown_stable;
-        // With the high watermark at the log's end, before and after, all that was appended became
-        // visible and nothing else did.
+        // If the high watermark is at the log's end in both views, exactly the appended bytes have become visible.
         let is_level = before.high_watermark == was.1 && after.high_watermark == bounds.1;
         let visible_bytes = if ends_transaction {
             u64::MAX
@@ -153,7 +153,7 @@ impl Driver {
         }
     }
 
-    /// Tells the askers, now that the view shows what they are told.
+    /// Sends the results of this turn's requests. The view must have been published first.
     pub(super) fn answer(&mut self) {
         let mut answers = std::mem::take(&mut self.turn.answers);
         for (ticket, answer) in answers.drain(..) {

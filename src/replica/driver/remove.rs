@@ -68,7 +68,7 @@ impl Driver {
         self.end(now, Event::Offline, Disposal::Keep);
     }
 
-    /// Like [`Self::try_remove`], but takes the replica offline after a failure that a retry cannot cure.
+    /// Like [`Self::try_remove`], but takes the replica offline after a permanent failure.
     pub(super) fn remove(&mut self, now: MonoMillis, removal: &Removal) -> Result<(), NotRemoved> {
         let result = self.try_remove(now, removal);
         if let Err(NotRemoved::Failed(error)) = &result
@@ -134,7 +134,7 @@ impl Driver {
                 } else {
                     log.remove_passed(wall);
                 }
-                // A new view would be news for every fetch session that has the partition.
+                // Publish nothing if the log is unchanged, because a new view notifies every fetch session that has the partition.
                 if Arc::ptr_eq(&view, &log.view()) {
                     return Ok(());
                 }
@@ -174,7 +174,7 @@ impl Driver {
             Step::AdvanceStart(to) if to > before.start => {
                 return tracing::info!(%topic, partition, from = %before.start, %to, why, "moved the start of the log");
             }
-            // The storage crate logs which limit has expired a segment, and the broker logs a skip once it is done.
+            // These steps are logged elsewhere. The storage crate logs expired segments, and the broker logs finished skips.
             Step::AdvanceStart(_) | Step::Expire | Step::SkipHoles => return,
         };
         let (from, to, set_aside) = (before.end, after.end, fate == Fate::SetAside);
@@ -210,8 +210,10 @@ impl Driver {
         }
     }
 
-    /// Whether a follower that starts at `start` lacks records. Segments end elsewhere on each replica, so a follower may have
-    /// taken a later start from an earlier leader. This leader takes that start too, if its own retention agrees.
+    /// Whether this leader retains records below `start`, which is a follower's log start.
+    ///
+    /// Segment boundaries differ between replicas, so the follower may have taken a later start from a previous leader. If this leader's
+    /// own retention has expired those records too, it moves its start to `start` and returns false.
     pub(super) fn retains_below(&mut self, now: MonoMillis, start: Offset) -> bool {
         match &self.log {
             Log::Open(log) if start > log.log_start() && self.shares_start() => {
@@ -221,7 +223,7 @@ impl Driver {
         }
     }
 
-    /// Applies retention to a closed log that this broker leads. Returns when more will be due, if an earlier call has found that out.
+    /// Applies retention to a closed log that this broker leads. Returns when retention is next due, or `None` if that is not known yet.
     pub(super) fn expire_closed(
         &mut self,
         now: MonoMillis,
@@ -245,9 +247,9 @@ impl Driver {
             .facts(bounds, state.last_epoch)
             .judge(&Removal::Retention)
         {
-            // The log is opened only if its leader has to say how much of it is committed.
+            // The callback opens the log. It runs only if retention needs the leader's current high watermark.
             Ok(_) => dir.retain(key, config.clone(), Box::new(move || replica.ask_open())),
-            // The journal is only a summary, so the check of the open log decides.
+            // The journal is only a summary, so open the log and check the invariants against the log itself.
             Err(Objection::Broken(_)) => self.open(now),
             Err(Objection::Unfounded | Objection::Conflict(_)) => {}
         }
@@ -255,10 +257,10 @@ impl Driver {
     }
 }
 
-/// Asks the judge about a whole log, and carries out the verdict. An open log is handed over.
+/// Asks the judge whether to remove a whole log, and carries out the verdict. If the log is open, the caller passes it in `log`.
 ///
-/// The files of a deleted log are removed after `delay`. `guard` is dropped once the directory has dealt with the log, or at once
-/// for a purge, which waits until the log is closed.
+/// The files of a deleted log are removed after `delay`. `guard` is dropped when the directory has finished with the log. A purge drops
+/// `guard` at once, and takes effect when the log is closed.
 pub(crate) fn evict(
     (dir, key): (&LogDir, LogKey),
     log: Option<PartitionLog>,

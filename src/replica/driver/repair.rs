@@ -1,6 +1,7 @@
-//! The driver's side of damage: it has suspect segments salvaged, has holes filled, and publishes what is left.
+//! Handles damage to a replica's log. The driver starts salvages of suspect segments and patches of holes, and publishes the remaining
+//! damage.
 //!
-//! During a repair the log is closed, as it is during a move between directories: readers see it as it was, and writes wait.
+//! During a repair the log is closed, as it is for a move between directories. Readers use its last view, and writes wait.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -23,10 +24,10 @@ const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
 /// The pause after a salvage that could not be done, for example on a full disk.
 const SALVAGE_PAUSE: Duration = Duration::from_secs(10);
 
-/// How long a follower waits for its leader to take its later start.
+/// How long a follower whose log starts after its leader's waits for the leader to adopt that start, before copying the missing records.
 const START_PATIENCE: Duration = Duration::from_secs(1);
 
-/// A repair that somebody waits for.
+/// A request for a repair, with the channel for its result.
 #[derive(Debug)]
 pub(crate) enum Order {
     Patch {
@@ -40,17 +41,17 @@ pub(crate) enum Order {
     },
 }
 
-/// What the driver knows of its log's damage.
+/// The driver's state for tracking and repairing damage.
 #[derive(Debug, Default)]
 pub(super) struct Damage {
     pub(super) trouble: Trouble,
     /// Whether `trouble` or the log may have changed since `trouble` was published.
     pub(super) is_stale: bool,
     suspect_since: Option<MonoMillis>,
-    /// Since when this follower's log has started after its leader's.
+    /// When this follower first found that its log starts after its leader's.
     pub(super) short_since: Option<MonoMillis>,
     no_salvage_before: MonoMillis,
-    /// Where the log started before its start was moved back.
+    /// The log start before `start_earlier` moved it back. The records below this offset are being copied again.
     refills_below: Offset,
     running: Option<Order>,
 }
@@ -67,7 +68,7 @@ impl Damage {
 }
 
 impl Driver {
-    /// Does what the damage calls for, at the end of a turn. An intact replica pays one comparison.
+    /// Starts any repair that is due, and publishes the damage. Runs at the end of each turn, and returns at once for an intact replica.
     pub(super) fn tend(&mut self, now: MonoMillis) {
         if !self.damage.is_stale && !self.damage.trouble.is_damage() {
             return;
@@ -78,7 +79,8 @@ impl Driver {
         } else if let Some(hole) = self.hole_at_end()
             && let Some(follower) = self.core.follower()
         {
-            // Replication brings these records back, with its throttles and without rewriting any file.
+            // Truncate the hole instead of patching it. Replication then restores the records, under its throttles and without rewriting a
+            // file.
             let (leader_epoch, former_end) = (follower.following().leader_epoch, hole.end);
             if !matches!(
                 self.remove(now, &Removal::DamagedEnd(hole)),
@@ -157,7 +159,7 @@ impl Driver {
         }
     }
 
-    /// The offsets of the holes that reach the log's end.
+    /// Returns the range of the hole at the end of the log, merged with any adjacent holes.
     pub(super) fn hole_at_end(&self) -> Option<Range<Offset>> {
         let Log::Open(log) = &self.log else {
             return None;
@@ -169,7 +171,7 @@ impl Driver {
 
     fn salvage_if_due(&mut self, now: MonoMillis) {
         let since = *self.damage.suspect_since.get_or_insert(now);
-        // The controller replaces a damaged leader, if it can, in the same change in which it notes the damage.
+        // If the controller can replace a damaged leader, it does so in the change that records the damage. Waiting longer would not help.
         let is_noted = self
             .replica
             .upgrade()
@@ -184,7 +186,7 @@ impl Driver {
 
     /// Moves a follower's start back to its leader's. The records in between become a hole, which is repaired like any other.
     pub(super) fn start_earlier(&mut self, now: MonoMillis, start: Offset) {
-        // The fetcher repeats the leader's answer until this replica is aligned.
+        // Clear the alignment, so that the fetcher keeps delivering the leader's response and this function is called again.
         (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
         let end = self.bounds().start;
         self.damage.refills_below = self.damage.refills_below.max(end);
@@ -247,7 +249,7 @@ impl Driver {
         }
     }
 
-    /// Hands the log to its directory. Returns false if it is not open.
+    /// Passes the log to its directory for the repair. Returns false if the log is not open.
     pub(super) fn begin_repair(&mut self, repair: Repair) -> bool {
         let (Log::Open(log), Some(replica)) = (&self.log, self.replica.upgrade()) else {
             return false;
@@ -260,7 +262,7 @@ impl Driver {
         true
     }
 
-    /// The log has just been opened again after a repair.
+    /// Publishes the result of a repair after the log has been reopened.
     pub(super) fn repaired(&mut self, now: MonoMillis, is_done: bool) {
         self.damage.suspect_since = None;
         self.look_at_log();
@@ -279,7 +281,7 @@ impl Driver {
         }
     }
 
-    /// Counts a repair and answers whoever still waits for it.
+    /// Updates the repair counters, and sends the result to the requester.
     fn finish(&self, order: Order, is_done: bool) {
         let counters = &self.counters.repairs;
         match order {

@@ -1,4 +1,4 @@
-//! The writer's side of tiered storage.
+//! Applies the rules and requests of tiered storage to a partition's local log.
 //!
 //! T4: a replica leads only with a log that continues the remote log. Uploaded records therefore survive every election.
 
@@ -17,12 +17,12 @@ impl Driver {
         match told {
             Told::Policy(tier) => self.decide(now, effect::Event::Tier(tier)),
             Told::Producers(earlier) => self.earlier_producers = Some(Box::new(earlier)),
-            // The next round of tiered storage asks again.
+            // A failure can be ignored, because the next round of tiered storage repeats the request.
             Told::Remove(removal) => drop(self.remove(now, &removal)),
         }
     }
 
-    /// Makes the log continue the remote log if the waiting part is to lead. Returns false if the part has to wait longer.
+    /// If the replica is about to lead, ensures that its log continues the remote log. Returns false if the leadership has to wait.
     pub(super) fn reach_floor(&mut self, now: MonoMillis) -> bool {
         let (Some(floor), Some(Part::Lead(_))) = (self.core.floor(), &self.part) else {
             return true;
@@ -41,12 +41,12 @@ impl Driver {
         !matches!(self.remove(now, &removal), Err(NotRemoved::Failed(_)))
     }
 
-    /// Whether the order to lead waits for [`Self::reach_floor`].
+    /// Whether a pending leadership is waiting for [`Self::reach_floor`] to succeed.
     pub(super) fn awaits_floor(&self) -> bool {
         self.part.is_some() && matches!(self.log, Log::Open(_) | Log::Unwritten(_))
     }
 
-    /// Does what has waited for the log. This runs at the end of each turn.
+    /// Applies inherited producer state and a pending leadership, once the log is ready for them. Runs at the end of each turn.
     pub(super) fn tend_tier(&mut self, now: MonoMillis) {
         if let Log::Open(log) = &mut self.log
             && let Some(earlier) = self

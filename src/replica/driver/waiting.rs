@@ -1,7 +1,7 @@
-//! What is asked of a partition whose log is not open yet, or whose disk is behind: in order, bounded, and each until its deadline.
+//! The bounded queue of requests that wait for a partition's log to open, or for its disk to catch up. Requests keep their order.
 //!
-//! - Whoever waits is told at the deadline, and what was asked is never carried out after that: a client that tries again
-//!   would have it twice.
+//! A request times out at its deadline. A request that has timed out is never carried out, because the client's retry would then duplicate
+//! it.
 
 use std::collections::VecDeque;
 
@@ -18,11 +18,11 @@ pub(super) struct Waiting {
     requests: VecDeque<Request>,
     bytes: usize,
     limits: Limits,
-    /// The first deadline, or an earlier moment.
+    /// A lower bound on the deadlines of the waiting requests.
     next_deadline: Option<MonoMillis>,
-    /// A turn is asked for that goes on with them.
+    /// Whether a `Resume` event is already queued.
     is_resuming: bool,
-    /// The log has refused the first of them, because it may not roll before its disk has caught up.
+    /// Whether the log has refused the first request, because it cannot roll another segment until its disk has caught up.
     is_held_back: bool,
 }
 
@@ -32,13 +32,13 @@ impl Waiting {
         self.requests.len() < self.limits.request_count && self.bytes < self.limits.request_bytes
     }
 
-    /// Lets a request wait, unless its time is over.
+    /// Queues a request, or times it out if its deadline has passed.
     pub(super) fn add(&mut self, now: MonoMillis, request: Request) {
         self.expire(now);
         self.push(now, request);
     }
 
-    /// Lets requests wait for the disk, in front of those that came later.
+    /// Returns requests that must wait for the disk to the front of the queue.
     pub(super) fn put_back(&mut self, now: MonoMillis, earlier: Vec<Request>) {
         self.is_held_back = true;
         let later = std::mem::take(&mut self.requests);
@@ -61,7 +61,7 @@ impl Waiting {
         self.requests.push_back(request);
     }
 
-    /// Drops what has waited long enough.
+    /// Times out the requests whose deadlines have passed.
     pub(super) fn expire(&mut self, now: MonoMillis) {
         if self.next_deadline.is_none_or(|next| next > now) {
             return;
@@ -72,9 +72,10 @@ impl Waiting {
         }
     }
 
-    /// Takes out what has waited longest, as much as one turn takes.
+    /// Removes and returns the oldest requests, up to the size limit of one turn.
     ///
-    /// Only batches follow a batch, because it may be put back, and another request would then overtake it.
+    /// After a produce request, only further produce requests are taken. The batch may have to be put back, and a request of another kind
+    /// would then overtake it.
     fn take_turn(&mut self) -> Vec<Request> {
         let mut turn = Vec::new();
         let mut bytes = 0;
@@ -84,7 +85,7 @@ impl Waiting {
                 .requests
                 .pop_front_if(|next| is_batch(next) || !turn.last().is_some_and(is_batch))
         {
-            // One without bytes still counts, so that a turn ends.
+            // An empty request counts as one byte, so that the length of a turn is always bounded.
             bytes += request.size().max(1);
             self.bytes -= request.size();
             turn.push(request);
@@ -94,12 +95,12 @@ impl Waiting {
 }
 
 impl Driver {
-    /// Whether requests wait: for the log, or for those that came before.
+    /// Whether a new request has to wait, either for the log or behind earlier requests.
     pub(super) fn must_wait(&self) -> bool {
         self.log.is_awaited() || !self.waiting.requests.is_empty()
     }
 
-    /// Whether the requests that wait cannot be carried out yet. A broker that no longer leads refuses them at once.
+    /// Whether the waiting requests cannot be processed yet. A slow disk blocks only a leader, because other replicas refuse the requests.
     fn is_blocked(&self) -> bool {
         match &self.log {
             Log::Open(log) => self.waiting.is_held_back && self.leads() && log.is_backlogged(),
@@ -107,8 +108,8 @@ impl Driver {
         }
     }
 
-    /// Once the log is ready, has the waiting requests carried out in a later turn: the thread that opened the log has other
-    /// partitions to see to.
+    /// Queues a `Resume` event if the waiting requests can now proceed. They run in a later turn, because the thread that opened the log
+    /// has other partitions to serve.
     pub(super) fn resume_later(&mut self) {
         let is_due = !self.waiting.requests.is_empty() && !self.is_blocked();
         if is_due
@@ -148,7 +149,7 @@ mod tests {
     use super::*;
     use crate::request::{AskedBy, Asker, DeleteRecords, Done, RequestError};
 
-    /// The parts that were told, in order.
+    /// Records the `part` of each answered request, in order.
     #[derive(Debug, Default)]
     struct Told(Mutex<Vec<usize>>);
 

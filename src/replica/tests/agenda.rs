@@ -1,4 +1,4 @@
-//! Periodic work reaches every replica that needs it, and no idle one.
+//! Tests that periodic work visits every replica that needs it, and no idle replica.
 
 use ottla_storage::batch::ProducerStamp;
 use ottla_storage::{ProducerEpoch, Sequence};
@@ -20,7 +20,7 @@ impl World {
         due.len()
     }
 
-    /// Runs rounds until one of them visits nobody.
+    /// Runs rounds of each chore until a round visits no replica.
     fn come_to_rest(&self) {
         for chore in Chore::ALL {
             assert!((0..4).any(|_| self.round(chore) == 0), "{chore:?}");
@@ -35,7 +35,7 @@ impl World {
         self.clock.skip(Duration::from_millis(millis));
     }
 
-    /// Appends a batch, whatever the clocks say.
+    /// Appends a batch, with a timeout long enough for the shifted clocks.
     fn append(&self, batch: &[u8]) {
         let part = self.produce_bytes(Acks::Leader, Duration::from_hours(9), batch);
         self.run_io();
@@ -101,7 +101,7 @@ fn an_idle_partition_is_not_visited_and_has_no_news() {
     assert_eq!(*seen.0.lock(), []);
 }
 
-/// A session at rest reports a partition again only after a new view.
+/// An idle fetch session reports a partition's position again only after a new view is published.
 #[test]
 fn whatever_outdates_a_report_publishes_a_view() {
     let world = World::replicated(&[ME, OTHER], &[]);
@@ -294,7 +294,7 @@ fn keyed(mut builder: BatchBuilder) -> Vec<u8> {
     builder.build().unwrap()
 }
 
-/// R12. After a failover, a follower may have the start that the last leader's retention set.
+/// R12: after a failover, a follower's log may start later than the new leader's, because of the previous leader's retention.
 #[test]
 fn a_leader_takes_a_later_start_only_if_its_own_retention_agrees() {
     for (limit, start) in [

@@ -1,11 +1,11 @@
-//! Batches that arrive faster than the disk finishes their segments.
+//! Tests of batches that roll segments faster than the disk can finish them.
 
 use super::*;
 
-/// More rolls than a log lets pile up.
+/// More than the number of unfinished rolls that a log allows.
 const BATCH_COUNT: usize = 100;
 
-/// The clock passes `segment.ms` before each batch, and the I/O thread does nothing meanwhile.
+/// Produces batches that each roll a segment, by advancing the clock past `segment.ms`. No I/O runs in the meantime.
 fn produce_rolling(world: &World, wait: Duration) -> Vec<usize> {
     let produce = |_| {
         world.clock.wall.fetch_add(2000, Ordering::Relaxed);
@@ -21,7 +21,7 @@ fn world() -> World {
     ])
 }
 
-/// From the 65th roll on, producers got `KAFKA_STORAGE_ERROR` although the disk was healthy.
+/// Regression: from the 65th roll on, producers got `KAFKA_STORAGE_ERROR` although the disk was healthy.
 #[test]
 fn batches_wait_in_order_until_the_disk_has_caught_up() {
     let world = world();

@@ -1,4 +1,4 @@
-//! What a replica does about its own damage, and about a leader that lacks committed records.
+//! Tests of how a replica handles damage to its own log, and a leader that lacks committed records.
 
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST};
 use ottla_metadata::record::REPAIR_SINCE;
@@ -11,7 +11,7 @@ use crate::repair::{Condition, Lent, Need};
 const OTHER: BrokerId = BrokerId::from_wire(2).unwrap();
 
 impl World {
-    /// This broker has led in epoch 0, and has committed three records.
+    /// Creates a world in which this broker leads in epoch 0 and has committed three records.
     fn with_three_records() -> Self {
         let world = Self::opened(&[]);
         for _ in 0..3 {
@@ -76,7 +76,7 @@ impl World {
             .collect()
     }
 
-    /// Damages the batch at `offset` as a follower, lets a read meet it, and returns the intact batch.
+    /// Makes this broker a follower, damages the batch at `offset`, and lets a read detect the damage. Returns the intact batch.
     fn damage(&self, offset: u32) -> bytes::Bytes {
         let need = Need {
             leader_epoch: LeaderEpoch::ZERO,
@@ -161,7 +161,7 @@ fn a_hole_at_the_end_is_cut_off_only_once_the_replica_cannot_be_elected() {
     } = world.condition();
     assert_eq!((log_end, holes.len(), is_in_doubt), (2.into(), 0, true));
     assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
-    // A delayed fetch from before the cut got the replica into the ISR while it still lacked the record.
+    // Regression: a delayed fetch from before the truncation got the replica into the ISR while it still lacked the record.
     world.hear(nothing_new());
     assert_eq!(world.replicas.lies_in(key()), Some(DIRECTORY_DAMAGED));
     let Answer::Records { state, .. } = nothing_new() else {
@@ -211,7 +211,7 @@ fn an_offline_log_goes_with_its_topic() {
     assert!(world.files().is_empty() && world.dir.log_count() == 0);
 }
 
-/// The breaches that the node lists.
+/// Returns the descriptions of the broken invariants that the node reports.
 fn breaches(world: &World) -> Vec<String> {
     let broken = world.replicas.broken_invariants();
     broken.into_iter().map(|(_, text)| text).collect()

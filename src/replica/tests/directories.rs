@@ -1,4 +1,4 @@
-//! Several directories: where logs are made, where none may be made, and what the controller hears of it.
+//! Tests with several data directories: where logs may be created, and which directories are reported to the controller.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ impl Pair {
         }
     }
 
-    /// What the metadata say of a partition: who leads, and where this broker's replica is.
+    /// Applies metadata with the given leader, and the given directory for this broker's replica.
     fn hear(&self, key: ReplicaKey, leader: BrokerId, directory: DirectoryId) -> Arc<Replica> {
         let image = PartitionImage {
             replicas: vec![ME, OTHER],
@@ -101,7 +101,7 @@ impl Pair {
         }
     }
 
-    /// Has a record written to the replica, by a client or by its leader: then there is a log.
+    /// Sends the replica a record, as a client or as its leader, so that it creates its log.
     fn write(&self, replica: &Arc<Replica>) {
         self.open(replica);
         let batch = batch(1, 10);
@@ -144,7 +144,7 @@ impl Pair {
         self.run_io();
     }
 
-    /// What the controller is to hear, of those that came into doubt.
+    /// Takes the replicas that are due to be reported to the controller, each with the directory to report.
     fn told(&self) -> Vec<(ReplicaKey, Option<DirectoryId>)> {
         let keys = self.replicas.in_doubt().take().into_iter();
         keys.map(|key| (key, self.replicas.lies_in(key))).collect()
@@ -186,7 +186,7 @@ fn new_replicas_are_spread_and_told_before_their_logs_are_made() {
     assert_eq!(homes.len(), 10);
     let in_first = homes.iter().filter(|home| **home == pair.id(0)).count();
     assert_eq!(in_first, 5);
-    // A log is made where its replica was said to be.
+    // Each log is created in the directory that was reported for its replica.
     for (key, home) in &told {
         let replica = pair.hear(*key, ME, home.unwrap());
         pair.write(&replica);
@@ -217,7 +217,7 @@ fn a_start_tells_what_the_journals_say() {
     }
 }
 
-/// An empty log would be taken for the one in the failed directory.
+/// A new, empty log would be mistaken for the log in the failed directory.
 #[test]
 fn no_log_is_made_for_a_replica_that_may_lie_in_a_failed_directory() {
     let pair = Pair::new();
@@ -233,13 +233,13 @@ fn no_log_is_made_for_a_replica_that_may_lie_in_a_failed_directory() {
         assert!(is_offline(&replica));
         assert!(!pair.holds(1, partition(number)));
     }
-    // What is new goes to the other one.
+    // A new replica goes to the healthy directory.
     let new = pair.hear(partition(3), OTHER, DIRECTORY_UNASSIGNED);
     pair.write(&new);
     assert!(pair.holds(1, partition(3)));
 }
 
-/// It was offline until the next start, for a disk that was full for a moment.
+/// Regression: a new replica stayed offline until the next start because a disk was briefly full.
 #[test]
 fn a_new_replica_that_no_directory_takes_just_now_is_made_when_one_does() {
     let pair = Pair::new();
@@ -255,14 +255,14 @@ fn a_new_replica_that_no_directory_takes_just_now_is_made_when_one_does() {
     new.may_ask_open_again(MonoMillis::from_millis(0));
     pair.write(&new);
     assert!(pair.holds(1, partition(1)));
-    // Once the metadata hold it for lost, it may lie in the directory that failed.
+    // A replica that the metadata mark as lost may be in the failed directory, so it must go offline.
     pair.replicas.set_hanging([pair.id(1)].into());
     let unknown = pair.hear(partition(2), ME, DIRECTORY_LOST);
     pair.write(&unknown);
     assert!(is_offline(&unknown));
 }
 
-/// With every directory at work nothing can be hidden: a follower copies what the leader has.
+/// If all directories are healthy, there can be no hidden copy of a lost log, so a follower may copy the leader's log again.
 #[test]
 fn a_follower_makes_a_new_log_in_place_of_a_lost_one_and_a_leader_does_not() {
     let pair = Pair::new();
@@ -277,7 +277,7 @@ fn a_follower_makes_a_new_log_in_place_of_a_lost_one_and_a_leader_does_not() {
     assert!(matches!(**leader.view(), View::Closed));
 }
 
-/// The controller never heard of a log that could not be opened: its broker kept the leadership.
+/// Regression: a log that could not be opened was not reported to the controller, so its broker kept the leadership.
 #[test]
 fn a_log_that_can_not_be_opened_is_told_as_lost() {
     let pair = Pair::new();
@@ -310,7 +310,7 @@ fn a_directory_that_hangs_has_lost_its_replicas_until_it_answers() {
     let all = |home| [0, 1].map(|number| (partition(number), Some(home)));
     assert_eq!(pair.told(), all(DIRECTORY_LOST));
     assert!(pair.replicas.set_hanging(hanging.clone()).is_empty());
-    // Nothing new is put there meanwhile.
+    // No new replica is placed in the directory while it hangs.
     for number in 3..6 {
         let replica = pair.hear(partition(number), ME, DIRECTORY_UNASSIGNED);
         assert_eq!(replica.directory(), Some(pair.id(1)));
@@ -320,7 +320,7 @@ fn a_directory_that_hangs_has_lost_its_replicas_until_it_answers() {
     assert_eq!(pair.told(), all(pair.id(0)));
 }
 
-/// A disk was away for a while, and its replicas went on in another directory. The old copies were opened again.
+/// Regression: while a disk was missing, its replicas continued in another directory. When it returned, the outdated copies were opened.
 #[test]
 fn of_two_copies_the_one_that_the_metadata_name_goes_on() {
     let pair = Pair::new();

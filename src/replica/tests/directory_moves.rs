@@ -1,4 +1,4 @@
-//! Replicas that move between two directories with threads of their own, while producers write.
+//! Tests that move a replica between two directories while producers write to it. The directories have real I/O threads.
 
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::JoinHandle;
@@ -16,7 +16,7 @@ struct Pair {
     moving: JoinHandle<()>,
 }
 
-/// Tells of one request.
+/// Sends the result of one request to a channel.
 #[derive(Debug)]
 struct Told(SyncSender<Result<Offset, String>>);
 
@@ -92,7 +92,7 @@ impl Pair {
         self.replicas.find(key().topic, key().partition).unwrap()
     }
 
-    /// Does the controller's part. Returns whether all moves are over.
+    /// Acts as the controller by recording the replica's reported directory. Returns whether all moves have finished.
     fn confirm(&self) -> bool {
         if self.replicas.in_doubt().take().contains(&key()) {
             self.lead(self.replicas.lies_in(key()).unwrap());
@@ -187,7 +187,7 @@ fn a_replica_is_written_to_while_it_moves_to_and_fro() {
         let to = (turn + 1) % 2;
         pair.replicas.move_to_directory(key(), pair.id(to)).unwrap();
         while replica.directory() != Some(pair.id(to)) {
-            // Several under way, so that some wait while the log changes its place.
+            // Send several requests at once, so that some of them wait during the switch.
             let told: Vec<_> = (0..5).map(|_| produce(&replica, 500)).collect();
             for told in told {
                 let mut at = None;
@@ -272,7 +272,7 @@ fn a_replica_without_records_or_that_is_to_come_gets_its_home() {
     pair.stop();
 }
 
-/// If the new disk were missing after a crash, the metadata would name a directory without the log: an empty one would lead.
+/// Otherwise, after a crash that loses the new disk, the metadata would name a directory without the log, and an empty replica would lead.
 #[test]
 fn the_old_log_stays_and_nothing_is_written_until_the_metadata_names_the_new_directory() {
     let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
@@ -307,7 +307,7 @@ fn a_move_that_does_not_fit_is_given_up_and_fills_no_disk() {
     pair.stop();
 }
 
-/// The copy's own calls went on working, so it took the log's place, and the only good log was removed.
+/// Regression: the destination failed, but I/O on the copy kept succeeding. The copy replaced the log, and the only good log was removed.
 #[test]
 fn a_directory_that_fails_during_the_copy_does_not_get_the_log() {
     let pair = Pair::on([SimDisk::new(), SimDisk::new()]);

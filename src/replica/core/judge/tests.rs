@@ -1,4 +1,4 @@
-//! The judge's verdicts about a log with the offsets 10 to 30, which is committed up to 20 in leader epoch 5.
+//! Tests of the judge's verdicts. The log has the offsets 10 to 30, a high watermark of 20, and leader epoch 5.
 
 use ottla_metadata::PartitionEpoch;
 use ottla_metadata::remote::RemoteLog;
@@ -93,7 +93,8 @@ fn r9_a_follower_keeps_committed_records_unless_an_election_overruled_them() {
     );
 }
 
-/// A replica whose file had lost a whole batch was elected alone, and the others deleted the record without a warning.
+/// Regression: a replica whose file had lost a whole batch was elected as the only candidate. The other replicas then deleted their copies
+/// of that batch without a warning.
 #[test]
 fn r9_synced_records_are_set_aside_if_an_election_may_have_passed_over_them() {
     for (flushes_on_ack, last_epoch, fate) in [

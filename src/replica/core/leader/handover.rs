@@ -1,7 +1,7 @@
 //! The leader's part of a handover (decision 0051).
 //!
-//! A leader that is asked for one answers `acks=1` only once the followers have the records too, so that they can catch up with
-//! its earlier promises. It then proposes an in-sync set without itself, and the controller elects the successor.
+//! When the controller requests a handover, the leader starts to treat `acks=1` like `acks=all`. This lets the followers catch up with the
+//! writes that it has already acknowledged. The leader then proposes an ISR without itself, and the controller elects the successor.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ impl Leader {
             .all(|id| self.followers.get(&id).is_some_and(|it| is_so(it)))
     }
 
-    /// Whether this leader must no longer acknowledge a write alone.
+    /// Whether a handover requires this leader to wait for its followers before it acknowledges a write with `acks=1`.
     pub(super) fn is_closing(&self, now: MonoMillis) -> bool {
         if !self.is_handing_over {
             return false;
@@ -39,7 +39,7 @@ impl Leader {
         if !self.is_handing_over || self.isr.is_changing() {
             return;
         }
-        // Without a follower in sync, the successor comes from the ELR, whose members have only what is committed.
+        // If no follower is in sync, the successor comes from the ELR, whose members are only known to have the committed records.
         let is_committed = self.promised_alone <= self.high_watermark();
         let is_copied = self.successors().next().is_some()
             && self.all_successors(|it| it.log_end() >= Some(self.promised_alone));

@@ -1,5 +1,5 @@
-//! A partition's decisions against a simulated log: any history of events keeps R1, R2, R3, R5 and R7,
-//! and answers each request exactly once, with success only for what the log holds.
+//! Tests of a partition's state machine with a simulated log. Every sequence of events must keep R1, R2, R3, R5 and R7. Each request must
+//! be answered exactly once, and may succeed only if its records are in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +49,7 @@ fn settings(min_insync_replicas: u32, flush_on_ack: bool) -> Settings {
     }
 }
 
-/// The partition and the part of the driver that a decision depends on.
+/// A partition together with a minimal simulation of its driver.
 struct World {
     partition: Partition,
     bounds: LogBounds,
@@ -57,13 +57,13 @@ struct World {
     next_ticket: u64,
     flushing_to: Option<Offset>,
     failing: bool,
-    /// Retention would drop everything below, if the high watermark allowed it.
+    /// The offset below which retention deletes records, as far as the high watermark allows.
     retention: Offset,
-    /// What was asked and, once decided, how it ended.
+    /// The outcome of each request, or `None` while the request is pending.
     answers: BTreeMap<Ticket, Option<Outcome>>,
     ends: BTreeMap<Ticket, (Acks, Offset)>,
     started_epochs: Vec<LeaderEpoch>,
-    /// In-sync sets that were asked for: the partition epoch, and the members.
+    /// The partition epoch and the members of each ISR proposal.
     proposals: Vec<(PartitionEpoch, Vec<BrokerId>)>,
     truncations: Vec<Offset>,
 }
@@ -125,7 +125,7 @@ impl World {
         }
     }
 
-    /// A partition that does not ask for checks of its ISR gets none, so it must not need any.
+    /// Checks that `CheckIsr` has no effect while `depends_on_time` is false, because the driver does not send it then.
     fn check_that_time_changes_nothing(&self) {
         if self.partition.depends_on_time() {
             return;
@@ -285,12 +285,12 @@ impl World {
         });
     }
 
-    /// A follower fetches from `at`.
+    /// Simulates a follower's fetch at the offset `at`.
     fn fetch(&mut self, follower: i32, at: Offset, is_eligible: bool) {
         self.fetch_as(follower, (Offset::ZERO, at), is_eligible);
     }
 
-    /// A follower whose log starts and ends there fetches.
+    /// Simulates a fetch by a follower whose log starts at `start` and ends at `at`.
     fn fetch_as(&mut self, follower: i32, (start, at): (Offset, Offset), is_eligible: bool) {
         let leader_epoch = self.led().map_or(LeaderEpoch::ZERO, |r| r.leader_epoch);
         self.handle(Event::FollowerFetch(FollowerFetch {
@@ -314,7 +314,7 @@ impl World {
         });
     }
 
-    /// The leader has sent `count` records, and says where it is.
+    /// Simulates a fetch response with `count` records and the leader's high watermark.
     fn replicated(&mut self, leader_epoch: u16, count: u32, high_watermark: u32) {
         self.bounds.end = self.bounds.end.saturating_add(u64::from(count));
         self.handle(Event::Replicated {
@@ -473,7 +473,7 @@ fn take(world: &mut World, step: &Step) {
     }
 }
 
-/// The controller's answer to the last proposal, if there is one.
+/// Simulates the controller's answer to the last proposal, if there is one.
 fn answer_isr(world: &mut World, kind: u8) {
     let Some((at, members)) = world.proposals.last().cloned() else {
         return;
@@ -490,7 +490,7 @@ fn answer_isr(world: &mut World, kind: u8) {
     });
 }
 
-/// Takes the steps from a first leadership to a stop. The world checks the invariants at each event.
+/// Makes the partition lead, runs the steps, and stops it. `World` checks the invariants after each event.
 fn play(settings: Settings, steps: &[Step]) {
     let mut world = World::new(settings);
     world.lead(leadership(0, 0, &[]));
@@ -502,7 +502,7 @@ fn play(settings: Settings, steps: &[Step]) {
 }
 
 proptest! {
-    /// R1, R2, R4, R5 and one answer each hold in any history; after `Stop` nobody waits any more.
+    /// Every sequence of events keeps R1, R2, R4 and R5, and answers each request once. No request is pending after `Stop`.
     #[test]
     fn any_history_keeps_the_invariants(
         min in 1_u32..4,
@@ -513,7 +513,7 @@ proptest! {
     }
 }
 
-/// Random histories once broke an invariant with these steps.
+/// Regression: the property test found that these steps broke an invariant.
 #[test]
 fn a_follower_with_an_unflushed_record_keeps_the_invariants_when_it_leads() {
     let steps = [
@@ -561,7 +561,7 @@ fn with_flush_on_ack_the_answer_waits_for_the_flush() {
     assert_eq!(world.flushing_to, None);
 }
 
-/// R3, KIP-966: below the minimum nothing new is promised, and what waits is not confirmed either.
+/// R3, KIP-966: while the ISR is below its minimum, writes with `acks=all` are refused and no records are committed.
 #[test]
 fn the_high_watermark_stands_still_below_the_minimum() {
     let mut world = World::new(settings(2, false));
@@ -601,7 +601,7 @@ fn a_deadline_ends_the_wait() {
     );
 }
 
-/// A failed write is never a success, and nothing of it becomes visible.
+/// A failed write is never acknowledged, and none of its records become visible.
 #[test]
 fn a_failed_write_is_refused() {
     let mut world = World::new(settings(1, false));
@@ -648,7 +648,7 @@ fn members(ids: &[i32]) -> Vec<BrokerId> {
         .collect()
 }
 
-/// R4: what is acknowledged with `acks=all` is in every member of the in-sync set.
+/// R4: every ISR member has every record that was acknowledged with `acks=all`.
 #[test]
 fn a_record_is_committed_when_every_member_has_fetched_beyond_it() {
     let mut world = World::new(settings(2, false));
@@ -662,13 +662,14 @@ fn a_record_is_committed_when_every_member_has_fetched_beyond_it() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// Two bounds, the high watermark and the start of the leader epoch; one member a change; and only those that the metadata lets in.
+/// To join the ISR, a follower must be eligible, and must have reached both the high watermark and the start of the leader epoch. Each
+/// proposal adds one member.
 #[test]
 fn a_follower_is_let_in_with_all_that_is_committed_and_all_from_before_the_leader_epoch() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.produce(Acks::All, 100);
-    // The next leader epoch begins at 10, where the high watermark stands, too.
+    // The next leader epoch begins at offset 10, which is also the high watermark.
     world.lead(leadership(2, 2, &[]));
     world.fetch(2, offset(9), true);
     assert_eq!(world.proposals, []);
@@ -679,7 +680,7 @@ fn a_follower_is_let_in_with_all_that_is_committed_and_all_from_before_the_leade
     assert_eq!(world.proposals, [expected]);
     world.fetch(3, offset(10), true);
     assert_eq!(world.proposals.len(), 1, "one change at a time");
-    // From the moment it is asked for, the second counts.
+    // Commits wait for broker 2 from the moment it is proposed.
     let ticket = world.produce(Acks::All, 100);
     world.fetch(3, offset(20), true);
     assert_eq!(world.answers[&ticket], None);
@@ -687,7 +688,7 @@ fn a_follower_is_let_in_with_all_that_is_committed_and_all_from_before_the_leade
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// KIP-497: a shrink that may have been made is no reason to commit without the member.
+/// KIP-497: commits keep waiting for a member until its removal from the ISR is confirmed.
 #[test]
 fn a_shrink_counts_only_once_it_is_committed() {
     let mut world = World::new(settings(1, false));
@@ -708,7 +709,7 @@ fn a_shrink_counts_only_once_it_is_committed() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// The metadata decides what an ambiguous answer left open; a late answer changes nothing more.
+/// Newer metadata resolve a pending proposal, and an answer that arrives afterwards is ignored.
 #[test]
 fn the_metadata_decides_a_pending_change() {
     let mut world = World::new(settings(1, false));
@@ -747,7 +748,7 @@ fn a_follower_takes_the_high_watermark_of_its_leader_within_its_own_log() {
     );
 }
 
-/// KIP-101: the high watermark arrives a round late, so what lies above it may be committed.
+/// KIP-101: a follower learns the high watermark one fetch late, so records above its own high watermark may be committed.
 #[test]
 fn a_follower_truncates_by_epoch_and_not_to_its_high_watermark() {
     let mut world = World::new(settings(1, false));
@@ -760,14 +761,14 @@ fn a_follower_truncates_by_epoch_and_not_to_its_high_watermark() {
     );
 }
 
-/// KIP-279: the leader's epoch is not in this log, so its end there is no place where the logs meet. After fast elections
-/// followers kept records of a third leader below it.
+/// KIP-279: if the follower's log lacks the epoch that the leader reports, the logs may diverge before that epoch's end offset. Truncating
+/// only to that offset could keep a third leader's records after a quick series of elections.
 #[test]
 fn a_follower_that_lacks_the_leaders_epoch_cuts_to_its_own_and_asks_again() {
     let mut world = World::new(settings(1, false));
     world.follow(4);
     world.replicated(4, 30, 0);
-    // This log: epoch 1 to 20, then 3. The leader's: epoch 2 to 25.
+    // In this log, epoch 1 ends at offset 20 and epoch 3 follows. In the leader's log, epoch 2 ends at offset 25.
     let diverge = |world: &mut World, at: u16, end: u32, own: (u16, u32)| {
         world.handle(Event::Diverged {
             leader_epoch: epoch(4),
@@ -778,11 +779,11 @@ fn a_follower_that_lacks_the_leaders_epoch_cuts_to_its_own_and_asks_again() {
         world.bounds.end
     };
     assert_eq!(diverge(&mut world, 2, 25, (1, 20)), offset(20));
-    // It asks with epoch 1 then, which ends at 15 in the leader's log.
+    // The follower's next fetch carries epoch 1, which ends at offset 15 in the leader's log.
     assert_eq!(diverge(&mut world, 1, 15, (1, 20)), offset(15));
 }
 
-/// KAFKA-9491: a log that is begun anew where the leader's starts had its high watermark below its own start.
+/// KAFKA-9491: when a follower restarts its log at the leader's log start, its high watermark must not stay below that offset.
 #[test]
 fn the_high_watermark_goes_with_a_log_that_is_begun_anew() {
     let mut world = World::new(settings(1, false));
@@ -797,7 +798,7 @@ fn the_high_watermark_goes_with_a_log_that_is_begun_anew() {
     assert_eq!(world.high_watermark(), offset(50), "R1");
 }
 
-/// KIP-841, the leader's half: a fenced or stopping follower is not asked for, however far it is.
+/// The leader's part of KIP-841: it never proposes a follower that is fenced or shutting down, even one that has caught up.
 #[test]
 fn a_leader_asks_only_for_members_that_the_metadata_lets_in() {
     let mut world = World::new(settings(1, false));
@@ -809,8 +810,8 @@ fn a_leader_asks_only_for_members_that_the_metadata_lets_in() {
     assert_eq!(world.proposals.len(), 1);
 }
 
-/// KIP-497: a change may have been made although the answer does not say so. Taken for refused, it let the high watermark
-/// move on without a member of the committed set.
+/// KIP-497: the controller may have applied a proposal despite an ambiguous answer. If the leader treated the proposal as rejected, the
+/// high watermark could pass a member of the committed ISR.
 #[test]
 fn an_unclear_answer_leaves_a_change_pending() {
     let mut world = World::new(settings(1, false));
@@ -820,15 +821,15 @@ fn an_unclear_answer_leaves_a_change_pending() {
     world.answer_isr(IsrAnswer::Ambiguous);
     let ticket = world.produce(Acks::All, 1_000);
     assert_eq!(world.answers[&ticket], None, "the second may be a member");
-    // The metadata say that it was made.
+    // The metadata show that the controller applied the proposal.
     world.lead(leadership(1, 2, &[2]));
     assert_eq!(world.answers[&ticket], None);
     world.fetch(2, offset(10), true);
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// KAFKA-13790: what the controller answered may reach the leader before the metadata that say so, and before older
-/// ones. Those must not undo it; from the equal ones on all are taken, or the leader would be stuck with what it has.
+/// KAFKA-13790: the controller's answer can reach the leader before older metadata do. Those metadata must not undo the answer. The leader
+/// must still apply later metadata, or its ISR would never change again.
 #[test]
 fn metadata_older_than_an_answer_change_nothing_and_later_ones_do() {
     let mut world = World::new(settings(1, false));
@@ -842,7 +843,7 @@ fn metadata_older_than_an_answer_change_nothing_and_later_ones_do() {
         });
     };
     accept(&mut world, 2);
-    // Longer than a follower outside of the set would hold up commits.
+    // After this much time, commits no longer wait for a follower outside the ISR.
     world.now = 41;
     world.lead(leadership(1, 1, &[]));
     let ticket = world.produce(Acks::All, 1_000);
@@ -852,7 +853,7 @@ fn metadata_older_than_an_answer_change_nothing_and_later_ones_do() {
     world.fetch(3, offset(10), true);
     let (at, asked_for) = world.proposals.last().unwrap();
     assert_eq!((at.get(), asked_for), (2, &members(&[1, 2, 3])));
-    // The equal ones again: they decide nothing about what was asked for since.
+    // Repeated metadata with the same partition epoch do not resolve the new proposal.
     world.lead(leadership(1, 2, &[2]));
     world.fetch(2, offset(10), true);
     assert_eq!(world.proposals.len(), 2);
@@ -870,8 +871,8 @@ fn metadata_older_than_an_answer_change_nothing_and_later_ones_do() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done), "alone again");
 }
 
-/// The high watermark of a new leader may lie below what the last one had committed; all of that lies below the start of
-/// its leader epoch. A member with less could be elected next.
+/// A new leader's high watermark can be below records that the previous leader committed. All such records are below the start of the new
+/// epoch, so a follower must reach that offset before it joins the ISR and can be elected.
 #[test]
 fn a_member_has_all_that_was_there_when_the_leader_epoch_began() {
     let mut world = World::new(settings(2, false));
@@ -885,7 +886,7 @@ fn a_member_has_all_that_was_there_when_the_leader_epoch_began() {
     assert_eq!(world.proposals.len(), 1);
 }
 
-/// KIP-279 and KAFKA-14704.
+/// Covers the truncation rules of KIP-279 and KAFKA-14704.
 #[test]
 fn a_follower_truncates_to_where_the_logs_part() {
     let mut world = World::new(settings(1, false));
@@ -911,7 +912,7 @@ fn a_follower_truncates_to_where_the_logs_part() {
     assert_eq!(world.truncations, [offset(25), offset(20), offset(7)]);
 }
 
-/// R5: what was led under an older epoch is over, and the log ends where the next leader says.
+/// R5: a leader becomes a follower only in a later epoch, and then refuses its pending requests.
 #[test]
 fn a_deposed_leader_follows_and_refuses_what_waited() {
     let mut world = World::new(settings(1, false));
@@ -930,7 +931,7 @@ fn a_deposed_leader_follows_and_refuses_what_waited() {
     assert!(world.led().is_ok());
 }
 
-/// Under `flush.on.ack` a follower acknowledges only what it has flushed, so it flushes, one flush after the other.
+/// With `flush.on.ack`, a follower acknowledges only flushed records. It therefore flushes all new records, with one flush at a time.
 #[test]
 fn with_flush_on_ack_a_follower_flushes_what_it_got() {
     let mut world = World::new(settings(1, true));
@@ -949,7 +950,7 @@ fn with_flush_on_ack_a_follower_flushes_what_it_got() {
     assert_eq!(world.flushing_to, None);
 }
 
-/// One that keeps up without being in sync holds commits back, so that it can join under load; a fenced one does not.
+/// Commits wait for a caught-up follower outside the ISR, so that it can join under load. They do not wait for a fenced follower.
 #[test]
 fn a_follower_that_is_gone_holds_up_nobody() {
     let mut world = World::new(settings(1, false));
@@ -967,7 +968,7 @@ fn a_follower_that_is_gone_holds_up_nobody() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// A fetch that was judged before the fence is told of after it.
+/// A fetch is found eligible before its follower is fenced, but reaches the partition only afterwards.
 #[test]
 fn a_follower_that_was_fenced_does_not_come_back_by_an_older_fetch() {
     let mut world = World::new(settings(1, false));
@@ -985,7 +986,7 @@ fn a_follower_that_was_fenced_does_not_come_back_by_an_older_fetch() {
     assert!(world.proposals.is_empty(), "nor is it let in");
 }
 
-/// The controller knows better who may be in sync.
+/// The controller's decision to remove a follower overrides the leader's view that the follower has caught up.
 #[test]
 fn a_follower_that_the_controller_takes_out_holds_up_nobody() {
     let mut world = World::new(settings(1, false));
@@ -1009,8 +1010,7 @@ fn a_follower_that_is_not_let_in_holds_up_nobody() {
     assert_eq!(world.answers[&ticket], Some(Outcome::Done));
 }
 
-/// Nobody else moves the clock of a partition that is idle: whoever had given up waiting was remembered until something
-/// else happened.
+/// Regression: an idle partition kept timed-out requests until its next event. The periodic ISR check must expire them.
 #[test]
 fn a_look_at_the_set_ends_what_is_over() {
     let mut world = World::new(settings(1, false));
@@ -1024,7 +1024,7 @@ fn a_look_at_the_set_ends_what_is_over() {
     assert_eq!(world.answers[&late], Some(timed_out));
 }
 
-/// Another broker led in between, and this one was not told of it: the follower may have truncated since.
+/// If this broker has missed an epoch, another broker may have led in it, and the follower may have truncated its log.
 #[test]
 fn what_a_follower_had_counts_only_in_the_very_next_leader_epoch() {
     for (next, committed) in [(2, 10), (3, 0)] {
@@ -1039,14 +1039,14 @@ fn what_a_follower_had_counts_only_in_the_very_next_leader_epoch() {
     }
 }
 
-/// Who may lead next has deleted them too, or they would come back.
+/// A deletion must reach every replica that can be elected, or the records could reappear after a failover.
 #[test]
 fn records_are_deleted_once_every_member_has_said_so() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[2]));
     world.produce(Acks::Leader, 100);
     world.fetch(2, offset(10), true);
-    // Another leader epoch, in which the follower has not shown itself.
+    // Begin another leader epoch, in which the follower has not fetched yet.
     world.lead(leadership(3, 2, &[2]));
     let ticket = world.ticket();
     let deadline = MonoMillis::from_millis(1_000);
@@ -1079,8 +1079,8 @@ fn a_follower_is_let_in_only_without_the_deleted_records() {
     assert_eq!(world.proposals.len(), 1);
 }
 
-/// `NOT_ENOUGH_REPLICAS` says "not written", and a client that believes it sends the batch again: what is in the log
-/// already is only ever called undecided, however small the in-sync set has become.
+/// `NOT_ENOUGH_REPLICAS` tells a client that its batch was not written, so the client sends it again. A batch that is already in the log
+/// must therefore never get that error, even if the ISR shrinks below its minimum.
 #[test]
 fn what_is_appended_is_never_called_unwritten() {
     let mut world = World::new(settings(2, false));

@@ -1,4 +1,4 @@
-//! R14: when a leader grants a handover, and what it acknowledges meanwhile.
+//! Tests of R14: when a leader grants a handover, and which writes it acknowledges until then.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn proposed(world: &World) -> Vec<Vec<i32>> {
 
 #[test]
 fn a_leader_grants_once_every_member_has_what_it_acknowledged_alone() {
-    // With a minimum of three, the high watermark stands still.
+    // With a minimum of three and only two ISR members, the high watermark cannot advance.
     for (minimum, others) in [(1, &[2, 3][..]), (3, &[3])] {
         let mut world = ahead(minimum, others);
         world.lead(asked(2, others));
@@ -96,7 +96,8 @@ fn a_withdrawn_handover_holds_nothing_back() {
     assert!(world.proposals.is_empty());
 }
 
-/// The change that lets the last replica of a move in also asks for the handover, and its answer does not say so.
+/// The change that adds a move's last replica to the ISR also requests the handover. The leader learns of that request only from the
+/// metadata, which arrive after the controller's answer.
 #[test]
 fn a_handover_is_heard_of_after_the_answer_to_the_same_change() {
     let mut world = World::new(settings(1, false));
