@@ -1,8 +1,9 @@
-//! From an accepted socket to a connection that may be served: the TLS handshake, then the login.
+//! Authenticates a newly accepted connection, by running its TLS handshake and then its SASL login.
 //!
-//! - A2: the service sees nothing but `ApiVersions` before both are done.
-//! - Strangers take nothing from those who are served. They have no share of the memory for requests, and handshakes run on another thread.
-//! - They are bounded in time, in bytes and in number: see [`Strangers`].
+//! - A2: the service receives only `ApiVersions` requests until both steps have succeeded.
+//! - Unauthenticated connections take no resources from authenticated ones. They do not use the memory budget for requests, and their
+//!   handshakes run on another thread.
+//! - Unauthenticated connections are limited in duration, in request size and in number. See [`Strangers`].
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -27,15 +28,16 @@ use super::stream::Stream;
 use super::tls::TlsStream;
 use crate::reply::{CloseReason, Reply, Service};
 
-/// For the handshake and the login together.
+/// The timeout for the handshake and the login together.
 const WITHIN: Duration = Duration::from_secs(30);
-/// The first byte of a TLS client. No frame begins with it: it would be of 350 MB.
+/// The first byte that a TLS client sends. A Kafka frame that began with this byte would be larger than 350 MB.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// Frames above [`SMALL`] are rare before a login. Only so many are read at once, each for a short time.
+/// The maximum number of frames larger than [`SMALL`] that a core reads concurrently before their logins. Such frames are rare, and each
+/// must arrive within `LONG_FRAME_WITHIN`.
 const LONG_FRAMES_MAX: usize = 4;
 const LONG_FRAME_WITHIN: Duration = Duration::from_secs(2);
 
-/// The connections of one core that have not proven who they are.
+/// Authenticates the new connections of one data core.
 #[derive(Debug)]
 pub(super) struct Admission {
     policy: Arc<Policy>,
@@ -43,7 +45,7 @@ pub(super) struct Admission {
     long_frames: Semaphore,
 }
 
-/// A connection that may be served.
+/// A connection that has passed the listener's handshake and login, if there are any.
 pub(super) struct Admitted {
     pub(super) stream: Stream,
     pub(super) session: Option<Rc<Session>>,
@@ -62,7 +64,7 @@ impl Admission {
         }
     }
 
-    /// Tells `service` who the client is.
+    /// Runs the handshake and the login that the listener requires, and passes the client's principal to `service`.
     pub(super) async fn admit(
         &self,
         (socket, address): (TcpStream, IpAddr),
@@ -75,7 +77,7 @@ impl Admission {
             return Ok(Admitted { stream, session });
         }
         let (mut place, displaced) = self.strangers.enter(address);
-        // Boxed: a connection's task would otherwise keep room for a handshake for as long as it lives.
+        // The future is boxed, or the connection's task would reserve memory for the handshake for its whole life.
         let stream = tokio::select! {
             stream = Box::pin(self.authenticate((socket, address), session.as_ref(), service, client_id, &mut place)) => stream,
             () = tokio::time::sleep(WITHIN) => Err(refused(format!("the client did not finish its \
@@ -111,7 +113,7 @@ impl Admission {
         Ok(stream)
     }
 
-    /// The stream, and the principal of the client's certificate.
+    /// Runs the TLS handshake if one is needed. Returns the stream, and the principal from the client's certificate.
     async fn encrypt(&self, socket: TcpStream) -> Result<(Stream, Option<Arc<str>>), End> {
         let Some(encryption) = &self.policy.encryption else {
             return Ok((Stream::Plain(socket), None));
@@ -123,14 +125,14 @@ impl Admission {
         if first != [TLS_HANDSHAKE] && self.policy.accepts_plain {
             return Ok((Stream::Plain(socket), None));
         }
-        // A plain client is left to rustls as well: its alert is what makes clients suggest `security.protocol`.
+        // A plaintext client is passed to rustls too, because the resulting TLS alert makes clients suggest checking `security.protocol`.
         let config = encryption.config();
         let accepting = TlsStream::establish(socket, || ServerConnection::new(config));
         let accepting = tls::naming_refused_certificate(accepting);
         let accepted = self.policy.aside(accepting).await.ok_or(End::Stopping)?;
         let (stream, certificate) =
             accepted.map_err(|error| refused(format!("TLS: {}", tls::explain(&error))))?;
-        // With SASL the login names the user, whatever the certificate says.
+        // With SASL, the principal comes from the login and not from the certificate.
         let certified = if self.policy.requires_login {
             Ok(None)
         } else {
@@ -154,7 +156,7 @@ impl Admission {
         loop {
             place.advance();
             let frame = self.read_frame(stream).await?;
-            // A later frame may be a bare SASL token, which holds a secret and has no header.
+            // Read the client id only from the first frame. A later frame may be a bare SASL token, which holds a secret and has no header.
             if std::mem::take(&mut is_first) {
                 *client_id = super::connection::client_id(&frame);
             }
@@ -181,7 +183,7 @@ impl Admission {
         }
     }
 
-    /// Reads one frame and nothing behind it.
+    /// Reads exactly one frame, and leaves any following bytes in the stream.
     async fn read_frame(&self, stream: &mut Stream) -> Result<BytesMut, End> {
         let mut size = [0; 4];
         stream.read_exact(&mut size).await.map_err(|_| End::Left)?;
@@ -200,7 +202,7 @@ impl Admission {
     }
 }
 
-/// Reads until `frame` has `size` bytes. It grows as they come.
+/// Reads until `frame` has `size` bytes. The buffer grows only as bytes arrive.
 async fn fill(stream: &mut Stream, frame: &mut BytesMut, size: usize) -> Result<(), End> {
     while frame.len() < size {
         let missing = size - frame.len();

@@ -1,11 +1,13 @@
-//! A token bucket whose tokens are seconds of a quota: it fills by a second each second, whatever the rate is. A new rate
-//! therefore needs no new bucket. Pure.
+//! A token bucket for quotas. Pure.
+//!
+//! Tokens are measured in seconds of the quota, so an operation costs its amount divided by the rate. The bucket always refills by one
+//! second per second, and therefore stays valid when the rate changes.
 
 use std::time::Duration;
 
 use ottla_storage::pace::TokenBucket;
 
-/// What is owed at most: one huge request against a tiny quota must not lock a client out for days.
+/// The maximum debt, so that one huge request under a tiny quota does not lock a client out for days.
 const DEBT_MAX: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug)]
@@ -14,19 +16,19 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// `now` is any steady clock's reading.
+    /// Creates a bucket with an initial balance of `first`. `now` may come from any monotonic clock.
     pub fn new(now: Duration, first: Duration, capacity: Duration) -> Self {
         Self {
             seconds: TokenBucket::new(now, first.as_secs_f64(), capacity, DEBT_MAX.as_secs_f64()),
         }
     }
 
-    /// The seconds of quota that are saved up, or owed.
+    /// The available quota in seconds. A negative balance is a debt.
     pub fn balance(&self, now: Duration) -> f64 {
         self.seconds.balance(now, 1.0)
     }
 
-    /// Uses so many seconds of the quota. Returns how long it takes until nothing is owed.
+    /// Takes `seconds` of the quota. Returns the time until any debt is paid off.
     pub fn take(&mut self, now: Duration, seconds: f64) -> Duration {
         self.seconds.take(now, 1.0, seconds)
     }

@@ -1,10 +1,10 @@
-//! Receive buffers, and how many bytes of requests may be in flight.
+//! The pool of receive buffers, and the *budgets* that limit the memory of requests in flight.
 //!
-//! - A buffer for large frames starts on a page: a block from the allocator lies 16 bytes past one,
-//!   which halves the speed of the copy out of the socket.
-//! - Buffers are used again: fresh pages cost more than the copy into them. Those that stay unused are freed.
-//! - W1: bytes in flight are counted against the connection's and the node's limit before they are read; who is above a
-//!   limit does not read. Of a frame that is still coming in counts what has come: a size that is announced costs nothing.
+//! - Buffers are aligned to a page. A large block from the allocator starts 16 bytes after a page boundary, which halves the speed of
+//!   copying from the socket.
+//! - Buffers are reused, because faulting in new pages costs more than copying into them. Buffers that stay unused are freed.
+//! - W1: a connection reserves bytes from its own budget and from the listener's before it reads them, and stops reading when either is
+//!   exhausted. The reservation for an incomplete frame grows with the received bytes, so announcing a large size reserves little.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,17 +16,17 @@ use bytes::{Buf, BytesMut};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-/// What an ordinary read has room for.
+/// The size of an ordinary receive buffer.
 pub(crate) const SMALL: usize = 64 << 10;
-/// A produce request of a full batch (1 MiB and its header) fits.
+/// The size of a large receive buffer. It holds a produce request with a full batch of 1 MiB and its headers.
 pub(crate) const LARGE: usize = (1 << 20) + SMALL;
 const SMALL_COUNT_MAX: usize = 32;
 const LARGE_COUNT_MAX: usize = 8;
 const PAGE: usize = 4096;
-/// A buffer that nobody has taken for this long is freed.
+/// A buffer that has been unused for this long is freed.
 const UNUSED_FOR: Duration = Duration::from_secs(5);
 
-/// The receive buffers of one core that nobody uses just now.
+/// The idle receive buffers of one data core.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     small: Shelf,
@@ -36,11 +36,11 @@ pub(crate) struct Pool {
     grown: Rc<Notify>,
 }
 
-/// Buffers of one size. The last one is taken first.
+/// A stack of idle buffers of one size.
 #[derive(Debug, Default)]
 struct Shelf {
     buffers: Vec<BytesMut>,
-    /// How many have not been taken since the last shrinking.
+    /// The number of buffers that have not been used since the last call of `shrink`.
     unused: usize,
 }
 
@@ -84,7 +84,8 @@ impl Pool {
         shelf.pop().unwrap_or_else(|| aligned(capacity))
     }
 
-    /// Takes a buffer back. One that requests still hold parts of, or of no common size, is let go.
+    /// Returns a buffer to the pool. The buffer is dropped instead if requests still reference it, its size is unusual, or the pool is
+    /// full.
     pub(crate) fn put(&mut self, mut buffer: BytesMut) {
         buffer.clear();
         if self.large.buffers.len() < LARGE_COUNT_MAX && buffer.try_reclaim(LARGE + PAGE) {
@@ -105,12 +106,12 @@ impl Pool {
         }
     }
 
-    /// One small buffer stays, because every request needs it.
+    /// Whether the pool has buffers that could be freed. One small buffer is always kept, because every request needs one.
     fn has_spare(&self) -> bool {
         self.small.buffers.len() > 1 || !self.large.buffers.is_empty()
     }
 
-    /// Frees the buffers that nobody has taken since the last call.
+    /// Frees the buffers that have not been used since the last call.
     fn shrink(&mut self) {
         self.small.shrink(1);
         self.large.shrink(0);
@@ -124,7 +125,7 @@ fn aligned(size: usize) -> BytesMut {
     buffer
 }
 
-/// Drops the front of an empty buffer up to the next page.
+/// Advances the start of an empty buffer to the next page boundary.
 fn align(buffer: &mut BytesMut) {
     let pad = buffer.as_ptr().align_offset(PAGE);
     if pad < PAGE {
@@ -133,19 +134,19 @@ fn align(buffer: &mut BytesMut) {
     }
 }
 
-/// A limit on bytes that many connections share.
+/// A limit on the bytes of requests in flight, which many connections can share.
 ///
-/// Frames grow while they come in. If all that have begun waited for each other's bytes, none would ever be done: one of them
-/// at a time goes on beyond the limit.
+/// A frame's reservation grows as its bytes arrive. Incomplete frames could therefore fill the budget and wait for each other for ever. To
+/// prevent that deadlock, one frame at a time may exceed the limit.
 #[derive(Debug)]
 pub(crate) struct Budget {
     used: AtomicUsize,
     limit: usize,
     freed: Arc<Notify>,
     is_overdrawn: AtomicBool,
-    /// Whether somebody was refused since bytes were given back last.
+    /// Whether a reservation has hit the limit since bytes were last released.
     is_awaited: AtomicBool,
-    /// The wider limit that counts as well.
+    /// The enclosing budget, to which every reservation is also charged.
     parent: Option<Arc<Self>>,
 }
 
@@ -154,7 +155,7 @@ impl Budget {
         Self::under(None, limit)
     }
 
-    /// A narrower limit under this one.
+    /// Creates a budget with its own limit, whose reservations are also charged to this budget.
     pub(crate) fn child(self: &Arc<Self>, limit: usize) -> Arc<Self> {
         Self::under(Some(self.clone()), limit)
     }
@@ -170,7 +171,7 @@ impl Budget {
         })
     }
 
-    /// Takes `size` bytes if they fit, or if nobody else holds any (one frame always fits).
+    /// Reserves `size` bytes if they fit. An unused budget grants any size, so that a single frame always fits.
     pub(crate) fn try_take(self: &Arc<Self>, size: usize) -> Option<Share> {
         let mut share = Share {
             budget: self.clone(),
@@ -180,7 +181,7 @@ impl Budget {
         share.grow(size).then_some(share)
     }
 
-    /// Takes `more` for a share of `held` bytes.
+    /// Reserves `more` bytes for a share that already has `held` bytes. Sets `overdraws` if the share is allowed to exceed the limit.
     fn reserve(&self, more: usize, held: usize, overdraws: &mut bool) -> bool {
         let Some(parent) = &self.parent else {
             if self.take(more, held, *overdraws) {
@@ -214,7 +215,7 @@ impl Budget {
     }
 
     fn give_back(&self, size: usize) {
-        // No bytes are free that were not before: nobody need be woken.
+        // No bytes become free, so there is no reason to wake the waiters.
         if size == 0 {
             return;
         }
@@ -223,12 +224,12 @@ impl Budget {
         self.freed.notify_waiters();
     }
 
-    /// Resolves when bytes were given back since the call: make it first, then try to take.
+    /// Returns a future that resolves when bytes are next released. Call this before trying to reserve, so that no release is missed.
     pub(crate) fn freed(&self) -> OwnedNotified {
         self.freed.clone().notified_owned()
     }
 
-    /// Whether somebody waits for bytes to be given back.
+    /// Whether a connection may be waiting for bytes to be released.
     pub(crate) fn is_awaited(&self) -> bool {
         self.is_awaited.load(Ordering::Acquire)
     }
@@ -239,7 +240,7 @@ impl Budget {
     }
 }
 
-/// Bytes taken from a budget, given back when dropped.
+/// A reservation of bytes in a budget. Dropping it releases the bytes.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<Budget>,
@@ -252,7 +253,7 @@ impl Share {
         self.size
     }
 
-    /// Takes what is missing to `size` bytes, if it fits.
+    /// Tries to grow the reservation to `size` bytes, and returns whether that succeeded.
     pub(crate) fn grow(&mut self, size: usize) -> bool {
         let more = size.saturating_sub(self.size);
         let is_taken = self.budget.reserve(more, self.size, &mut self.overdraws);
@@ -314,7 +315,7 @@ mod tests {
         assert_eq!(part[..], [7; 60]);
     }
 
-    /// The pool kept the buffers of its busiest moment for ever.
+    /// Regression: the pool never freed the buffers that it had allocated at its peak load.
     #[test]
     fn the_pool_shrinks_to_the_buffers_in_use() {
         let mut pool = Pool::default();
@@ -349,7 +350,7 @@ mod tests {
         assert_eq!(budget.used(), 0);
     }
 
-    /// Two frames of which each has come to the half, and no room for the rest of either.
+    /// Two half-received frames fill the budget, so neither could finish within the limit.
     #[test]
     fn one_frame_that_has_begun_goes_on_beyond_the_limit() {
         let budget = Budget::new(100);

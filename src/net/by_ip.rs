@@ -1,4 +1,4 @@
-//! How many connections a node's clients may have and open, and how many each address has.
+//! Limits the number of connections and the rate of new connections, both for a whole listener and for each client address.
 //!
 //! As in Kafka (KIP-612), a connection above its address's rate waits for up to a second, and is closed if that is not enough.
 
@@ -13,12 +13,12 @@ use ottla_telemetry::clock;
 
 use crate::Bucket;
 
-/// For how long an unused rate of connections is saved up, and how long a connection waits at most.
+/// The longest time for which an unused connection rate is saved up. It is also the maximum delay of a connection.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Addresses whose rates are kept before those with nothing to remember are forgotten.
+/// The number of tracked addresses at which the listener starts to remove those whose buckets are full.
 const SWEEP_FROM: usize = 1_024;
 
-/// The limits of each listener. New limits count for new connections: none is closed for them.
+/// The connection limits, which apply to each listener separately. Changed limits affect only new connections.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConnectionRules {
     /// `max.connections`.
@@ -29,17 +29,17 @@ pub struct ConnectionRules {
     pub count_by_ip: HashMap<IpAddr, usize>,
     /// `max.connection.creation.rate`.
     pub rate: Option<f64>,
-    /// The quota `connection_creation_rate` of each address without one of its own.
+    /// The default `connection_creation_rate` quota, for addresses that are not in `rate_by_ip`.
     pub per_ip_rate: Option<f64>,
     pub rate_by_ip: HashMap<IpAddr, f64>,
 }
 
-/// The rules in force.
+/// The current connection limits, which can be replaced at run time.
 #[derive(Debug)]
 pub struct ConnectionQuota(ArcSwap<ConnectionRules>);
 
 impl ConnectionQuota {
-    /// With limits on counts only.
+    /// Creates a quota that limits the number of connections, but not their rate.
     pub fn new(count_max: usize, per_ip_max: usize) -> Self {
         Self(ArcSwap::from_pointee(ConnectionRules {
             count_max,
@@ -57,7 +57,7 @@ impl ConnectionQuota {
     }
 }
 
-/// How fast the connections of one listener have come.
+/// Tracks the rate of new connections on one listener.
 #[derive(Debug, Default)]
 pub(super) struct Rates {
     all: Option<Bucket>,
@@ -66,7 +66,7 @@ pub(super) struct Rates {
 }
 
 impl Rates {
-    /// Counts a connection of any address; how long the listener must pause before the next.
+    /// Charges a new connection to the listener's overall rate. Returns how long the listener must pause before it accepts the next one.
     pub(super) fn pause(&mut self, quota: &ConnectionQuota) -> Duration {
         let Some(rate) = quota.0.load().rate else {
             return Duration::ZERO;
@@ -78,7 +78,7 @@ impl Rates {
         bucket.take(now, 1.0 / rate)
     }
 
-    /// Counts a connection of `ip`: how long it must wait, or `None` if that is too long.
+    /// Charges a new connection to the rate of `ip`. Returns how long the connection must wait, or `None` if it must be closed.
     pub(super) fn delay(&mut self, quota: &ConnectionQuota, ip: IpAddr) -> Option<Duration> {
         let rules = quota.0.load();
         let Some(rate) = rules.rate_by_ip.get(&ip).copied().or(rules.per_ip_rate) else {
@@ -95,19 +95,19 @@ impl Rates {
             .entry(ip)
             .or_insert_with(|| Bucket::new(now, WINDOW, WINDOW));
         let cost = 1.0 / rate;
-        // One that is closed is not counted, or a client that retries would never get in.
+        // A rejected connection is not charged, or a client that keeps retrying would never be accepted.
         (bucket.balance(now) - cost >= -WINDOW.as_secs_f64()).then(|| bucket.take(now, cost))
     }
 }
 
-/// The connections of all addresses. An address without one has no entry.
+/// The number of open connections from each address. Addresses without connections have no entry.
 #[derive(Debug)]
 pub(super) struct ByIp {
     counts: Mutex<HashMap<IpAddr, usize>>,
     quota: Arc<ConnectionQuota>,
 }
 
-/// One connection, counted until this is dropped.
+/// A guard that counts one connection towards its address's limit until it is dropped.
 #[derive(Debug)]
 pub(super) struct OfIp {
     table: Arc<ByIp>,
@@ -122,7 +122,7 @@ impl ByIp {
         })
     }
 
-    /// Counts another connection of `ip`, if it may have one.
+    /// Counts a new connection from `ip`. Returns `None` if that address has reached its limit.
     pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Option<OfIp> {
         let rules = self.quota.0.load();
         let mut counts = self.counts();

@@ -1,13 +1,16 @@
-//! One client's connection, on one core for life.
+//! Serves one client connection, which stays on the same data core for its whole life.
 //!
-//! - W2: requests start in order and are answered in order; they may overlap in waiting. A request
-//!   that is held holds back the start of the later ones.
-//! - Back-pressure is not reading: a connection reads only while its requests in flight are below
-//!   their limits in count and bytes, and so are its answers, so a client that does not read them stops itself.
-//! - It has its turn as the others of its core have: after some time, or so many bytes, they are next, whatever it has sent.
-//! - A client over its quota gets its answers, and no further request is read or started until the quota has caught up (KIP-219).
+//! The connection reads frames, starts a request for each frame, and writes the responses. It works in *turns*: after a limited time or
+//! number of bytes, it yields to the core's other connections.
+//!
+//! - W2: requests start in order and are answered in order, but several can be waiting at once. A request in the state `Held` prevents
+//!   later requests from starting.
+//! - The connection applies back-pressure by not reading. It reads only while its requests in flight and its unsent responses are below
+//!   their limits in count and bytes. A client that does not read its responses therefore stalls itself.
+//! - A client that exceeds its quota still gets its responses, but no further request is read or started until the throttle time has passed
+//!   (KIP-219).
 //! - An idle connection holds no buffer.
-//! - A connection ends with one log line if the client broke the protocol, quietly if it left.
+//! - A connection logs one warning when it closes because of a protocol error, and none when the client simply disconnects.
 
 mod end;
 mod turn;
@@ -39,46 +42,46 @@ use super::stopwatch::Stopwatch;
 use super::stream::Stream;
 use crate::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
 
-/// Bytes that the size of a frame takes.
+/// The length of a frame's size prefix.
 const SIZE_BYTES: usize = 4;
-/// What one turn reads before other connections of the core have theirs, and after which time no further request begins.
+/// The limits of one turn. A connection yields to the core's other connections after reading this many bytes, or after this much time.
 const TURN_BYTES: usize = 4 << 20;
 const TURN_TIME: Duration = Duration::from_micros(500);
-/// Bytes of answers in memory that wait to be written, beyond which no request is started.
+/// No request starts while unsent responses occupy this much memory.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// How much longer than what has come of its first long frame a connection's buffer is.
+/// When a frame is longer than all earlier frames of its connection, its buffer grows to this multiple of the bytes received so far.
 const GROWTH: usize = 4;
-/// How much more than a short frame's expected length a read asks for. A read that returns less shows that the socket is empty.
+/// The extra bytes that a read requests beyond a short frame's expected length. A read that returns less shows that the socket is empty.
 const READ_AHEAD: usize = 4 << 10;
-/// A connection without requests keeps its queues only if they have room for at most this many.
+/// An idle connection frees its queues if their capacity exceeds this number of entries.
 const IDLE_SLOTS_MAX: usize = 16;
 
-/// What a connection may use.
+/// The resource limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
     /// `socket.request.max.bytes`.
     pub frame_bytes: u32,
-    /// Requests that are started and not yet answered.
+    /// The maximum number of requests that have started and are not yet answered.
     pub in_flight_count: usize,
-    /// Bytes of requests that are not yet answered; one request passes whatever its size.
+    /// The maximum total size of the unanswered requests. A single request may exceed it.
     pub in_flight_bytes: usize,
-    /// `connections.max.idle.ms`; anything beyond a year is never.
+    /// `connections.max.idle.ms`. Longer times than one year are treated as one year.
     pub idle: Duration,
 }
 
-/// What the connections of one core share.
+/// The state that all connections of one data core share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) pool: RefCell<Pool>,
     pub(crate) budget: Arc<Budget>,
-    /// Counts frames of at most [`SMALL`] bytes in the other's stead.
+    /// If set, frames of at most [`SMALL`] bytes are charged to this budget instead of `budget`.
     pub(crate) small_budget: Option<Arc<Budget>>,
     pub(crate) limits: ConnectionLimits,
-    /// How long an incomplete frame may stand still.
+    /// How long an incomplete frame may stall before its connection is closed.
     pub(crate) frame_within: Duration,
 }
 
-/// As good as never, and still a moment that a timer can be set to.
+/// The longest idle timeout. It is practically unlimited, but cannot overflow a timer.
 const IDLE_MAX: Duration = Duration::from_hours(365 * 24);
 
 impl Shared {
@@ -90,9 +93,9 @@ impl Shared {
 /// A request that is not yet answered.
 struct Slot {
     state: State,
-    /// What its frame has taken of the budget, which parts of the frame may hold for longer.
+    /// The frame's reservation in the budget. A handler that keeps parts of the frame for longer holds a clone.
     holding: Option<Holding>,
-    /// Says that the pending answer may go on. `None` if nothing is pending, or it was not polled yet.
+    /// The waker of the pending reply. `None` if no reply is pending, or if the reply has not been polled yet.
     wakeup: Option<Arc<Wakeup>>,
     stopwatch: Stopwatch,
 }
@@ -117,7 +120,7 @@ impl From<Reply> for State {
     }
 }
 
-/// Tells the connection which of its requests may go on: the others are not asked.
+/// The waker of one request. It marks the request as woken, so that the connection does not have to poll all its other requests.
 struct Wakeup {
     is_due: AtomicBool,
     connection: Waker,
@@ -131,7 +134,7 @@ impl Wake for Wakeup {
 }
 
 impl Slot {
-    /// Polls what is pending until it is decided or really waits; whether something changed.
+    /// Polls the pending reply until it completes or has to wait. Returns whether the slot's state changed.
     fn poll(&mut self, turn: &Turn, cx: &mut Context<'_>) -> bool {
         let mut changed = false;
         while let State::Waiting(pending) | State::Held(pending) = &mut self.state {
@@ -168,30 +171,30 @@ pub(crate) struct Connection<S> {
     session: Option<Rc<Session>>,
     service: S,
     shared: Rc<Shared>,
-    /// The connection's own bytes in flight, within the node's.
+    /// The connection's own budget for requests in flight, which is a child of the listener's budget.
     budget: Arc<Budget>,
-    /// Received and not yet cut into frames. No capacity while idle.
+    /// The received bytes that have not been split into frames yet. An idle connection's buffer has no capacity.
     buffer: BytesMut,
-    /// Bytes of the last frame: the next one is likely to be as long.
+    /// The size of the last frame, which predicts the size of the next one.
     last_frame: usize,
     longest_frame: usize,
-    /// What the frame in `buffer` has taken of the budget, once its size is known: as much as has come, and some more.
+    /// The budget reserved for the frame in `buffer`, once its size is known. It covers the received bytes and room for the next read.
     share: Option<Share>,
-    /// Of the frame in `buffer`.
+    /// Detects whether the incomplete frame in `buffer` has stalled.
     pace: Pace,
-    /// In the order of arrival.
+    /// The unanswered requests, in the order of their arrival.
     slots: VecDeque<Slot>,
     output: Output,
-    /// One for each response in `output`.
+    /// One stopwatch for each response in `output`.
     sending: VecDeque<Stopwatch>,
-    /// The reason to end once what precedes is answered.
+    /// The reason for closing the connection. For some reasons, earlier requests are still answered first (see `is_drained`).
     end: Option<End>,
     /// The client id of the first request, for the log.
     client_id: Option<String>,
     freed: Option<Pin<Box<OwnedNotified>>>,
     stopping: Pin<Box<OwnedNotified>>,
     idle: Pin<Box<Sleep>>,
-    /// Until it ends no request starts, because of a quota.
+    /// The timer of a quota's throttle. No request starts until it expires.
     throttle: Option<Pin<Box<Sleep>>>,
     active: Instant,
     last_read: Instant,
@@ -246,7 +249,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Starts, answers, writes and reads until each of them waits.
+    /// Starts requests, writes responses and reads frames, until no step can make progress or the turn is over.
     fn poll_turn(&mut self, turn: &Turn, cx: &mut Context<'_>) -> Poll<Result<End, End>> {
         let mut read = 0;
         last_read::expire();
@@ -278,7 +281,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Frees the room that a burst of pipelined requests has left.
+    /// Frees the queue capacity that is left over from a burst of pipelined requests.
     fn release_queues(&mut self) {
         let is_large = self.slots.capacity().max(self.sending.capacity()) > IDLE_SLOTS_MAX;
         if is_large && self.slots.is_empty() && self.output.is_empty() {
@@ -288,13 +291,12 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Whether all that is to be answered before the end has left.
+    /// Whether the connection can close now, because it has a reason to end and no responses left to send.
     fn is_drained(&self) -> bool {
         match &self.end {
             None => false,
-            // Nobody is there to read an answer. Reading goes on only once every whole frame has
-            // started, so none that came before the end is lost. What has stalled holds a share that
-            // others wait for.
+            // These cases close at once, because no client is expected to read the responses. No complete request is lost, since the
+            // connection reads only after all complete frames have started. A stalled frame must also release its budget promptly.
             Some(
                 End::Left
                 | End::LeftInFrame
@@ -309,7 +311,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Cuts frames off the buffer and starts their requests; whether there was any.
+    /// Splits complete frames off the buffer and starts their requests. Returns whether it made progress.
     fn start_frames(&mut self, turn: &Turn) -> bool {
         let mut progress = false;
         while self.heed_session_and_quota() && !(progress && turn.is_over()) {
@@ -339,7 +341,7 @@ impl<S: Service> Connection<S> {
                 }
                 Ok(None) => break,
                 Err(fault) => {
-                    // What came before is still answered.
+                    // The earlier requests are still answered.
                     self.end = Some(End::Frame(fault));
                     return true;
                 }
@@ -356,7 +358,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Acts on what the last requests have changed; whether the next one may start.
+    /// Applies any login result or quota throttle that earlier requests have caused. Returns whether the next request may start.
     fn heed_session_and_quota(&mut self) -> bool {
         match self
             .session
@@ -375,8 +377,8 @@ impl<S: Service> Connection<S> {
         self.may_start()
     }
 
-    /// Whether the next request may start: nothing is held, and there is room for its answer, also if
-    /// the client reads none: small requests may have long answers.
+    /// Whether the next request may start. Unsent responses count towards the limits, because small requests can have large responses that
+    /// the client never reads.
     fn may_start(&self) -> bool {
         let last = self.slots.back().map(|slot| &slot.state);
         self.end.is_none()
@@ -406,8 +408,8 @@ impl<S: Service> Connection<S> {
         Ok(frame::cut(&mut self.buffer, limit)?.zip(self.share.take()))
     }
 
-    /// Takes what has come of the frame of the budget, and as much again for what comes next; or arranges to be woken when
-    /// some is given back.
+    /// Reserves budget for about twice the bytes received of the current frame, up to its `size`. If that fails, returns false and arranges
+    /// a wake-up for when bytes are released.
     fn take_share(&mut self, size: usize) -> bool {
         let received = self.buffer.len() - SIZE_BYTES;
         let wanted = size.min((2 * received).max(SMALL)).max(1);
@@ -421,8 +423,8 @@ impl<S: Service> Connection<S> {
         let small = self.shared.small_budget.as_ref();
         let small = small.filter(|_| size <= SMALL);
         let widest = small.unwrap_or(&self.shared.budget);
-        // Bytes come back in anyone's turns, the connection's own as well, and all of them are the node's: listen
-        // first, so that none given back in between is missed.
+        // Subscribe before trying to reserve, so that no release in between is missed. The listener's budget signals every release,
+        // including this connection's own.
         let freed = widest.freed();
         let is_taken = match &mut self.share {
             Some(share) => share.grow(wanted),
@@ -440,7 +442,7 @@ impl<S: Service> Connection<S> {
         for slot in &mut self.slots {
             let changed = slot.poll(turn, cx);
             progress |= changed;
-            // Those behind it are still due.
+            // The remaining slots keep their wake-up flags, so the next turn polls them.
             if changed && turn.is_over() {
                 break;
             }
@@ -448,7 +450,7 @@ impl<S: Service> Connection<S> {
         progress
     }
 
-    /// Moves the decided requests at the front to the output.
+    /// Moves the completed requests at the front of the queue to the output. Returns whether there were any.
     fn collect_answers(&mut self) -> bool {
         let mut progress = false;
         let is_decided = |slot: &mut Slot| {
@@ -475,7 +477,7 @@ impl<S: Service> Connection<S> {
         progress
     }
 
-    /// Reports the requests whose responses have left; whether there was any.
+    /// Calls `Service::finished` for each request whose response has been sent. Returns whether there were any.
     fn finish_sent(&mut self) -> bool {
         let count = self.sending.len() - self.output.response_count();
         for stopwatch in self.sending.drain(..count) {
@@ -484,7 +486,7 @@ impl<S: Service> Connection<S> {
         count > 0
     }
 
-    /// Writes what it can; pending if the socket is full, and then it wakes us.
+    /// Writes queued responses. Returns `Pending` if the socket is full, in which case the task is woken when it becomes writable.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<Poll<Progress>, End> {
         while !self.output.is_empty() || self.stream.has_unsent() {
             if self.stream.poll_write_ready(cx)?.is_pending() {
@@ -492,7 +494,7 @@ impl<S: Service> Connection<S> {
             }
             match self.output.write(&mut self.stream)? {
                 Progress::Blocked => {}
-                // TLS records still wait: the next pass registers for the socket to become writable.
+                // Encrypted bytes are still unsent. The next iteration waits for the socket to become writable.
                 Progress::Done if self.stream.has_unsent() => self.active = Instant::now(),
                 progress => {
                     self.active = Instant::now();
@@ -503,7 +505,7 @@ impl<S: Service> Connection<S> {
         Ok(Poll::Ready(Progress::Done))
     }
 
-    /// Reads once if the next frame may start; the bytes that came.
+    /// Reads from the socket once, if another request may start. Returns the number of bytes read.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<Poll<usize>, End> {
         if self.end.is_some() || !self.wants_bytes() {
             return Ok(Poll::Pending);
@@ -538,12 +540,12 @@ impl<S: Service> Connection<S> {
         whole.saturating_sub(self.buffer.len())
     }
 
-    /// Whether the next frame is incomplete and may come in.
+    /// Whether the next frame is incomplete, and the limits allow reading more of it.
     fn wants_bytes(&self) -> bool {
         self.may_start() && self.allowance() > 0
     }
 
-    /// How many bytes may come in before more of the budget is taken.
+    /// The number of bytes that may be read before more budget has to be reserved.
     fn allowance(&self) -> usize {
         match self.buffer.len().checked_sub(SIZE_BYTES) {
             None => SMALL,
@@ -554,11 +556,10 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Sees that the buffer has room, and says how much of it to fill.
+    /// Ensures that the buffer has free space, and returns how many bytes to read into it.
     ///
-    /// A long frame gets a buffer of its own, and reading stops at its end: then the next frame of
-    /// the same length starts at the front of a buffer, and none is moved. A connection's first one moves with its buffer
-    /// as it grows.
+    /// A long frame gets its own buffer, and the read stops at the frame's end. The next frame of the same length then starts at the front
+    /// of a buffer, and does not have to be copied. A frame that is longer than all earlier ones is copied each time its buffer grows.
     fn make_room(&mut self) -> usize {
         let limit = self.shared.limits.frame_bytes;
         let announced = frame::announced_size(&self.buffer, limit).ok().flatten();
@@ -583,7 +584,7 @@ impl<S: Service> Connection<S> {
         missing.min(self.buffer.capacity() - received).max(1)
     }
 
-    /// Polls what ends or unblocks the connection besides its socket; ready if a turn is due.
+    /// Polls the budget, the shutdown signal and the timers. Returns `Ready` if the connection has to run its loop again.
     fn poll_timers(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(freed) = &mut self.freed
             && freed.as_mut().poll(cx).is_ready()

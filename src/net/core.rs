@@ -26,10 +26,10 @@ use super::last_read;
 use super::listener::Guard;
 use crate::reply::{CloseReason, Service};
 
-/// Sockets that were accepted and not yet taken over by their core.
+/// The maximum number of accepted sockets that can wait in one core's queue.
 const DEALT_COUNT_MAX: usize = 128;
 
-/// The listener's side of a core.
+/// The listener's handle to a data core.
 #[derive(Debug)]
 pub(crate) struct CoreHandle {
     sockets: mpsc::Sender<Dealt>,
@@ -37,18 +37,18 @@ pub(crate) struct CoreHandle {
     thread: JoinHandle<()>,
 }
 
-/// A socket, counted as its core's connection from the moment it is dealt.
+/// An accepted socket in a core's queue. It already counts as one of that core's connections.
 #[derive(Debug)]
 struct Dealt {
     socket: TcpStream,
     peer: SocketAddr,
-    /// How long it waits because its address opens connections too fast.
+    /// How long the connection must wait because its address has exceeded the connection rate.
     delay: Duration,
     count: (Count, OfIp),
     pass: Option<Pass>,
 }
 
-/// One connection of a core, as long as it lives.
+/// A guard that decrements a core's connection count when it is dropped.
 #[derive(Debug)]
 struct Count(Arc<AtomicUsize>);
 
@@ -58,34 +58,33 @@ impl Drop for Count {
     }
 }
 
-/// What a core is made of.
+/// The settings and shared state with which a data core starts.
 #[derive(Clone, Debug)]
 pub(crate) struct CoreConfig {
     pub(crate) index: usize,
     pub(crate) limits: ConnectionLimits,
     pub(crate) budget: Arc<Budget>,
-    /// The small frames' own, if they have one.
+    /// The separate budget for small frames, if there is one.
     pub(crate) small_budget: Option<Arc<Budget>>,
     pub(crate) guard: Guard,
     pub(crate) policy: Arc<Policy>,
-    /// How many of its connections may be in their handshake or login.
+    /// The maximum number of this core's connections that can be in their handshake or login.
     pub(crate) strangers_max: usize,
     /// Counts handshakes and logins that failed.
     pub(crate) unauthenticated: Arc<Counter>,
     /// Notified once `accepting` has become false.
     pub(crate) stopping: Arc<Notify>,
     pub(crate) accepting: Arc<AtomicBool>,
-    /// How long requests in flight may take once the node stops.
+    /// How long a shutdown waits for requests in flight.
     pub(crate) grace: Duration,
 }
 
-/// Makes what answers a core's connections, on the core's own thread and inside its runtime: there
-/// it may start tasks of its own.
+/// Creates the services for a data core's connections. It runs on the core's thread and inside its runtime, so it can spawn tasks there.
 pub trait CoreStart: Clone + Send + 'static {
-    /// What answers one connection.
+    /// The service that handles the requests of one connection.
     type Service: Service;
 
-    /// Called once by each core.
+    /// Called once on each core. Returns a function that creates the service for a connection from the given address.
     fn start(self, core: usize) -> Box<dyn Fn(SocketAddr) -> Self::Service>;
 }
 
@@ -101,7 +100,7 @@ impl CoreHandle {
         let name = format!("core-{}", config.index);
         let thread = std::thread::Builder::new().name(name).spawn(move || {
             LocalSet::new().block_on(&runtime, serve(config, start, dealt));
-            // A read on another thread may wait for a disk that hangs.
+            // Do not wait for blocking tasks, because a read may be stuck on a hanging disk.
             runtime.shutdown_background();
         })?;
         Ok(Self {
@@ -115,8 +114,8 @@ impl CoreHandle {
         self.connections.load(Ordering::Acquire)
     }
 
-    /// Hands a socket over, waiting while the core has too many that it has not looked at: a burst then waits in the
-    /// kernel's queue instead of being refused. `false` if the core has ended, and then the socket is closed.
+    /// Passes a socket to the core. Blocks while the core's queue is full, so that a burst of connections waits in the kernel's backlog
+    /// instead of being refused. If the core has exited, closes the socket and returns `false`.
     pub(super) fn deal(
         &self,
         socket: TcpStream,
@@ -138,9 +137,9 @@ impl CoreHandle {
             .is_ok()
     }
 
-    /// Waits for the connections of all cores to end; they have been told to stop.
+    /// Waits for all cores to close their connections and exit. The caller must have signalled the shutdown.
     pub(crate) fn join_all(cores: Vec<Self>) {
-        // No core waits for its connections before it knows that no more come: all have their grace at the same time.
+        // A core's grace period starts when its queue closes. Drop all senders first, so that the grace periods run concurrently.
         let threads: Vec<_> = cores.into_iter().map(|core| core.thread).collect();
         for thread in threads {
             if thread.join().is_err() {
@@ -173,7 +172,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
         pass,
     }) = dealt.recv().await
     {
-        // First listen, then look: a stop in between is seen one way or the other.
+        // Subscribe before checking the flag, so that a shutdown between the two steps is not missed.
         let stopping = config.stopping.clone().notified_owned();
         if !config.accepting.load(Ordering::Acquire) {
             continue;
@@ -187,7 +186,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
                 let mut connections = connections.borrow_mut();
                 connections.spawn_local(async move {
                     let displaced = service.displaced();
-                    // The future is made in its place, because the task would keep room for each copy of it.
+                    // Create the future inside `select!`. If it were moved there, the task would reserve memory for both copies.
                     let (end, client_id) = tokio::select! {
                         biased;
                         ended = live((socket, peer, delay), service, (admission, shared), stopping) => ended,
@@ -197,7 +196,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
                     end.log(peer, client_id.as_deref());
                     drop(count);
                 });
-                // Ended connections are forgotten here, so that the set holds only what lives.
+                // Remove the finished tasks, so that the set does not grow without bound.
                 while connections.try_join_next().is_some() {}
             }
             Err(error) => tracing::debug!(%peer, %error, "could not take over a connection"),
@@ -210,7 +209,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
     }
 }
 
-/// The life of one connection, which begins after `delay`.
+/// Waits for `delay`, then authenticates and serves one connection. Returns why it ended, and its client id.
 async fn live<S: Service>(
     (socket, peer, delay): (tokio::net::TcpStream, SocketAddr, Duration),
     mut service: S,
@@ -250,12 +249,12 @@ fn take_over(
     socket.set_nodelay(true)?;
     if let Some(silence_max) = silence_max {
         let socket = SockRef::from(&socket);
-        // Probes begin early enough for some of them to be lost.
+        // Start the keepalive probes early enough that a few lost probes do not close the connection.
         let keepalive = TcpKeepalive::new()
             .with_time(silence_max / 2)
             .with_interval((silence_max / 8).max(Duration::from_secs(1)));
         socket.set_tcp_keepalive(&keepalive)?;
-        // It ends unanswered probes as well as unacknowledged answers.
+        // This timeout covers both unanswered keepalive probes and unacknowledged response data.
         ottla_platform::socket::limit_unacknowledged(socket.as_fd(), silence_max)?;
     }
     tokio::net::TcpStream::from_std(socket)
@@ -265,7 +264,7 @@ fn take_over(
 mod tests {
     use super::*;
 
-    /// A broker whose machine lost its power sends no end: its connections stayed for ever.
+    /// Regression: a broker whose machine loses power never closes its connections, so they stayed open for ever.
     #[tokio::test]
     async fn a_guarded_socket_notices_that_the_other_end_is_gone() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,8 +1,11 @@
-//! Applies the division of a node's file descriptors, which [`shares`] decides, to its segments and its connections.
+//! Keeps a node's segments and connections within its limit of file descriptors.
 //!
-//! - A connection counts for its address until its first request, which shows who the client is. The ledger then admits or refuses it.
-//! - Connections that have sent nothing cannot take the last part of the clients' share. Further ones wait in the listener's [`Lobby`].
-//!   A full node therefore still reads the first request of every new connection, and recognises other nodes and the command line.
+//! [`shares`] computes how many descriptors each use may have. This module applies those limits, and charges clients' connections to the
+//! ledger of clients' state.
+//!
+//! - A connection is charged to its address until its first request identifies the client. The ledger then admits or refuses it.
+//! - Connections that have sent no request cannot use the last part of the clients' share, and wait in the listener's [`Lobby`] instead. A
+//!   full node therefore still reads the first request of every new connection, and recognises other nodes and the command line.
 //! - A connection whose first request was served is never closed to make room.
 
 mod lobby;
@@ -33,7 +36,7 @@ const CONNECTION: Size = Size::one(CONNECTION_BYTES as u64);
 pub struct Descriptors {
     shares: Shares,
     holdings: Arc<Holdings>,
-    /// Locked while the limits are set, so that an older division never replaces a newer one.
+    /// The lock is held while the limits are computed and set, so that older limits never overwrite newer ones.
     directories: Mutex<Vec<SegmentFiles>>,
     for_nodes: Arc<Semaphore>,
     for_tools: Arc<Semaphore>,
@@ -53,7 +56,7 @@ impl Descriptors {
         Arc::new(descriptors)
     }
 
-    /// Takes over the limits on the open segments of the node's data directories.
+    /// Registers the node's data directories, whose limits on open segment files are managed here from now on.
     pub fn set_directories(&self, directories: Vec<SegmentFiles>) {
         *self.directories.lock() = directories;
         self.divide();
@@ -64,7 +67,7 @@ impl Descriptors {
         self.shares.http
     }
 
-    /// Sets the limits of clients and segments from what each of them uses now.
+    /// Recomputes the limits for client connections and for segment files from their current use.
     fn divide(&self) -> Room {
         let directories = self.directories.lock();
         let uses = directories.iter().map(|files| DirectoryUse {
@@ -84,13 +87,13 @@ impl Descriptors {
     }
 }
 
-/// The clients' share at one moment.
+/// The current limit on client connections, and the unused part of that limit.
 struct Room {
     limit: usize,
     free: usize,
 }
 
-/// Where the connections of one listener get their descriptors.
+/// Accounts for the file descriptors of one listener's new connections.
 #[derive(Debug)]
 pub(crate) struct Entrance {
     descriptors: Arc<Descriptors>,
@@ -103,7 +106,7 @@ impl Entrance {
         Self { descriptors, lobby }
     }
 
-    /// Counts a new connection. `refused` counts the one that it may displace.
+    /// Accounts for a new connection. Increments `refused` if that displaces another connection from the lobby.
     pub(crate) fn enter(&self, address: IpAddr, refused: &Counter) -> Pass {
         let descriptors = self.descriptors.clone();
         let room = descriptors.divide();
@@ -128,12 +131,12 @@ impl Entrance {
     }
 }
 
-/// One connection's descriptor, counted until this is dropped.
+/// A guard that accounts for one connection's file descriptor until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Pass {
     descriptors: Arc<Descriptors>,
     address: IpAddr,
-    /// `None` once the connection is refused.
+    /// The share to which the descriptor is charged. `None` once the connection has been refused.
     place: Option<Place>,
     /// Resolves when the connection's time in the lobby ends, for whatever reason.
     displaced: Option<oneshot::Receiver<()>>,
@@ -151,7 +154,7 @@ impl Pass {
         matches!(self.place, Some(Place::Lobby { .. }))
     }
 
-    /// Counts the connection for a client that has logged in, but has sent no request yet.
+    /// Charges the connection to a client that has logged in, but has sent no request yet.
     fn rename(&mut self, principal: &str, client_id: &str) {
         if let Some(Place::Ledger(hold)) = &mut self.place {
             let holdings = &self.descriptors.holdings;
@@ -159,15 +162,15 @@ impl Pass {
         }
     }
 
-    /// Gives the connection its final place, at its first request.
+    /// At the connection's first request, charges it to a reserve or to its client. Fails if the client may have no more connections.
     fn settle(&mut self, caller: Caller, principal: &str, client_id: &str) -> Result<(), Refusal> {
-        // The place that it has must not count against it.
+        // Release the provisional charge first, so that the connection is not counted twice.
         self.place = None;
         let descriptors = &self.descriptors;
         let room = descriptors.divide();
         let reserve = match caller {
             Caller::Node => Some(&descriptors.for_nodes),
-            // Commands that run for long would use the reserve up before it is needed.
+            // The command line uses its reserve only on a nearly full node, or long-running commands would exhaust the reserve too early.
             Caller::Tool if room.free < descriptors.shares.tools => Some(&descriptors.for_tools),
             Caller::Tool | Caller::Client => None,
         };

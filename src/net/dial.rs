@@ -1,9 +1,8 @@
-//! Opening a connection to another process.
+//! Opens TCP connections to other processes.
 //!
-//! - Never to oneself: a socket that the kernel binds to the very port that it dials connects to itself, if that port
-//!   lies in the kernel's range for outgoing connections and nobody listens there. Such a connection would look like the
-//!   peer, and hold the port that the peer needs.
-//! - A name that does not resolve is named in the log: who does not answer may be well, and only not to be found.
+//! - A socket that has connected to itself is rejected. This can happen if nothing listens on a local port in the ephemeral range, and the
+//!   kernel picks that same port as the source. The connection would look like the peer, and occupy the port that the peer needs.
+//! - A host name that does not resolve is logged, so that an operator can distinguish a DNS problem from a peer that is down.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,16 +14,16 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use tokio::net::{TcpStream, lookup_host};
 
-/// How often a host is said not to be reached.
+/// The minimum time between two warnings about the same host.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
-/// The hosts that were not reached, and when that was said last. Nobody is dialled but configured and registered nodes.
+/// The time of the last warning about each unreachable host. The map stays small, because only configured and registered nodes are dialled.
 static SAID: Mutex<BTreeMap<String, MonoMillis>> = Mutex::new(BTreeMap::new());
 
 /// Connects as [`TcpStream::connect`] does. Must be called within a runtime.
 ///
 /// # Errors
-/// Those of the system; [`io::ErrorKind::ConnectionRefused`] also if the connection is one to itself.
+/// Returns the operating system's error, or [`io::ErrorKind::ConnectionRefused`] if the socket has connected to itself.
 pub async fn connect((host, port): (&str, u16)) -> io::Result<TcpStream> {
     let addresses = match host.parse::<IpAddr>() {
         Ok(address) => vec![(address, port).into()],
@@ -37,7 +36,7 @@ pub async fn connect((host, port): (&str, u16)) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// A task of its own: a name server that is away is heard of only after the caller has given up.
+/// Resolves `host` in a separate task, so that a failure is logged even if the caller times out before the name server does.
 async fn resolve(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
     let looking = tokio::spawn(async move {
         let found = lookup_host((host.as_str(), port)).await;
@@ -53,7 +52,7 @@ async fn resolve(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
     looking.await.unwrap_or_else(gone)
 }
 
-/// Logs why `host` is not reached, unless that was done a moment ago: connecting is tried many times a second.
+/// Logs why `host` is unreachable. The warning is rate-limited, because callers retry many times per second.
 pub(super) fn warn_seldom(host: &str, reason: std::fmt::Arguments<'_>) {
     let now = clock::mono();
     let mut said = SAID.lock();

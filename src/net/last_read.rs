@@ -1,8 +1,8 @@
-//! The short file range that a core has read last. An append wakes all readers of its partition, and they send the same bytes.
+//! Caches the last short file range that a data core has read. An append wakes all readers of its partition, and their responses contain
+//! the same bytes.
 //!
-//! - The range is held together with its bytes, so the file still has the same bytes there (S5).
-//! - A held range keeps its file open, so the core forgets it before it sleeps. A core that never sleeps forgets it after
-//!   [`KEPT`].
+//! - The cache keeps its hold on the file range, so the file's bytes cannot change while they are cached (S5).
+//! - That hold also keeps the file open, so a core clears its cache before it sleeps. A core that never sleeps clears it after [`KEPT`].
 
 use std::cell::RefCell;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::reply::FileSlice;
 
-/// Enough to answer hundreds of readers.
+/// How long a range stays cached. This is long enough to answer hundreds of readers.
 const KEPT: Duration = Duration::from_millis(10);
 
 struct LastRead {
@@ -26,7 +26,7 @@ thread_local! {
     static LAST: RefCell<Option<LastRead>> = const { RefCell::new(None) };
 }
 
-/// All bytes of `slice`. It calls `read` unless this thread has just read them.
+/// Returns the bytes of `slice` from this thread's cache, or else calls `read` and caches the result.
 pub(super) fn share(
     slice: &FileSlice,
     read: impl FnOnce() -> io::Result<Bytes>,
@@ -51,12 +51,12 @@ fn is_same(one: &FileSlice, other: &FileSlice) -> bool {
         && files().is_some_and(|(one, other)| std::ptr::addr_eq(one, other))
 }
 
-/// Lets go of the range.
+/// Clears this thread's cache.
 pub(super) fn forget() {
     LAST.set(None);
 }
 
-/// Lets go of the range if it has been held for [`KEPT`].
+/// Clears this thread's cache if its entry is older than [`KEPT`].
 pub(super) fn expire() {
     LAST.with_borrow_mut(|last| last.take_if(|last| last.at.elapsed() >= KEPT));
 }

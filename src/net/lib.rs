@@ -1,8 +1,10 @@
-//! Sockets: one listener that deals connections to cores, and the cores that serve them.
+//! The network layer: listeners, the data cores that serve their connections, and connections to other nodes.
 //!
-//! - A connection stays on the core that it was dealt to; nothing on its path wakes another thread.
-//! - Everything that waits is bounded: connections, requests and bytes in flight, pieces of a write.
-//! - What a request means is the `Service`'s business; this module knows frames and order, and who sent them.
+//! A listener assigns each accepted connection to a data core. This crate handles framing, ordering and authentication, and passes each
+//! request to a `Service`, which interprets it.
+//!
+//! - A connection stays on its core, so reading a request and writing its response need no other thread.
+//! - Connections, requests in flight, their bytes and the pieces of a write are all bounded.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

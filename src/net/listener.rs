@@ -1,8 +1,8 @@
-//! The listener: binds, accepts, and deals each connection to the core with the fewest.
+//! Binds a port, accepts connections, and assigns each one to the data core that has the fewest.
 //!
-//! - No `SO_REUSEPORT`: a port in use is an error at start, not a second server.
-//! - Above `max.connections`, of all clients or of one address, a new connection is closed at once.
-//! - The listeners of a node also keep within its [`Descriptors`].
+//! - The socket does not use `SO_REUSEPORT`, so a port that is already in use causes an error at startup.
+//! - A new connection that exceeds `max.connections` or `max.connections.per.ip` is closed at once.
+//! - A node's listeners also stay within the limits of its [`Descriptors`].
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener};
@@ -23,28 +23,28 @@ use super::connection::ConnectionLimits;
 use super::core::{CoreConfig, CoreHandle, CoreStart};
 use super::descriptors::{Descriptors, Entrance};
 
-/// How long to wait when the process can't accept (no descriptors left).
+/// The pause after `accept` has failed, for example because no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// For each byte that small requests may have in flight, there are so many for the others.
+/// The separate budget for small requests is the main budget divided by this number.
 const SMALL_PART: usize = 8;
-/// The connections that may be in their handshake or login at once. Each may hold a small buffer, so between these bounds there are as many as
-/// the bytes in flight allow.
+/// The lower and upper bounds of the limit on connections that are in their handshake or login. Each such connection may hold a small
+/// buffer, so the limit itself is the number of small buffers that fit into `in_flight_bytes`.
 const STRANGERS: (usize, usize) = (256, 4_096);
 
-/// What the listener and its cores may use.
+/// The settings and limits of a listener and its data cores.
 #[derive(Clone, Debug)]
 pub struct ListenerConfig {
-    /// Threads that serve connections.
+    /// The number of threads that serve connections.
     pub core_count: usize,
-    /// How many connections there may be.
+    /// The limits on the number and the rate of connections.
     pub quota: Arc<ConnectionQuota>,
-    /// What a connection has to do before it is served.
+    /// The encryption and authentication that the listener requires.
     pub policy: Arc<Policy>,
-    /// Bytes of requests in flight on all connections.
+    /// The maximum total size of the requests in flight on all connections.
     pub in_flight_bytes: usize,
-    /// What one connection may use.
+    /// The limits of each connection.
     pub connection: ConnectionLimits,
-    /// How long requests in flight may take once the node stops.
+    /// How long a shutdown waits for requests in flight.
     pub grace: Duration,
 }
 
@@ -54,30 +54,30 @@ pub enum StartError {
     /// Another process has the port, or the address is not this machine's.
     #[error("cannot listen on {address}: {source}")]
     Bind {
-        /// The address asked for.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// The system's reason.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// No thread or no runtime.
+    /// A thread or its runtime could not be created.
     #[error("cannot start a request thread (data core): {0}")]
     Core(io::Error),
 }
 
-/// What a listener does about connections that stand still, or whose other end is gone.
+/// The settings that protect a listener against stalled connections and dead peers.
 #[derive(Clone, Copy, Debug)]
 pub struct Guard {
-    /// How long a frame that has begun may bring next to nothing before its connection is closed.
+    /// A connection is closed if an incomplete frame makes almost no progress for this long.
     pub frame_within: Duration,
-    /// Bytes in flight that only frames of at most 64 KiB may take, so that none of them waits for what large ones
-    /// hold; `None`: all share the same.
+    /// The size of a separate budget for frames of at most 64 KiB, so that large frames cannot block them. With `None`, all frames share
+    /// one budget.
     pub small_in_flight_bytes: Option<usize>,
-    /// How long the other end may leave probes and answers unacknowledged; `None` leaves it to the system.
+    /// How long the peer may leave keepalive probes and sent data unacknowledged. `None` uses the system's defaults.
     pub silence_max: Option<Duration>,
 }
 
 impl Default for Guard {
-    /// For clients: they have given up on a request long before it stood still for this long.
+    /// The settings for client listeners. A client times out its request long before a frame has stalled for a minute.
     fn default() -> Self {
         Self {
             frame_within: Duration::from_mins(1),
@@ -87,10 +87,10 @@ impl Default for Guard {
     }
 }
 
-/// What the kernel keeps for a listener and its connections.
+/// The sizes of the kernel's queue and buffers for a listener and its connections.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SocketOptions {
-    /// The most connections that wait to be accepted; the system's own limit if that is lower.
+    /// The maximum number of connections that wait to be accepted. The system's own limit applies if it is lower.
     pub backlog: i32,
     /// Bytes of a connection's send buffer; `None` lets the system adapt it.
     pub send_buffer_size: Option<usize>,
@@ -98,7 +98,7 @@ pub struct SocketOptions {
     pub receive_buffer_size: Option<usize>,
 }
 
-/// A bound socket: what fails at start fails here, before anything else is touched.
+/// A bound socket that is not served yet. Binding is a separate step, so that a node with a port conflict fails before it changes anything.
 #[derive(Debug)]
 pub struct Listener {
     name: String,
@@ -108,11 +108,10 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds `address` for the listener of that name; port 0 takes a free one. `[::]` is every address of the machine, those of
-    /// IPv4 too.
+    /// Binds the listener `name` to `address`. Port 0 selects a free port. `[::]` covers all of the machine's addresses, including IPv4.
     ///
     /// # Errors
-    /// `StartError::Bind`; do not retry before the cause is gone.
+    /// Returns `StartError::Bind`. A retry is pointless until the cause has been fixed.
     pub fn bind(
         name: String,
         address: SocketAddr,
@@ -124,13 +123,13 @@ impl Listener {
                 Type::STREAM,
                 Some(Protocol::TCP),
             )?;
-            // Only for connections of an earlier process that linger in TIME_WAIT.
+            // This only allows binding while connections of an earlier process linger in TIME_WAIT.
             socket.set_reuse_address(true)?;
             if address.is_ipv6() {
-                // Whatever the machine's default is (ipv6(7), bindv6only).
+                // Accept IPv4 too, regardless of the machine's default (see bindv6only in ipv6(7)).
                 socket.set_only_v6(false)?;
             }
-            // Connections take the sizes over; a receive buffer counts only if it is set before the handshake.
+            // Accepted connections inherit these sizes. The receive buffer's size must be set before the TCP handshake to take effect.
             if let Some(size) = options.send_buffer_size {
                 socket.set_send_buffer_size(size)?;
             }
@@ -160,12 +159,12 @@ impl Listener {
         }
     }
 
-    /// Makes the listener keep within the descriptors of its node.
+    /// Makes the listener's connections count against the node's file descriptors.
     pub fn set_descriptors(&mut self, descriptors: Arc<Descriptors>) {
         self.descriptors = Some(descriptors);
     }
 
-    /// `None` if the listener is not part of a node.
+    /// The node's file descriptors, or `None` if the listener is not part of a node.
     pub fn descriptors(&self) -> Option<&Descriptors> {
         self.descriptors.as_deref()
     }
@@ -175,7 +174,7 @@ impl Listener {
         &self.name
     }
 
-    /// The socket, for a server of another protocol.
+    /// Returns the bound socket, for use by a server of another protocol.
     pub fn into_socket(self) -> TcpListener {
         self.socket
     }
@@ -192,15 +191,15 @@ fn is_without_ipv6(error: &io::Error) -> bool {
     matches!(errno, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 
-/// The connections of a listener.
+/// The connection counters of a listener.
 #[derive(Debug, Default)]
 pub struct ConnectionCounts {
     /// The listener's name.
     pub listener: String,
     pub accepted: Counter,
-    /// Closed at once because of a limit.
+    /// The connections that were closed because of a limit before they were served.
     pub refused: Counter,
-    /// Closed because the handshake or a login failed.
+    /// The connections that were closed because their handshake or login failed.
     pub unauthenticated: Arc<Counter>,
     by_core: Vec<Arc<AtomicUsize>>,
 }
@@ -214,18 +213,18 @@ impl ConnectionCounts {
     }
 }
 
-/// A running listener and its cores. Dropping it ends them as `stop` does, without waiting for them.
+/// A running listener and its data cores. Dropping it starts the same shutdown as `stop`, but does not wait for the threads.
 #[derive(Debug)]
 pub struct Server {
     counts: Arc<ConnectionCounts>,
     address: SocketAddr,
     accepting: Arc<AtomicBool>,
     stopping: Arc<Notify>,
-    /// Taken by `stop`.
+    /// `None` once the server has been stopped.
     acceptor: Option<Acceptor>,
 }
 
-/// The thread that accepts, and what it accepts from.
+/// The accept thread and its listening socket.
 #[derive(Debug)]
 struct Acceptor {
     socket: Arc<TcpListener>,
@@ -233,10 +232,10 @@ struct Acceptor {
 }
 
 impl Server {
-    /// Starts the cores, then accepts. Small requests have bytes in flight of their own, besides those of the config.
+    /// Starts the data cores and the accept thread. Small requests get a separate budget, in addition to `config.in_flight_bytes`.
     ///
     /// # Errors
-    /// `StartError::Core` if a thread or its runtime can't be made.
+    /// Returns `StartError::Core` if a thread or its runtime cannot be created.
     pub fn start<F: CoreStart>(
         listener: Listener,
         config: &ListenerConfig,
@@ -249,10 +248,10 @@ impl Server {
         Self::start_guarded(listener, config, guard, start)
     }
 
-    /// As `start`, with a guard of one's own.
+    /// Like `start`, but with the given `guard` instead of the default.
     ///
     /// # Errors
-    /// As `start`.
+    /// Fails in the same cases as `start`.
     pub fn start_guarded<F: CoreStart>(
         listener: Listener,
         config: &ListenerConfig,
@@ -321,19 +320,19 @@ impl Server {
         self.counts.clone()
     }
 
-    /// The address that clients reach.
+    /// The local address to which the listener is bound.
     pub fn local_address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Stops accepting, lets requests in flight finish within the grace, and ends the threads.
+    /// Stops accepting connections, gives the requests in flight the grace period to finish, and waits for the threads to exit.
     ///
-    /// Requests that wait for something to happen must be woken by the service before this.
+    /// The service must first wake any requests that are waiting for an event.
     pub fn stop(self) {
         Self::stop_all(vec![self]);
     }
 
-    /// The same for several at once: the grace is the same for all.
+    /// Stops several servers like `stop`. Their grace periods run concurrently.
     pub fn stop_all(servers: Vec<Self>) {
         let mut cores = Vec::new();
         for mut server in servers {
@@ -345,11 +344,11 @@ impl Server {
         CoreHandle::join_all(cores);
     }
 
-    /// Accepts no more, and gives the port back once the thread that is returned has ended.
+    /// Stops accepting connections, and returns the accept thread. The port is released when that thread has exited.
     fn refuse(&self, acceptor: Acceptor) -> JoinHandle<Vec<CoreHandle>> {
         self.accepting.store(false, Ordering::Release);
-        // The acceptor sits in `accept`, and comes back once its socket is shut down. A connection of our own would
-        // bring it back as well, but not where the address has left the machine or its backlog is full.
+        // Shutting the socket down wakes the thread that is blocked in `accept`. Connecting to the socket would wake it too, but that fails
+        // if the machine has lost the address or the backlog is full.
         if let Err(error) = SockRef::from(&*acceptor.socket).shutdown(Shutdown::Both) {
             tracing::warn!(address = %self.address, %error, "could not shut a listener down");
         }
@@ -388,7 +387,7 @@ impl Dealer {
             }
             match accepted {
                 Ok((socket, peer)) => {
-                    // A socket for both families tells of IPv4 peers as ::ffff:1.2.3.4.
+                    // A dual-stack socket reports IPv4 peers in the form ::ffff:1.2.3.4.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     self.deal(socket, peer);
                     pause(self.rates.pause(&self.quota));
@@ -453,7 +452,7 @@ mod tests {
     use super::*;
     use crate::reply::{Reply, Service};
 
-    /// Never answers, and counts what it was asked.
+    /// A service that counts its requests and never answers them.
     #[derive(Clone, Default)]
     struct Mute(Arc<AtomicUsize>);
 
@@ -491,7 +490,7 @@ mod tests {
         Server::start(listener, &config, service).unwrap()
     }
 
-    /// Each core waited for its requests only when the one before had given up: ten seconds for each core.
+    /// Regression: the cores' grace periods ran one after the other, so a shutdown took ten seconds per core.
     #[test]
     fn cores_wait_for_their_requests_at_the_same_time() {
         const CORES: usize = 8;
@@ -518,7 +517,7 @@ mod tests {
         drop(clients);
     }
 
-    /// An interface lost its address, and the node could not be stopped: nothing reached its own listener any more.
+    /// Regression: after an interface lost its address, the node could not shut down, because it could not connect to its own listener.
     #[test]
     fn a_listener_that_nobody_reaches_stops() {
         let mut server = server(1, Duration::from_secs(5), &Mute::default());

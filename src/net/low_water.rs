@@ -1,9 +1,10 @@
-//! Waits for a large part of a long frame, instead of waking for each packet (`SO_RCVLOWAT`).
+//! Sets a socket's low-water mark (`SO_RCVLOWAT`), so that a connection wakes up for large parts of a long frame instead of for each
+//! packet.
 //!
-//! A TLS client may send a batch as a thousand small records. Reading each as it comes costs more than decrypting it.
+//! A TLS client may send a batch as a thousand small records. Reading each record separately costs more than decrypting it.
 //!
-//! - The mark is never above what is certain to come, so the end of a frame is never waited for.
-//! - What a slow client sends is read within [`PATIENCE`], so its progress is seen.
+//! - The mark never exceeds the number of bytes that are certain to arrive, so it never delays the end of a frame.
+//! - Bytes below the mark are read after at most [`PATIENCE`], so that a slow client does not appear stalled.
 
 use std::io;
 use std::os::fd::AsFd as _;
@@ -16,28 +17,29 @@ use tokio::time::{Instant, Sleep};
 
 /// The longest TLS record with its header (RFC 5246, section 6.2.3).
 const RECORD_MAX: usize = 5 + (16 << 10) + 2048;
-/// What is read at once should still be in the processor's cache.
+/// The highest mark. It is low enough for the received bytes to still be in the processor's cache when they are read.
 const MARK_MAX: usize = 256 << 10;
 const PATIENCE: Duration = Duration::from_millis(20);
 
 /// The low-water mark of one socket.
 #[derive(Debug, Default)]
 pub(super) struct LowWater {
-    /// 0 is the system's default: any byte.
+    /// The current mark. 0 stands for the system's default, with which any byte makes the socket readable.
     mark: usize,
-    /// What was missing at the last wait, and when the mark stops holding bytes back.
+    /// The number of bytes that were missing at the last wait, and the timer after which the mark is removed.
     waiting: Option<(usize, Pin<Box<Sleep>>)>,
 }
 
 impl LowWater {
-    /// To be called whenever the socket has nothing to read, with the bytes of plaintext that the frame still lacks.
+    /// Updates the mark. Call this whenever the socket has nothing to read. `missing` is the number of plaintext bytes that the frame
+    /// lacks.
     pub(super) fn wait_for(
         &mut self,
         socket: &TcpStream,
         missing: usize,
         cx: &mut Context<'_>,
     ) -> io::Result<()> {
-        // Some of what is missing may have been received already, in a record that is incomplete.
+        // Some of the missing bytes may already have arrived in an incomplete TLS record.
         let wanted = missing.saturating_sub(RECORD_MAX).min(MARK_MAX);
         let mark = if wanted < RECORD_MAX {
             self.waiting = None;
@@ -55,7 +57,7 @@ impl LowWater {
         Ok(())
     }
 
-    /// Whether the last progress was a moment ago.
+    /// Whether the frame has made progress within the last `PATIENCE`.
     fn is_patient(&mut self, missing: usize, cx: &mut Context<'_>) -> bool {
         let begin = || (missing, Box::pin(tokio::time::sleep(PATIENCE)));
         let (before, timer) = self.waiting.get_or_insert_with(begin);
@@ -76,7 +78,7 @@ mod tests {
 
     use super::*;
 
-    /// Without the timer the ten bytes would stay unseen for good, and the frame would be taken for stalled.
+    /// Without the timer, the ten bytes would never be read, and the frame would appear stalled.
     #[tokio::test]
     #[cfg_attr(not(target_os = "linux"), ignore = "the fallback sets no mark")]
     async fn bytes_below_the_mark_are_seen_after_a_while() {

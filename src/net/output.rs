@@ -1,8 +1,10 @@
-//! What waits to be written to one socket.
+//! The queue of responses that are waiting to be written to one socket.
 //!
-//! Pieces of several responses share a `writev`; a file range follows its head in the same segment. Under TLS files are read, a piece at a time.
-//! A turn writes a bounded amount and then lets the core's other connections go on. Whoever adds responses looks at how much
-//! waits already.
+//! Pieces of several responses share one `writev`, and a file range starts in the same TCP segment as the header before it. With TLS, file
+//! ranges are read into memory one piece at a time.
+//!
+//! Each turn writes a bounded amount, and then yields to the core's other connections. The queue has no limit of its own, so the connection
+//! checks its size before starting further requests.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -16,41 +18,41 @@ use super::stream::Stream;
 use super::{sendfile, tls};
 use crate::reply::{FileSlice, Holding, Response};
 
-/// Buffers of one `writev`.
+/// The maximum number of buffers in one `writev`.
 const SLICES_MAX: usize = 32;
-/// What one turn writes.
+/// A turn ends after writing this many bytes.
 const TURN_BYTES: u64 = 1 << 20;
-/// A turn also ends after this time, because the file ranges of a response may have left the page cache since they were found.
+/// A turn also ends after this time, because reading a file range is slow if it has been evicted from the page cache.
 const TURN_TIME: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 enum Item {
     Bytes(Bytes),
     File(FileSlice),
-    /// The end of a response: what its request held is given back.
+    /// Marks the end of a response. Dropping it releases the request's share of the memory budget.
     End {
         _holding: Option<Holding>,
     },
 }
 
-/// How far a turn of writing came.
+/// The reason why a turn of writing has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// Nothing is left.
+    /// All responses have been written.
     Done,
-    /// The socket takes no more for now.
+    /// The socket's send buffer is full.
     Blocked,
-    /// The turn's bytes or its time are spent.
+    /// The turn has reached its limit of bytes or time.
     Yield,
 }
 
-/// The responses that are on their way, in order.
+/// The responses that have not been sent completely, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     items: VecDeque<Item>,
-    /// Responses whose last byte has not left.
+    /// The number of responses that have not been sent completely.
     response_count: usize,
-    /// What they hold in memory.
+    /// The number of unsent bytes in memory. File ranges count only once they have been read.
     size: usize,
 }
 
@@ -63,12 +65,12 @@ impl Output {
         self.response_count
     }
 
-    /// Bytes in memory that have not left.
+    /// The number of unsent bytes in memory.
     pub(crate) fn size(&self) -> usize {
         self.size
     }
 
-    /// Appends a response; `holding` is what its request has taken, given back once the last byte has left.
+    /// Queues a response. `holding` is the request's share of the memory budget, which is released when the last byte has been sent.
     pub(crate) fn push(&mut self, response: Response, holding: Option<Holding>) {
         let mut files = response.files;
         for piece in response.segments.pieces {
@@ -81,7 +83,7 @@ impl Output {
                     let index = usize::try_from(range.token).unwrap_or(usize::MAX);
                     match files.get_mut(index) {
                         Some(file) => Item::File(file.clone()),
-                        // The head promises bytes that nobody named: an answer of our own making.
+                        // This node built the response itself, so a missing file range is a bug and cannot result from bad input.
                         None => unreachable!("a response names file {index} of {}", files.len()),
                     }
                 }
@@ -139,7 +141,7 @@ impl Output {
         }
     }
 
-    /// Reads the file ranges among the first pieces that are too short for `sendfile`, or go through TLS.
+    /// Reads file ranges near the front of the queue into memory, if they are too short for `sendfile` or must be encrypted.
     fn load(&mut self, is_plain: bool, end: Instant) -> io::Result<()> {
         let (piece, most) = if is_plain {
             (sendfile::CHUNK_MAX, TURN_BYTES)
@@ -152,7 +154,8 @@ impl Output {
             let Some(item) = self.items.get_mut(index) else {
                 break;
             };
-            // TLS takes only a piece at a time: what still waits counts, or a slow reader would have whole files read into memory.
+            // TLS sends one piece at a time. Count the bytes that are already in memory, or a slow client would cause whole files to be
+            // loaded.
             if !is_plain && let Item::Bytes(bytes) = item {
                 loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             }

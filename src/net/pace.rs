@@ -1,10 +1,11 @@
-//! Whether an incomplete frame still comes in.
+//! Detects a client that stalls in the middle of a frame.
 //!
-//! - What has come of a frame counts against the bytes in flight. A sender that stops there would hold them for as long as its
-//!   connection lives, and others wait for them.
-//! - Time is counted only while bytes are asked for: who waits for room of ours has stalled nothing.
-//! - A frame may be slow. In each window it has to bring a small frame's worth, or its end; and while others wait for room, it
-//!   may not stand still for a part of that.
+//! The received part of a frame counts against the memory budget. A stalled client would hold that memory for as long as its connection
+//! lives, and block other clients. Progress is therefore measured in time *windows*, with several checks in each window.
+//!
+//! - Time counts only while the connection is trying to read. A frame that waits for the budget has not stalled.
+//! - In each window, a frame must either complete or grow by the size of a small buffer.
+//! - While other connections wait for the budget, the frame must also make some progress between any two checks.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -14,19 +15,20 @@ use tokio::time::{Instant, Sleep};
 
 use super::buffer::SMALL;
 
-/// How often a window is looked at.
+/// The number of progress checks in each window.
 const LOOKS: u32 = 12;
 
-/// The pace of one connection's frames.
+/// Tracks the progress of one connection's incomplete frame.
 #[derive(Debug)]
 pub(crate) struct Pace {
     within: Duration,
     window: Option<Window>,
-    /// May be set for an earlier window; one that is early is set anew, which is rarer than a frame.
+    /// The timer for the next check. It may still be set for an earlier window, and is then reset when it fires. That is cheaper than
+    /// resetting it for every frame.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// Since when, and from how many bytes on.
+/// The time and the number of received bytes, both at the start of the window and at its last check.
 #[derive(Clone, Copy, Debug)]
 struct Window {
     begin: (Instant, usize),
@@ -44,7 +46,7 @@ impl Window {
 }
 
 impl Pace {
-    /// A window is as long as `within`.
+    /// `within` is the length of a window.
     pub(crate) fn new(within: Duration) -> Self {
         Self {
             within,
@@ -53,13 +55,13 @@ impl Pace {
         }
     }
 
-    /// No frame is awaited, or another one than before.
+    /// Ends the current window, because the frame is complete or the connection is not reading.
     pub(crate) fn rest(&mut self) {
         self.window = None;
     }
 
-    /// Ready once the frame of which `received` bytes are here has brought too little for too long. `is_awaited`: others wait
-    /// for the room that it takes.
+    /// Returns `Ready` once the current frame has stalled. `received` is the number of its bytes that have arrived, and `is_awaited` says
+    /// whether other connections are waiting for the budget.
     pub(crate) fn poll_stalled(
         &mut self,
         received: usize,
@@ -120,7 +122,7 @@ mod tests {
         assert!(!is_stalled(Some(4)), "another frame");
     }
 
-    /// As if so much time had gone by.
+    /// Simulates the passing of `time`.
     async fn pass(pace: &mut Pace, time: Duration) {
         let window = pace.window.as_mut().unwrap();
         window.begin.0 -= time;

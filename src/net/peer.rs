@@ -1,10 +1,13 @@
-//! A connection that this process opened: requests go out in order, answers come back in order.
+//! An outgoing connection, which can have several requests in flight.
 //!
-//! - An answer belongs to the oldest request that waits for one; an answer that names another ends the connection.
-//! - At most as many requests as the caller allows wait for an answer; the next one waits for a slot.
-//! - An answer's bytes are taken as they arrive: a length alone allocates nothing.
-//! - Its end is noticed when it comes, not by the next request.
-//! - Once anything went wrong the connection stays broken; the caller opens another. It does the same before a SASL session ends.
+//! Callers write their requests one at a time. A background task reads the responses, which arrive in the same order.
+//!
+//! - Each response must match the oldest pending request. Any other correlation id breaks the connection.
+//! - The number of pending requests is limited. A further request waits for a free slot.
+//! - The receive buffer grows as bytes arrive, so an announced length alone causes no large allocation.
+//! - The task detects a closed connection immediately, even if no request is pending.
+//! - After a failure the connection stays broken, and the caller must open a new one. A connection also counts as broken shortly before its
+//!   SASL session expires.
 
 mod secure;
 
@@ -29,67 +32,67 @@ use super::buffer::SMALL;
 use super::dial;
 use super::stream::Stream;
 
-/// Bytes that a correlation id takes: no answer is shorter.
+/// The length of a correlation id, which is also the minimum length of a response.
 const CORRELATION_BYTES: usize = 4;
-/// A receive buffer is used again, because fresh pages cost more than the copy into them. After this time it is given up, so that
-/// one long answer does not hold its memory for good.
+/// How long a receive buffer is reused. Reuse avoids faulting in new pages, which costs more than copying into them. The time limit ensures
+/// that the memory for one large response is not kept for ever.
 const BUFFER_LIFE: Duration = Duration::from_secs(5);
 
-/// The part of a SASL session in which requests are begun.
+/// The fraction of a SASL session's lifetime during which new requests may start.
 const SESSION_USED: f64 = 0.85;
 
-/// What a connection may use and how long it waits.
+/// The limits and timeouts of an outgoing connection.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerLimits {
-    /// Requests that wait for their answer at once.
+    /// The maximum number of requests that wait for a response.
     pub in_flight_count: usize,
-    /// The largest answer.
+    /// The maximum size of a response.
     pub response_bytes: usize,
     /// How long connecting may take.
     pub connect: Duration,
-    /// How long sent bytes may stay without the peer's acknowledgement before the system gives the connection up;
-    /// `None` leaves it to the system, which takes minutes.
+    /// How long sent bytes may stay unacknowledged before the kernel closes the connection. `None` uses the system's default, which is
+    /// several minutes.
     pub unacknowledged: Option<Duration>,
 }
 
-/// Why a request has no answer. The peer may have acted on it, unless connecting failed.
+/// The reason why a request got no response. If the request was sent, the peer may still have acted on it.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
-    /// Nothing was sent.
+    /// The TCP connection could not be established, so the request was not sent.
     #[error("cannot connect: {0}")]
     Connect(#[source] io::Error),
-    /// The TLS handshake failed; nothing was sent.
+    /// The TLS handshake failed, so the request was not sent.
     #[error("TLS: {0}")]
     Tls(String),
-    /// The login was refused; nothing else was sent.
+    /// The login failed, so the request was not sent.
     #[error("the login failed: {0}")]
     Login(String),
     /// The connection ended.
     #[error("the connection was lost: {0}")]
     Closed(#[source] io::Error),
-    /// The answer did not come in time. Later answers would queue behind it, so the connection is given up.
+    /// The response did not arrive in time. The connection counts as broken, because later responses would queue behind this one.
     #[error("timeout: no answer within {} ms", after.as_millis())]
     Timeout {
-        /// How long it was waited for.
+        /// The timeout that expired.
         after: Duration,
     },
-    /// The length of an answer is none.
+    /// The response's size prefix is too small or too large.
     #[error(
         "the response has an invalid length of {length} bytes: check the port and its security protocol"
     )]
     Frame {
-        /// What stood there.
+        /// The value of the size prefix.
         length: i32,
     },
-    /// The answer is not the one that is due.
+    /// The response does not belong to the oldest pending request.
     #[error("received a response to request {found} instead of request {expected}")]
     Correlation {
-        /// The request that is due.
+        /// The correlation id of the oldest pending request.
         expected: i32,
-        /// The request that was answered.
+        /// The correlation id in the response.
         found: i32,
     },
-    /// The request can't be written.
+    /// The request cannot be encoded.
     #[error("cannot encode the request: {0}")]
     Encode(#[source] EncodeError),
 }
@@ -99,12 +102,12 @@ pub enum PeerError {
 pub struct PeerConnection {
     writer: Mutex<Writer>,
     slots: Arc<Semaphore>,
-    /// Only ever set.
+    /// Set after a failure, and never cleared.
     is_broken: Arc<AtomicBool>,
     received_bytes: Arc<AtomicU64>,
-    /// From then on the SASL session is too near its end for another request.
+    /// The time from which the SASL session is too close to its expiry for another request.
     stale_at: Option<Instant>,
-    /// The task that reads answers holds half of the stream.
+    /// The task that reads responses. It owns half of the stream, so it must be aborted to close the socket.
     reader: AbortHandle,
 }
 
@@ -119,11 +122,11 @@ struct Writer {
     socket: WriteHalf<Stream>,
     pending: mpsc::Sender<Pending>,
     next_correlation_id: i32,
-    /// Half a frame may be on the wire: a write failed, or nobody waited for its end.
+    /// Whether a partial frame may have been sent, because a write failed or was cancelled.
     is_torn: bool,
 }
 
-/// A request that was sent: who waits for the answer, and its slot.
+/// A request that is waiting for its response. It occupies one of the connection's slots.
 #[derive(Debug)]
 struct Pending {
     correlation_id: i32,
@@ -131,7 +134,7 @@ struct Pending {
     _slot: OwnedSemaphorePermit,
 }
 
-/// The answer to a request that was sent, without its size. Waiting for it has no time limit.
+/// A future for a response frame, without its size prefix. It has no timeout.
 #[derive(Debug)]
 pub struct Awaited(oneshot::Receiver<Result<Bytes, PeerError>>);
 
@@ -139,7 +142,7 @@ impl Future for Awaited {
     type Output = Result<Bytes, PeerError>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
-        // A dropped sender means that the reader ended without a word for us.
+        // A dropped sender means that the reading task exited before it reached this request.
         let closed = |_| Err(PeerError::Closed(io::ErrorKind::ConnectionReset.into()));
         Pin::new(&mut self.0)
             .poll(task)
@@ -148,10 +151,11 @@ impl Future for Awaited {
 }
 
 impl PeerConnection {
-    /// Connects to `host:port`, and secures the connection. Must be called within a runtime, which reads the answers.
+    /// Connects to `host:port`, and runs the TLS handshake and the login if `security` requires them. Must be called within a runtime, on
+    /// which it spawns the task that reads responses.
     ///
     /// # Errors
-    /// [`PeerError`]; no request of the caller's was sent.
+    /// Returns a [`PeerError`] if any of these steps fails.
     pub async fn open(
         address: (&str, u16),
         limits: PeerLimits,
@@ -246,14 +250,14 @@ impl PeerConnection {
         self.received_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether it is of no use any more.
+    /// Whether the connection must be replaced, because it has failed or its SASL session is about to expire.
     pub fn is_broken(&self) -> bool {
         self.is_broken.load(Ordering::Acquire)
             || self.stale_at.is_some_and(|stale| Instant::now() >= stale)
     }
 
-    /// Sends the frame that `encode` makes for a correlation id and waits for the answer, without its size. If the
-    /// future is dropped, the answer is read and forgotten.
+    /// Sends the frame that `encode` builds for a correlation id, and returns the response without its size prefix. If the future is
+    /// dropped after sending, the response is read and discarded.
     ///
     /// # Errors
     /// [`PeerError`].
@@ -266,7 +270,7 @@ impl PeerConnection {
             .await
     }
 
-    /// Sends a request within the given time, and leaves the wait for its answer to the caller.
+    /// Sends a request, and returns a future for its response. The timeout `within` covers only the sending.
     ///
     /// # Errors
     /// [`PeerError`].
@@ -315,7 +319,7 @@ impl PeerConnection {
         let slot = Arc::clone(&self.slots).acquire_owned().await;
         let slot = slot.map_err(|_| not_connected(()))?;
         let (answer, answered) = oneshot::channel();
-        // The lock is held over the write: answers come in the order of the bytes on the wire.
+        // Hold the lock during the write, so that the pending requests are queued in the order in which they are sent.
         let mut writer = self.writer.lock().await;
         let correlation_id = writer.advance();
         let frame = encode(correlation_id).map_err(PeerError::Encode)?;
@@ -338,7 +342,7 @@ impl PeerConnection {
         writer.is_torn = true;
         let written = async {
             for piece in &frame.pieces {
-                // Nothing that is asked lies in a file.
+                // Requests never contain file ranges.
                 let Piece::Bytes(bytes) = piece else { continue };
                 writer.socket.write_all(bytes).await?;
             }
@@ -361,7 +365,7 @@ impl Writer {
     }
 }
 
-/// Hands answers to those who wait, in order, until the connection ends.
+/// Reads responses and delivers them to the pending requests in order, until the connection ends.
 async fn read_answers(
     mut reader: BufReader<ReadHalf<Stream>>,
     size_max: usize,
@@ -387,7 +391,7 @@ async fn read_answers(
         if failed {
             is_broken.store(true, Ordering::Release);
         }
-        // Nobody may wait any more: the call timed out.
+        // The receiver is gone if the call has timed out.
         let _ = pending.answer.send(outcome);
         if failed {
             return;
@@ -399,8 +403,8 @@ async fn read_answers(
     }
 }
 
-/// The next request that waits for an answer. Meanwhile it watches for the end of the connection: if the next call found out
-/// by sending, it could not know whether its request has arrived.
+/// Waits for the next pending request, and marks the connection as broken if it closes in the meantime. Otherwise the next caller would
+/// send on a dead connection, and could not know whether its request had arrived.
 async fn next(
     reader: &mut BufReader<ReadHalf<Stream>>,
     waiting: &mut mpsc::Receiver<Pending>,
@@ -411,7 +415,7 @@ async fn next(
         pending = waiting.recv() => return pending,
         bytes = reader.fill_buf() => bytes.is_ok_and(|bytes| !bytes.is_empty()),
     };
-    // A request is in the queue before its bytes are on the wire, so one that was answered is there.
+    // A request is queued before it is sent. If the received bytes are a response, its request must therefore be in the queue.
     let pending = waiting.try_recv().ok();
     if !is_answered || pending.is_none() {
         is_broken.store(true, Ordering::Release);
@@ -460,8 +464,7 @@ mod tests {
 
     use super::*;
 
-    /// A peer was restarted since the last call: the next one must not be sent to the dead connection, where nobody can
-    /// tell whether it arrived.
+    /// After a peer restarts, the next request must not use the dead connection, because the caller could not tell whether it had arrived.
     #[test]
     fn the_end_of_a_connection_is_noticed_while_nobody_calls() {
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -1,6 +1,6 @@
-//! The connections over which this broker asks others: one for each address and API, opened when it is needed.
+//! The pool of this broker's connections to other brokers. It opens one connection for each address and API, on demand.
 //!
-//! A connection's answers come in order. A request that may take long therefore uses a connection that nothing else uses meanwhile.
+//! Responses on a connection arrive in order. A request that may be slow therefore gets a connection to itself.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,31 +24,31 @@ pub const BROKER_CLIENT_ID: &str = "ottla-broker";
 pub const CONTROLLER_CLIENT_ID: &str = "ottla-controller";
 pub const FOLLOWER_CLIENT_ID: &str = "ottla-follower";
 
-/// Longer than a broker waits for a record or a marker to be committed.
+/// The timeout of an ordinary call. It is longer than the other broker waits for a record or a marker to be committed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
 /// The timeout of [`Peers::call_alone`].
 pub const SLOW_ANSWER_WITHIN: Duration = Duration::from_mins(1);
-/// The calls of [`Peers::call_alone`] that one other broker has at a time.
+/// The maximum number of concurrent [`Peers::call_alone`] calls for each address and API.
 pub const ALONE_MAX: usize = 16;
 const LIMITS: PeerLimits = PeerLimits {
-    // Fewer than a broker works on at once for one connection.
+    // This is below the number of requests that a broker processes concurrently on one connection.
     in_flight_count: 64,
     response_bytes: 64 << 20,
     connect: Duration::from_secs(1),
     unacknowledged: Some(ANSWER_WITHIN),
 };
 
-/// Makes a request's frame for a correlation id.
+/// Builds a request's frame for a given correlation id.
 pub type Encode = Box<dyn FnOnce(i32) -> Result<Segments, EncodeError> + Send>;
-/// The frame of the answer, or why there is none. The other broker may have acted all the same.
+/// A future for the response frame or an error message. After an error, the other broker may still have acted on the request.
 pub type Called = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
 
 /// The connections to other brokers.
 pub trait Peers: fmt::Debug + Send + Sync {
-    /// Sends a request. Each API has a connection of its own, so that answers to one never wait behind those to another.
+    /// Sends a request. Each API has its own connection, so that a slow API does not delay the others.
     fn call(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called;
 
-    /// Sends a request whose answer may take long, so that it delays no other.
+    /// Sends a request that may be slow, on a connection where it delays no other request.
     fn call_alone(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called {
         self.call(address, api, encode)
     }
@@ -73,7 +73,7 @@ impl Default for Exclusive {
     }
 }
 
-/// All of them live on one runtime, whichever thread asks.
+/// A pool of connections to other brokers. All connections run on one runtime, regardless of the calling thread.
 #[derive(Debug)]
 pub struct PeerPool {
     runtime: Handle,
@@ -83,7 +83,7 @@ pub struct PeerPool {
 }
 
 impl PeerPool {
-    /// Nothing is connected yet.
+    /// Creates an empty pool. Connections are opened on demand.
     pub fn new(runtime: Handle, security: ClientSecurity) -> Self {
         Self {
             runtime,
@@ -99,7 +99,7 @@ impl Peers for PeerPool {
         let mut slots = self.slots.lock();
         let slot = slots.entry((address.clone(), api)).or_default().clone();
         let security = self.security.clone();
-        // A task of its own: a caller that gives up must not leave half a frame on a connection that others share.
+        // The call runs in its own task, so that a cancelled caller cannot leave half a frame on a shared connection.
         let calling = call(slot, address, api, security, encode, ANSWER_WITHIN);
         Box::pin(answer_of(self.runtime.spawn(calling)))
     }
@@ -160,7 +160,7 @@ async fn call(
     within: Duration,
 ) -> Result<Bytes, PeerError> {
     let limits = limits(api);
-    // Those behind an attempt that takes long give up with it, and do not each make one of their own.
+    // Limit the wait for the lock. Callers behind a slow connection attempt then time out with it, instead of each trying in turn.
     let after = limits.connect;
     let locked = tokio::time::timeout(after, slot.lock()).await;
     let mut slot = locked.map_err(|_| PeerError::Timeout { after })?;
@@ -194,7 +194,7 @@ mod tests {
         stream.write_all(&frame).await.unwrap();
     }
 
-    /// A broker passed all calls of the schema registry on over one connection, where one slow check delayed them.
+    /// Regression: a broker forwarded all schema registry calls over one connection, so one slow check delayed all the others.
     #[tokio::test]
     async fn a_call_alone_waits_for_no_other_and_its_connection_is_used_again() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,9 +1,11 @@
-//! How a request ends: what `net` writes, waits for, or closes the connection over.
+//! The interface between a connection and the `Service` that handles its requests.
 //!
-//! - W2: each request ends in exactly one response, or (`acks=0`) in none; the connection keeps the
-//!   order of the requests, whatever order they end in.
-//! - Bytes of a log are named, not copied: a response is the pieces that were encoded and ranges of
-//!   files whose bytes never change while they are named.
+//! The service returns a `Reply` for each request. It tells the connection to send a response, to send nothing, to wait, or to close.
+//!
+//! - W2: each request gets exactly one response, or none with `acks=0`. The connection sends the responses in the order of the requests,
+//!   even if they complete in another order.
+//! - Records are not copied into a response. A response consists of encoded pieces and of references to file ranges, whose bytes never
+//!   change while they are referenced.
 
 use std::fmt;
 use std::future::Future;
@@ -23,9 +25,9 @@ use ottla_wire::writer::{EncodeError, Segments};
 /// A request's share of the memory budget, which is returned when the last clone is dropped.
 pub type Holding = Arc<dyn fmt::Debug + Send + Sync>;
 
-/// What keeps bytes of a file from being cut or rewritten while a response names them.
+/// A guard that prevents a file range from being truncated or overwritten while a response refers to it.
 pub trait HeldFile: fmt::Debug + Send + Sync {
-    /// The file; `None` if nothing of it is named.
+    /// Returns the file, or `None` if the range is empty.
     fn file(&self) -> Option<&dyn File>;
 }
 
@@ -35,48 +37,48 @@ impl HeldFile for FileRange {
     }
 }
 
-/// Bytes of a file that a response names.
+/// A range of a file that is part of a response.
 #[derive(Clone, Debug)]
 pub struct FileSlice {
     /// The file.
     pub file: Arc<dyn HeldFile>,
-    /// Where the bytes start.
+    /// The position of the range's first byte in the file.
     pub position: u64,
-    /// How many there are.
+    /// The length of the range in bytes.
     pub len: u32,
 }
 
 /// An encoded response in its frame.
 #[derive(Clone, Debug, Default)]
 pub struct Response {
-    /// The pieces in order. The token of an external one is its index in `files`.
+    /// The pieces of the frame, in order. The token of an external piece is an index into `files`.
     pub segments: Segments,
-    /// What the external pieces name.
+    /// The file ranges to which the external pieces refer.
     pub files: Vec<FileSlice>,
 }
 
 impl From<Segments> for Response {
-    /// One that names no file.
+    /// Creates a response without file ranges.
     fn from(segments: Segments) -> Self {
         let files = Vec::new();
         Self { segments, files }
     }
 }
 
-/// A request that is not decided yet. It stays on its connection's core.
+/// The future of an unfinished request. It runs on its connection's core.
 pub type Pending = Pin<Box<dyn Future<Output = Reply>>>;
 
-/// How a request ends, or what must happen first.
+/// The result of a request, or a future for that result.
 pub enum Reply {
-    /// Answered.
+    /// The request is complete, and this is its response.
     Ready(Response),
-    /// Done, and nobody wants to hear of it.
+    /// The request is complete, and the client expects no response.
     Silent,
-    /// The connection can't go on; what precedes is still answered.
+    /// The connection must be closed, after the earlier requests have been answered.
     Close(CloseReason),
-    /// Started, and waiting for something: later requests may start meanwhile.
+    /// The request has started and is waiting for an event. Later requests may start in the meantime.
     Waiting(Pending),
-    /// Not started yet, because it must ask elsewhere first: later requests wait, because a connection's requests start in order.
+    /// The request needs another operation to finish before it can start. Later requests wait too, because requests must start in order.
     Held(Pending),
 }
 
@@ -91,7 +93,7 @@ impl Reply {
         Self::Waiting(Box::pin(future))
     }
 
-    /// How it ends, after everything that it waits for.
+    /// Waits until the reply is neither `Waiting` nor `Held`, and returns that final reply.
     pub async fn settled(self) -> Self {
         let mut reply = self;
         loop {
@@ -118,35 +120,35 @@ impl fmt::Debug for Reply {
     }
 }
 
-/// Why a connection is closed by us; logged once, with the peer.
+/// The reason why the node closes a connection. It is logged once, with the peer's address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
-    /// The header names something that can't be answered.
+    /// The request's header is malformed, or has an unsupported API or version.
     #[error(transparent)]
     Header(#[from] HeaderError),
-    /// The body is not what its header promises.
+    /// The request's body cannot be decoded.
     #[error("malformed {api} request: {source}")]
     Body {
-        /// The API that was asked.
+        /// The request's API.
         api: ApiKey,
-        /// What is wrong with the bytes.
+        /// The decoding error.
         source: DecodeError,
     },
-    /// A produce that wants no answer failed: closing is the only way to say so.
+    /// A produce request with `acks=0` has failed. Closing the connection is the only way to tell the client.
     #[error("produce with acks=0 failed for a partition")]
     UnacknowledgedProduceFailed,
-    /// Our own answer does not fit the protocol.
+    /// The node cannot encode its own response.
     #[error("cannot encode the {api} response: {source}")]
     Response {
-        /// The API that was asked.
+        /// The request's API.
         api: ApiKey,
-        /// Why it could not be written.
+        /// The encoding error.
         source: EncodeError,
     },
-    /// The same, among nodes.
+    /// The node cannot encode its response to another node.
     #[error("cannot encode the response to another node: {0}")]
     Answer(EncodeError),
-    /// The client has not proven who it is.
+    /// The client has failed to authenticate.
     #[error("authentication failed: {0}")]
     Refused(Refusal),
     /// The client did not log in again in time.
@@ -158,17 +160,17 @@ pub enum CloseReason {
     /// A client has reached the quorum's listener of a node that is still starting.
     #[error("this node cannot answer clients before it has loaded the cluster's metadata")]
     Starting,
-    /// An anonymous client has tried to administer, through the quorum's listener, a cluster whose clients must authenticate.
+    /// An anonymous client has sent an admin request to the quorum's listener, although the cluster requires clients to authenticate.
     #[error(
         "{0} is not served anonymously on the quorum's port, because the brokers require authentication: connect the client to a broker"
     )]
     Anonymous(ApiKey),
-    /// The client has to ask another broker.
+    /// This broker's metadata may be stale, so the client has to ask another broker.
     #[error(
         "this broker receives no metadata, so its copy may be stale and the client must ask another broker"
     )]
     StaleMetadata,
-    /// A forwarded request has no answer that this broker could complete.
+    /// This broker cannot read the controller's response to a forwarded request.
     #[error("the controller's answer cannot be read")]
     UnreadableAnswer,
     /// The node has too few descriptors left for another connection of this client.
@@ -176,41 +178,41 @@ pub enum CloseReason {
     NoRoom(ottla_telemetry::holdings::Refusal),
 }
 
-/// A finished request, and where its time went.
+/// The sizes and timings of a finished request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Served {
-    /// The first field of its frame.
+    /// The API key from the request's frame.
     pub api_key: i16,
     pub request_bytes: u64,
     pub response_bytes: u64,
-    /// From the read of its last byte until its handler started.
+    /// The time from reading the request's last byte until its handler started.
     pub queue: Duration,
-    /// Its handler ran on the connection's core.
+    /// The time for which the handler ran on the connection's core.
     pub local: Duration,
-    /// Its handler waited: for followers, records, the disk, a coordinator, the controller or another thread.
+    /// The time for which the handler waited for followers, records, the disk, a coordinator, the controller or another thread.
     pub remote: Duration,
-    /// From its handler's end until the socket took the last byte, behind earlier responses.
+    /// The time from the handler's end until the last byte was written to the socket, including the wait behind earlier responses.
     pub send: Duration,
 }
 
-/// What answers the frames of a connection.
+/// Handles the requests of one connection.
 pub trait Service: 'static {
-    /// Starts the request in `frame` (without its size); the buffer is the request's own.
+    /// Starts the request in `frame`, which excludes the size prefix. The request owns the buffer.
     fn start(&self, frame: BytesMut) -> Reply;
 
-    /// As `start`. The frame counts against the memory for requests until `holding` is dropped: a request that keeps bytes of
-    /// it for longer than the answer takes, or the connection lasts, keeps `holding` with them.
+    /// Like `start`, but the frame counts against the memory budget until `holding` is dropped. A handler that keeps bytes of the frame
+    /// beyond the response, or beyond the connection's life, must keep `holding` with them.
     fn start_holding(&self, frame: BytesMut, _holding: Holding) -> Reply {
         self.start(frame)
     }
 
-    /// Called for each request whose response has left, or that has none.
+    /// Called when a request's response has been sent, or when a request without a response has completed.
     fn finished(&self, _served: &Served) {}
 
-    /// The requests from now on are this principal's; until then they were anonymous.
+    /// Sets the principal of all further requests. Until this call, the connection is anonymous.
     fn authenticated(&mut self, _principal: Arc<str>) {}
 
-    /// How long no further request may start, because the client has used up a quota.
+    /// Returns how long the connection must wait before its next request, if the client has exceeded a quota.
     fn throttle(&self) -> Option<Duration> {
         None
     }

@@ -1,8 +1,7 @@
-//! File bytes to a socket, without a copy where that pays.
+//! Sends file ranges to a socket, with `sendfile` where that is faster than copying.
 //!
-//! Below 64 KiB a read and a shared `writev` with the response's head are cheaper than `sendfile`;
-//! above, `sendfile` takes half the time. A file that lives in memory has no
-//! descriptor and is read.
+//! Below 64 KiB, it is cheaper to read the range and send it in one `writev` with the response's header. Above that size, `sendfile` takes
+//! half the time. An in-memory file has no descriptor, so it is always read.
 
 use std::io;
 use std::os::fd::AsFd as _;
@@ -17,9 +16,9 @@ use tokio::net::TcpStream;
 use super::last_read;
 use crate::reply::FileSlice;
 
-/// From here on `sendfile` is the cheaper way.
+/// The smallest range for which `sendfile` is cheaper than a read and a write.
 const SENDFILE_MIN: u32 = 64 << 10;
-/// What one call moves at most, so that one reader who catches up does not hold the core.
+/// The maximum number of bytes per call, so that a reader with a large backlog does not monopolize the core.
 pub(crate) const CHUNK_MAX: u32 = 1 << 20;
 
 /// Whether the slice is sent by `sendfile`.
@@ -28,7 +27,7 @@ pub(crate) fn is_sendable(slice: &FileSlice) -> bool {
     slice.len >= SENDFILE_MIN && fd.is_some()
 }
 
-/// Sends some of the slice and cuts off what was sent; `WouldBlock` if the socket takes nothing.
+/// Sends bytes from the front of the slice, and advances the slice past them. Fails with `WouldBlock` if the socket is full.
 pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<()> {
     let held = slice.file.clone();
     let file = held.file().ok_or(io::ErrorKind::Unsupported)?;
@@ -38,7 +37,7 @@ pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<
         send_file(socket.as_fd(), fd, slice.position, count)
     });
     let sent = sent.inspect_err(|error| {
-        // The file's error, not the socket's: its directory hears of it when the file is read.
+        // EIO comes from the file and not from the socket. Read from the file, so that its data directory notices the error.
         if error.raw_os_error() == Some(Errno::IO.raw_os_error()) {
             let _ = file.read_at(&mut [0], slice.position);
         }
@@ -46,7 +45,7 @@ pub(crate) fn try_send(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<
     advance(slice, sent)
 }
 
-/// Reads the next bytes of a slice, at most `most`, and cuts them off.
+/// Reads up to `most` bytes from the front of the slice, and advances the slice past them.
 pub(crate) fn read(slice: &mut FileSlice, most: u32) -> io::Result<Bytes> {
     let count = usize::try_from(slice.len.min(most)).unwrap_or(usize::MAX);
     let bytes = if slice.len <= most.min(SENDFILE_MIN) {
@@ -61,7 +60,8 @@ pub(crate) fn read(slice: &mut FileSlice, most: u32) -> io::Result<Bytes> {
 fn read_front(slice: &FileSlice, count: usize) -> io::Result<Bytes> {
     let mut bytes = BytesMut::zeroed(count);
     let file = slice.file.file().ok_or(io::ErrorKind::UnexpectedEof)?;
-    // A file that has lost its name answers `WouldBlock`, which must not be taken for a full socket.
+    // Reading a file that is no longer at its path can fail with `WouldBlock`. Wrap the error, so that it is not mistaken for a full
+    // socket.
     let read = file.read_at(&mut bytes, slice.position);
     if read.map_err(io::Error::other)? < count {
         return Err(io::ErrorKind::UnexpectedEof.into());
@@ -69,7 +69,7 @@ fn read_front(slice: &FileSlice, count: usize) -> io::Result<Bytes> {
     Ok(bytes.freeze())
 }
 
-/// Writes the buffers; `more` says that a file follows, which then shares a segment with them.
+/// Writes the buffers. `more` says that a file range follows, so that the kernel can put both into one TCP segment.
 pub(crate) fn try_write(
     socket: &TcpStream,
     buffers: &[io::IoSlice<'_>],
@@ -79,7 +79,7 @@ pub(crate) fn try_write(
 }
 
 fn advance(slice: &mut FileSlice, sent: usize) -> io::Result<()> {
-    // Nothing sent although the file was named: it is shorter than the log said.
+    // Zero bytes mean that the file ends before the range that the log handed out.
     let sent = u32::try_from(sent).ok().filter(|sent| *sent > 0);
     let sent = sent.ok_or(io::ErrorKind::UnexpectedEof)?;
     slice.position = slice.position.saturating_add(u64::from(sent));

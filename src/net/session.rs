@@ -1,9 +1,11 @@
-//! The SASL session of one connection: the requests that log in, and log in again before the session ends (KIP-152, KIP-368).
+//! The SASL session of one connection, which handles the login and re-authentication (KIP-152, KIP-368).
 //!
-//! - A2: while a login is required or under way, every other request but `ApiVersions` ends the connection.
-//!   After a handshake, `ApiVersions` and a second handshake are answered with `ILLEGAL_SASL_STATE`, and end it too.
-//! - A failed login is answered after a delay, and ends the connection.
-//! - As in Kafka, logging in again can change neither the mechanism nor the principal, and a request after the session's end closes
+//! The session sees each frame before the service does, and answers the SASL requests itself.
+//!
+//! - A2: while a login is required or in progress, any other request except `ApiVersions` closes the connection. Between the SASL handshake
+//!   and the end of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and close it too.
+//! - A failed login is answered after a delay, and closes the connection.
+//! - As in Kafka, re-authentication can change neither the mechanism nor the principal, and a request after the session has expired closes
 //!   the connection.
 
 use std::cell::{Cell, RefCell};
@@ -30,9 +32,9 @@ use tokio::time::Instant;
 
 use crate::reply::{CloseReason, Reply, Response};
 
-/// How soon a client may log in again: each login costs a hash.
+/// The minimum time between two re-authentications, because each one costs a password hash.
 const DISTANCE: Duration = Duration::from_secs(1);
-/// As good as for ever, and still a moment that a clock can name.
+/// The longest session lifetime. It is practically unlimited, but cannot overflow an `Instant`.
 const LIFETIME_MAX: Duration = Duration::from_hours(365 * 24);
 
 #[derive(Debug)]
@@ -40,11 +42,11 @@ pub(super) struct Session {
     policy: Arc<Policy>,
     client: IpAddr,
     state: RefCell<State>,
-    /// Of the last login that succeeded.
+    /// The result of the last successful login.
     established: RefCell<Option<Established>>,
-    /// Nothing but the login is served.
+    /// Whether a login must succeed before other requests are served.
     is_pending: Cell<bool>,
-    /// Who has logged in, or why the connection ends; for the connection to take.
+    /// The principal of a successful first login, or the reason for a failed login. The connection collects it with `take_news`.
     news: RefCell<Option<Result<Arc<str>, Refusal>>>,
 }
 
@@ -55,13 +57,13 @@ enum State {
     Exchanging(Login, Exchange),
 }
 
-/// What the handshake has agreed on.
+/// The parameters of a login, as the SASL handshake has set them.
 #[derive(Clone, Copy, Debug)]
 struct Login {
     mechanism: Mechanism,
     /// `connections.max.reauth.ms`.
     lifetime: Option<Duration>,
-    /// After a handshake of version 0, messages come as frames of their own, without a header.
+    /// Whether SASL messages arrive as bare frames without a request header, as they do after a handshake of version 0.
     is_bare: bool,
 }
 
@@ -74,7 +76,7 @@ struct Established {
     renewed: Option<Instant>,
 }
 
-/// Which request an answer belongs to.
+/// The fields of a request's header that are needed to encode its response.
 #[derive(Clone, Copy)]
 struct Asked {
     api: ApiKey,
@@ -112,17 +114,19 @@ impl Session {
         })
     }
 
-    /// Whether nothing but the login is served.
+    /// Whether a login must succeed before other requests are served.
     pub(super) fn is_pending(&self) -> bool {
         self.is_pending.get()
     }
 
-    /// The principal of a first login that has just succeeded, or why the connection must end after the answers that it has.
+    /// Takes the principal of a first login that has just succeeded, or the reason why a login has failed. After a failure, the connection
+    /// must send its queued responses and close.
     pub(super) fn take_news(&self) -> Option<Result<Arc<str>, Refusal>> {
         self.news.take()
     }
 
-    /// Why the login under way is going to fail: a client may leave without waiting to hear it.
+    /// Returns the reason why the login in progress will fail, if it is already known. It can then be logged even if the client disconnects
+    /// first.
     pub(super) fn coming_refusal(&self) -> Option<Refusal> {
         match &*self.state.borrow() {
             State::Exchanging(login, exchange) => exchange
@@ -132,8 +136,9 @@ impl Session {
         }
     }
 
-    /// The reply to a frame that belongs to the session, or may not be served; `None` if it is for the service. No later frame may start
-    /// before the reply is decided and [`Session::take_news`] was asked.
+    /// Returns the reply to a frame that is part of a login or must be rejected. Returns `None` if the service should handle the frame.
+    ///
+    /// The caller must wait for the reply and call [`Session::take_news`] before it starts another frame.
     pub(super) fn intercept(self: &Rc<Self>, frame: &BytesMut) -> Option<Reply> {
         let key = frame.first_chunk().copied().map_or(-1, i16::from_be_bytes);
         let reply = match self.state.take() {
@@ -154,7 +159,8 @@ impl Session {
         Some(reply)
     }
 
-    /// A session without an end has no reason to be renewed; the service then answers as on a listener without SASL.
+    /// Whether a SASL handshake may start a login. Re-authentication is rate-limited, and is allowed only for a session that expires.
+    /// Otherwise the service answers the handshake, as on a listener without SASL.
     fn may_begin(&self) -> bool {
         self.established.borrow().as_ref().is_none_or(|session| {
             session.ends.is_some()
@@ -192,7 +198,7 @@ impl Session {
                         .replace(State::Exchanging(login, Exchange::begin(login.mechanism)));
                     ErrorCode::None
                 }
-                // A listener without SASL, which only nodes log in at.
+                // This listener offers no SASL mechanisms to clients. Only other nodes log in on it.
                 Err(_) if mechanisms.is_empty() && !self.is_pending() => {
                     ErrorCode::IllegalSaslState
                 }
@@ -307,7 +313,8 @@ impl Session {
         reply
     }
 
-    /// The server's next message, and how long the session lasts if that is the last one. `None` if the login has failed.
+    /// Processes one SASL message. Returns the server's reply and, after the last step, the session's lifetime. Returns `None` if the login
+    /// has failed.
     async fn step(
         &self,
         login: Login,
@@ -334,12 +341,12 @@ impl Session {
         }
     }
 
-    /// Returns how long the session lasts.
+    /// Starts or renews the session after a successful login. Returns the session's lifetime, if it is limited.
     fn establish(&self, login: Login, identity: Identity) -> Result<Option<Duration>, Refusal> {
         let Identity { principal, expires } = identity;
         self.policy.admit_connection(&principal, self.client)?;
         let left = expires.map(|end| end.as_millis().saturating_sub(clock::wall().as_millis()));
-        // 0 would tell the client that the session has no end.
+        // Report at least 1 ms, because 0 would tell the client that the session never expires.
         let left = left.map(|left| Duration::from_millis(left.max(1).unsigned_abs()));
         let lifetime = left.into_iter().chain(login.lifetime).min();
         let ends = lifetime.map(|lifetime| Instant::now() + lifetime.min(LIFETIME_MAX));

@@ -1,4 +1,4 @@
-//! Divides the time of a request into the parts of [`Served`]. They add up to the whole.
+//! Measures the phases of a request for [`Served`]. The phases add up to the request's total time.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::reply::Served;
 #[derive(Debug)]
 pub(super) struct Stopwatch {
     served: Served,
-    /// The end of the time that is accounted for.
+    /// The end of the last measured interval.
     mark: Instant,
 }
 
@@ -21,7 +21,7 @@ pub(super) struct Lap {
 }
 
 impl Stopwatch {
-    /// For a request that starts now, and whose last byte was read at `received`.
+    /// Starts timing a request whose handler starts now, and whose last byte was read at `received`.
     pub(super) fn start(frame: &[u8], received: Instant) -> Self {
         let mark = Instant::now();
         let served = Served {
@@ -33,7 +33,7 @@ impl Stopwatch {
         Self { served, mark }
     }
 
-    /// The handler has run until now.
+    /// Counts the time since the last measurement as time in which the handler ran.
     pub(super) fn worked(&mut self) -> Lap {
         let time = lap(&mut self.mark);
         self.served.local += time;
@@ -41,7 +41,7 @@ impl Stopwatch {
         Lap { time, api_key }
     }
 
-    /// The handler has waited until now.
+    /// Counts the time since the last measurement as time in which the handler waited.
     pub(super) fn waited(&mut self) {
         self.served.remote += lap(&mut self.mark);
     }

@@ -1,6 +1,7 @@
-//! The connections of one core that are in their handshake or login, and which of them goes when there are too many.
+//! Limits the number of a core's *strangers*, the connections that have not finished their handshake and login.
 //!
-//! It is one of the address that has the most, so a flood displaces its own. Of those it is the one that has not advanced for longest.
+//! At the limit, a new connection displaces one from the address with the most strangers, so a flood displaces its own connections. Among
+//! that address's connections, the one that has gone longest without progress is closed.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -17,13 +18,13 @@ pub struct Strangers {
 
 #[derive(Debug, Default)]
 pub(crate) struct Table {
-    /// By address, then by ticket. Dropping a sender closes its connection. No address has an empty map.
+    /// The connections by address, and then by ticket. Dropping a sender closes its connection. The inner maps are never empty.
     waiting: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
     count: usize,
     last_ticket: u64,
 }
 
-/// One connection's place, until this is dropped.
+/// A guard that keeps one connection in the table until it is dropped.
 #[derive(Debug)]
 pub struct Place<'a> {
     table: &'a RefCell<Table>,
@@ -37,7 +38,7 @@ impl Strangers {
         Self { count_max, table }
     }
 
-    /// A place, and what resolves if the connection loses it to another.
+    /// Adds a connection. Returns its guard, and a receiver that resolves if a later connection displaces it.
     pub fn enter(&self, address: IpAddr) -> (Place<'_>, oneshot::Receiver<()>) {
         let mut table = self.table.borrow_mut();
         table.make_room(self.count_max);
@@ -95,7 +96,7 @@ impl Table {
 }
 
 impl Place<'_> {
-    /// The connection has taken a step.
+    /// Records that the connection has made progress, which makes it the last of its address to be displaced.
     pub fn advance(&mut self) {
         let mut table = self.table.borrow_mut();
         if let Some(sender) = table.remove(self.address, self.ticket) {
@@ -114,7 +115,7 @@ impl Drop for Place<'_> {
 mod tests {
     use super::*;
 
-    /// A login was closed half way, because a flood from elsewhere had made it the oldest.
+    /// Regression: a connection was closed in the middle of its login, because a flood from another address had made it the oldest.
     #[test]
     fn a_flood_displaces_its_own_and_those_that_stand_still() {
         let strangers = Strangers::new(3);

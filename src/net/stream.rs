@@ -1,4 +1,4 @@
-//! The bytes of a connection, plain or inside TLS. A plain stream is its socket and costs nothing more.
+//! A connection's byte stream, either plaintext or TLS. A plaintext stream uses its socket directly, with no overhead.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -18,7 +18,7 @@ pub(super) enum Stream {
 }
 
 impl Stream {
-    /// The socket, if files can be sent to it as they are.
+    /// Returns the socket if the stream is not encrypted, so that `sendfile` can be used.
     pub(super) const fn plain(&self) -> Option<&TcpStream> {
         match self {
             Self::Plain(socket) => Some(socket),
@@ -26,7 +26,7 @@ impl Stream {
         }
     }
 
-    /// Ready if a read is worth a buffer.
+    /// Returns `Ready` if the stream may be readable. The caller does not need a buffer until then.
     pub(super) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(socket) => socket.poll_read_ready(cx),
@@ -47,7 +47,8 @@ impl Stream {
         }
     }
 
-    /// Says that nothing could be read, and that the frame which is coming in lacks so many bytes.
+    /// Tells the stream that nothing could be read, and that the current frame lacks `missing` bytes. TLS sets its low-water mark from
+    /// this.
     pub(super) fn wait_for(&mut self, missing: usize, cx: &mut Context<'_>) -> io::Result<()> {
         match self {
             Self::Plain(_) => Ok(()),
@@ -55,7 +56,7 @@ impl Stream {
         }
     }
 
-    /// Whether bytes that were written have not reached the socket yet: [`Stream::poll_write_ready`] sends them.
+    /// Whether TLS has buffered bytes that have not reached the socket yet. [`Stream::poll_write_ready`] sends them.
     pub(super) fn has_unsent(&self) -> bool {
         matches!(self, Self::Tls(tls) if tls.has_unsent())
     }
@@ -67,7 +68,7 @@ impl Stream {
         }
     }
 
-    /// Writes what there is room for; `WouldBlock` if that is nothing. `more`: a file follows.
+    /// Writes as many bytes as fit, or fails with `WouldBlock` if none do. `more` says that a file range follows.
     pub(super) fn try_write(&mut self, buffers: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => sendfile::try_write(socket, buffers, more),
@@ -129,7 +130,8 @@ mod tests {
 
     use super::*;
 
-    /// Every request cost a second read, which found nothing. The end of the stream must still be seen if it came with the bytes.
+    /// Regression: every request cost a second read, which found nothing. Without that read, the stream must still detect an end of stream
+    /// that arrives together with the last bytes.
     #[tokio::test]
     async fn a_short_read_is_followed_by_another_only_if_more_has_come() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

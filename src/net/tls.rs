@@ -1,11 +1,11 @@
-//! A socket with TLS. rustls runs the protocol, and this file carries its bytes.
+//! A TLS stream. rustls implements the protocol, and this module moves bytes between rustls and the socket.
 //!
-//! - The socket is read in large pieces, which are kept only until rustls has taken them. rustls alone would read 4 KiB at a time.
-//! - Nothing more is encrypted until what was encrypted has been sent.
-//! - Errors of TLS have the kind `InvalidData`.
+//! - The socket is read in large pieces, which are kept only until rustls has consumed them. By itself, rustls would read 4 KiB at a time.
+//! - No more data is encrypted until all previously encrypted data has been sent.
+//! - TLS errors have the kind `InvalidData`.
 //! - The peer gets `close_notify` however the connection ends, unless it has stopped reading.
-//! - Many clients close without `close_notify`, so the socket's end is the stream's. Frames carry their size, so nothing is cut off
-//!   unnoticed.
+//! - Many clients close without `close_notify`, so a closed socket counts as a normal end of the stream. A truncated frame is still
+//!   detected, because frames carry their size.
 
 use std::io::{self, BufRead as _, IoSlice, Write};
 use std::os::fd::AsFd as _;
@@ -22,11 +22,11 @@ use super::buffer::SMALL;
 use super::low_water::LowWater;
 use super::sendfile;
 
-/// Room for one read during the handshake: the peer is still a stranger.
+/// The size of a read during the handshake. It is small because the peer has not authenticated yet.
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
-/// What is read of a file at once: it stays in the processor's cache until it is encrypted.
+/// The number of bytes read from a file at once. They are few enough to stay in the processor's cache until they are encrypted.
 pub(super) const PIECE_BYTES: u32 = 64 << 10;
-/// What is encrypted at once: a piece, and the head of its response.
+/// The number of bytes encrypted at once, which is enough for one piece of a file and its response's header.
 const WRITE_BYTES: usize = PIECE_BYTES as usize + (16 << 10);
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(super) struct TlsStream {
 }
 
 impl TlsStream {
-    /// Runs the handshake of the connection that `begin` returns; the stream, and the peer's certificate if it has shown one.
+    /// Runs the handshake of the rustls connection that `begin` creates. Returns the stream, and the peer's certificate if it sent one.
     pub(super) async fn establish<C: Into<Connection>>(
         socket: TcpStream,
         begin: impl FnOnce() -> Result<C, rustls::Error>,
@@ -63,7 +63,7 @@ impl TlsStream {
                 }
             }
             let fed = stream.feed().inspect_err(|_| {
-                // To close with bytes unread would reset the connection, and the alert could be lost.
+                // Drain the socket. Closing it with unread bytes would reset the connection, and the TLS alert could be lost.
                 let _ = stream.socket.try_read_buf(&mut Vec::with_capacity(SMALL));
             });
             if fed? == 0 {
@@ -86,12 +86,13 @@ impl TlsStream {
         Ok(count)
     }
 
-    /// Whether there is data, or the peer has closed its side. After a failure, rustls returns the same error again.
+    /// Processes the received TLS records. Returns whether plaintext is available or the peer has closed its side. After a failure, rustls
+    /// keeps returning the same error.
     fn process(&mut self) -> io::Result<bool> {
         match self.tls.process_new_packets() {
             Ok(state) => Ok(state.plaintext_bytes_to_read() > 0 || state.peer_has_closed()),
             Err(error) => {
-                // The alert, if the socket takes it at once.
+                // Send the TLS alert, if that is possible without blocking.
                 let _ = self.try_flush(false);
                 Err(invalid(error))
             }
@@ -105,7 +106,7 @@ impl TlsStream {
             .is_ok_and(|data| !data.is_empty())
     }
 
-    /// Decrypts received bytes up to the next data; whether there is any, or the peer has closed its side.
+    /// Decrypts received bytes until plaintext is available. Returns whether there is plaintext or the peer has closed its side.
     fn is_readable(&mut self) -> io::Result<bool> {
         while !self.has_data() && !self.process()? {
             if self.received.is_empty() {
@@ -133,7 +134,7 @@ impl TlsStream {
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         ready!(self.socket.poll_read_ready(cx))?;
         self.received.reserve(SMALL);
-        // Takes a short read for the end of what is there, and so leaves the next packets to gather.
+        // `read_buf` treats a short read as an empty socket, so further packets can accumulate before the next read.
         pin!(self.socket.read_buf(&mut self.received)).poll(cx)
     }
 
@@ -146,7 +147,7 @@ impl TlsStream {
         ready!(self.poll_read_ready(cx))?;
         let mut total = 0;
         while buffer.has_remaining_mut() {
-            // The next call reports an error, after the caller has taken the data in front of it.
+            // On an error, return the data read so far. The next call reports the error.
             if !self.is_readable().unwrap_or(false) {
                 break;
             }
@@ -172,8 +173,8 @@ impl TlsStream {
         self.tls.wants_write()
     }
 
-    /// Encrypts some bytes and sends what the socket takes of them; `WouldBlock` while earlier ones wait. With `more` the
-    /// kernel holds a last short packet back for the next write.
+    /// Encrypts some bytes, and sends as many as the socket accepts. Fails with `WouldBlock` while earlier bytes are unsent. With `more`,
+    /// the kernel holds back a final short packet until the next write.
     pub(super) fn try_write(&mut self, buffers: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
         self.try_flush(false)?;
         let count = self.tls.writer().write_vectored(buffers)?;
@@ -220,14 +221,14 @@ impl Drop for TlsStream {
             return;
         }
         self.tls.send_close_notify();
-        // The runtime may be shutting down, so this writes to the socket without asking it.
+        // Write to the socket directly, because the runtime may be shutting down.
         let socket = self.socket.as_fd();
         let send = |buffers: &[IoSlice<'_>]| ottla_platform::socket::send(socket, buffers, false);
         let _ = self.tls.write_tls(&mut Sender(send));
     }
 }
 
-/// Lets rustls write all its records with one call of a function.
+/// Adapts a function to `Write`, so that rustls can send all its records in one vectored write.
 struct Sender<F>(F);
 
 impl<F: FnMut(&[IoSlice<'_>]) -> io::Result<usize>> Write for Sender<F> {
@@ -253,9 +254,13 @@ fn closed_early() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, reason)
 }
 
-/// rustls allocates each record that it encrypts. A piece of a response and its records are just over the 128 KiB at which glibc returns
-/// freed memory to the kernel, so each piece would fault its pages in again: a third of the CPU of a read. Freeing one large block raises
-/// that limit to twice the block's size (`M_MMAP_THRESHOLD` in mallopt(3)). Setting the limit would stop glibc from adapting it to larger blocks.
+/// Stops glibc from returning the memory of TLS records to the kernel after each write.
+///
+/// rustls allocates each record that it encrypts. One piece of a response and its records take just over 128 KiB, the threshold at which
+/// glibc releases freed memory. Each piece would therefore fault its pages in again, which costs a third of a read's CPU time.
+///
+/// Freeing one large block raises the threshold to twice that block's size (see `M_MMAP_THRESHOLD` in mallopt(3)). Setting the threshold
+/// explicitly would stop glibc from adapting it to larger blocks.
 fn keep_freed_memory() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

@@ -1,4 +1,4 @@
-//! Why a connection ended, and how the log explains that to an operator.
+//! The reasons why a connection ends, and the log messages that explain them to an operator.
 
 use std::io;
 use std::net::SocketAddr;
@@ -40,11 +40,11 @@ pub(crate) enum End {
 }
 
 impl End {
-    /// Whether the client broke the protocol, which an operator wants to know.
+    /// Whether the reason deserves a warning, as a client's protocol error does.
     fn is_fault(&self) -> bool {
         match self {
             Self::LeftInFrame | Self::Stalled { .. } | Self::Displaced | Self::Frame(_) => true,
-            // The ledger logs its own refusals.
+            // `NoRoom` is excluded because the ledger of clients' state logs its own refusals.
             Self::Closed(reason) => !matches!(
                 reason,
                 CloseReason::UnacknowledgedProduceFailed
@@ -57,10 +57,10 @@ impl End {
         }
     }
 
-    /// The reason, with the mistake that usually causes it.
+    /// Describes the reason, together with the mistake that usually causes it.
     fn explained(&self) -> String {
         match self {
-            // The first bytes of another protocol were read as a size.
+            // The first bytes of another protocol may have been read as a frame size.
             Self::Frame(FrameError::TooLarge { size, .. }) => match &size.to_be_bytes() {
                 [0x16, 0x03, ..] => "the client speaks TLS, and this listener does not".to_owned(),
                 b"GET " | b"HEAD" | b"POST" | b"PUT " | b"OPTI" | b"PRI " => {
@@ -81,7 +81,7 @@ impl End {
         }
     }
 
-    /// The one line of a connection's end.
+    /// Logs the end of a connection in one line.
     pub(crate) fn log(&self, peer: SocketAddr, client_id: Option<&str>) {
         if self.is_fault() {
             tracing::warn!(%peer, client_id, reason = %self.explained(), "closed a connection");

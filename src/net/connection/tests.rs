@@ -1,4 +1,4 @@
-//! Connections over real sockets, with a service that does as the frame says.
+//! Tests of connections over real sockets. The first byte of each frame tells the test's service how to respond.
 
 use std::cell::Cell;
 use std::io::{Read, Write};
@@ -20,7 +20,7 @@ use crate::{
     ConnectionQuota, CoreStart, Guard, Listener, ListenerConfig, Server, SocketOptions, StartError,
 };
 
-/// What a test's service was asked and lets go on.
+/// The state that a test shares with its service. It records the started requests, and controls when they finish.
 #[derive(Default)]
 struct Script {
     started: Mutex<Vec<Vec<u8>>>,
@@ -38,7 +38,7 @@ impl Script {
     }
 }
 
-/// A file that nobody cuts.
+/// A file that is never truncated.
 #[derive(Debug)]
 struct WholeFile(Arc<dyn File>);
 
@@ -107,7 +107,7 @@ impl Service for Echo {
                 let file = script.file.lock().clone();
                 Reply::Ready(file_response(&file.unwrap()))
             }
-            // What no request should do: it keeps the core, here until the gate opens and for longer than a turn.
+            // Blocks the core, which no real request should do. It waits for `gate`, and then spins for longer than a turn.
             Some(b'c') => {
                 drop(script.gate.lock());
                 let begin = ottla_telemetry::clock::uptime();
@@ -245,7 +245,7 @@ fn read_text(client: &mut Client) -> String {
     String::from_utf8(read_frame(client)).unwrap()
 }
 
-/// Everything until the server closes; a reset counts as closing.
+/// Reads until the server closes or resets the connection.
 fn read_to_end(client: &mut Client) -> Vec<u8> {
     let mut all = Vec::new();
     match client.read_to_end(&mut all) {
@@ -255,7 +255,7 @@ fn read_to_end(client: &mut Client) -> Vec<u8> {
     all
 }
 
-/// W2: answers come in the order of the requests, though a later one is decided first.
+/// W2: responses are sent in the order of the requests, even if a later request completes first.
 #[test]
 fn answers_come_in_the_order_of_the_requests() {
     let node = Node::start(limits());
@@ -267,7 +267,7 @@ fn answers_come_in_the_order_of_the_requests() {
     assert_eq!(answers, ["w1", "a2", "a3"]);
 }
 
-/// A batch may wait in its partition's queue longer than its producer, or its connection.
+/// A batch can remain in its partition's queue after its request has been answered or its connection has closed.
 #[test]
 fn what_is_kept_of_an_answered_request_still_counts() {
     let node = Node::start(limits());
@@ -311,7 +311,7 @@ fn a_request_without_an_answer_gets_none() {
     assert_eq!(read_text(&mut client), "a4");
 }
 
-/// Requests that want no answer count even if the client leaves right behind them.
+/// Requests without a response (`acks=0`) are processed even if the client disconnects right after sending them.
 #[test]
 fn unanswered_requests_before_the_end_of_the_stream_are_started() {
     let node = Node::start(limits());
@@ -365,7 +365,7 @@ fn a_frame_that_comes_byte_by_byte_is_answered() {
     assert_eq!(read_text(&mut client), "slow");
 }
 
-/// Frames of every size around the buffers' sizes come through whole, one behind the other.
+/// Consecutive frames arrive intact, for sizes just below and above each buffer size.
 #[test]
 fn frames_longer_than_a_buffer_come_through_whole() {
     let node = Node::start(limits());
@@ -403,7 +403,7 @@ fn body(salt: usize, size: usize) -> Vec<u8> {
         .collect()
 }
 
-/// A client that does not read its answers is not read from either, and loses nothing.
+/// The server stops reading from a client that does not read its responses, but drops no request.
 #[test]
 fn a_client_that_does_not_read_is_not_read_from() {
     let node = Node::start(limits());
@@ -423,7 +423,7 @@ fn a_client_that_does_not_read_is_not_read_from() {
         last.replace(now) == now
     });
     let last = last.get();
-    // What the kernel buffers for both directions is some megabytes; the whole is fifty.
+    // The client sends 50 MiB in total, and the kernel buffers only some megabytes in each direction.
     assert!(last < 30 << 20, "{last} bytes were started");
     for salt in 0..count {
         assert!(
@@ -434,7 +434,7 @@ fn a_client_that_does_not_read_is_not_read_from() {
     sender.join().unwrap();
 }
 
-/// Small requests with long answers stop as well: answers that nobody reads count as in flight.
+/// Unsent responses count as requests in flight, so back-pressure also stops small requests with large responses.
 #[test]
 fn answers_that_nobody_reads_are_bounded_in_count() {
     let node = Node::start(limits());
@@ -445,14 +445,14 @@ fn answers_that_nobody_reads_are_bounded_in_count() {
     node.wait_until("the first started", |script| !script.started().is_empty());
     std::thread::park_timeout(Duration::from_millis(300));
     let started = node.script.started().len();
-    // Four in flight, and what the kernel buffers of 4 MiB each.
+    // The bound allows for four requests in flight, plus the responses that fit into the kernel's buffers.
     assert!(started < 20, "{started} were started");
     for _ in 0..50 {
         assert_eq!(read_frame(&mut client).len(), 4 << 20);
     }
 }
 
-/// One client kept a hundred requests in flight, and the others on its core waited until all of them were answered.
+/// Regression: one client had a hundred requests in flight, and the other clients on its core waited until all were answered.
 #[test]
 fn a_client_with_many_requests_lets_others_have_their_turn() {
     let node = Node::start(ConnectionLimits {
@@ -461,7 +461,7 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
     });
     let gate = node.script.gate.lock();
     let mut busy = node.connect();
-    // Every other connection is on the same core.
+    // Connections alternate between the two cores, so this extra one puts `polite` on the same core as `busy`.
     let _elsewhere = node.connect();
     let mut polite = node.connect();
     // The answer shows that the core has this connection before the busy client starts.
@@ -480,7 +480,7 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
     }
 }
 
-/// Clients that announced large frames and sent next to nothing of them took all the room that requests may have.
+/// Regression: clients that announced large frames and sent almost none of their bytes used up the whole memory budget.
 #[test]
 fn of_a_frame_that_is_half_sent_counts_what_has_come() {
     let node = Node::start(limits());
@@ -500,7 +500,7 @@ fn of_a_frame_that_is_half_sent_counts_what_has_come() {
     drop(stalled);
 }
 
-/// All of them had come to the half when there was no more room for any.
+/// Partly received frames fill the whole budget, and all of them must still complete.
 #[test]
 fn frames_that_fill_the_room_together_come_through() {
     let node = Node::start(ConnectionLimits {
@@ -522,7 +522,7 @@ fn frames_that_fill_the_room_together_come_through() {
     });
 }
 
-/// A few small requests may have answers of any length.
+/// A limit on the number of requests is not enough, because a few small requests can have very large responses.
 #[test]
 fn answers_that_nobody_reads_are_bounded_in_bytes() {
     let node = Node::start(ConnectionLimits {
@@ -535,7 +535,7 @@ fn answers_that_nobody_reads_are_bounded_in_bytes() {
     node.wait_until("the first started", |script| !script.started().is_empty());
     std::thread::park_timeout(Duration::from_millis(200));
     let started = node.script.started().len();
-    // What the kernel buffers, and one that waits.
+    // The bound allows for the responses that fit into the kernel's buffers, plus one unsent response.
     assert!(started < 10, "{started} were started");
     for _ in 0..50 {
         assert_eq!(read_frame(&mut client).len(), 2 << 20);
@@ -568,7 +568,7 @@ fn an_idle_connection_is_closed() {
     assert_eq!(read_to_end(&mut client), frame(b"a1"));
 }
 
-/// One client announced a large frame and sent none of it: it held all bytes of the node, which answered nobody.
+/// Regression: one client announced a large frame and never sent it. It held the whole budget, so the node answered no requests.
 #[test]
 fn a_frame_that_stands_still_gives_its_share_back() {
     let guard = Guard {
@@ -586,7 +586,7 @@ fn a_frame_that_stands_still_gives_its_share_back() {
     assert_eq!(read_to_end(&mut stalled), b"");
 }
 
-/// Votes and heartbeats are small: they must pass whatever snapshots and forwarded requests hold.
+/// Votes and heartbeats are small frames. They must get through even if snapshots and forwarded requests fill the budget.
 #[test]
 fn small_frames_do_not_wait_for_what_large_ones_hold() {
     let guard = Guard {
@@ -643,7 +643,7 @@ fn a_port_in_use_is_an_error_at_start() {
     assert!(matches!(second, Err(StartError::Bind { .. })));
 }
 
-/// The bytes of a file are sent as they are, below and above the size from which `sendfile` is used.
+/// File ranges arrive unchanged, both below and above the size threshold for `sendfile`.
 #[test]
 fn file_ranges_are_sent_as_they_are() {
     let dir = tempfile::tempdir().unwrap();
@@ -677,7 +677,7 @@ fn file_ranges_are_sent_as_they_are() {
     }
 }
 
-/// A core keeps the range that it has read last for other readers. An idle core must not keep a deleted segment open.
+/// A core caches the last file range that it has read. On an idle core, that cache must not keep a deleted segment open.
 #[test]
 fn an_idle_core_holds_no_file() {
     let dir = tempfile::tempdir().unwrap();
@@ -698,7 +698,7 @@ fn an_idle_core_holds_no_file() {
     node.wait_until("the file is let go", |_| Arc::strong_count(&file) == 1);
 }
 
-/// A range beyond the end of its file closes the connection: the size is on the wire already.
+/// A range beyond the end of its file closes the connection, because the response's size has already been fixed.
 #[test]
 fn a_file_that_is_too_short_closes_the_connection() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! The time that a connection has before the others of its core have theirs. A turn is one step of the core.
+//! Times a connection's *turn*, the period for which it runs before yielding to its core's other connections. Telemetry records each turn
+//! as one step.
 
 use std::cell::Cell;
 use std::fmt;
@@ -49,8 +50,8 @@ impl Turn {
     }
 }
 
-/// Lets the core look at its sockets, and its other tasks have a turn, before this one goes on. A task that only woke itself
-/// would be next.
+/// Schedules this task to continue after the core has polled its sockets and run its other tasks. If the task simply woke itself, it would
+/// run again first.
 pub(super) fn give_way(cx: &mut Context<'_>) {
     let others = std::pin::pin!(tokio::task::yield_now());
     let _ = others.poll(cx);

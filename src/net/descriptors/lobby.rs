@@ -1,6 +1,7 @@
-//! The new connections of one listener that wait for their first request while the clients' share is nearly full.
+//! The *lobby*, a small reserve of file descriptors for one listener's new connections. While the clients' share is nearly full, they wait
+//! here until their first request arrives.
 //!
-//! A further one displaces one of them, by the rule of [`crate::strangers`].
+//! When the lobby is full, a new connection displaces a waiting one, which is chosen as in [`crate::strangers`].
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,11 +26,11 @@ pub(super) struct Lobby {
 #[derive(Debug, Default)]
 struct State {
     waiting: Table,
-    /// Includes the displaced connections that their cores have not closed yet.
+    /// The number of open sockets, including displaced connections that their cores have not closed yet.
     sockets: usize,
 }
 
-/// One connection's place, until this is dropped.
+/// A guard that keeps one connection in the lobby until it is dropped.
 #[derive(Debug)]
 pub(super) struct Ticket {
     lobby: Arc<Lobby>,
@@ -46,14 +47,15 @@ impl Lobby {
         })
     }
 
-    /// Returns a place, and a receiver that resolves when the place is lost or given up. Blocks while the lobby has no descriptor left.
+    /// Adds a connection. Returns its ticket, and a receiver that resolves when the connection is displaced or leaves the lobby. Blocks for
+    /// up to `CLOSED_WITHIN` if the lobby has no descriptor left.
     pub(super) fn enter(
         self: &Arc<Self>,
         address: IpAddr,
         refused: &Counter,
     ) -> (Ticket, oneshot::Receiver<()>) {
         let mut state = self.state.lock();
-        // The last quarter is for displaced connections, so that the listener seldom has to wait for them.
+        // A quarter of the descriptors is left for displaced connections, so that the listener rarely has to wait until they are closed.
         let waiting_max = self.sockets_max - self.sockets_max / 4;
         refused.add(state.waiting.make_room(waiting_max).into());
         let (sender, displaced) = oneshot::channel();

@@ -1,4 +1,4 @@
-//! Stands between a connection and its service, to learn who the client is before the first request is served.
+//! A wrapper around a connection's service. It identifies the client from the first request, and charges the connection to that client.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -21,7 +21,7 @@ pub(crate) struct Seated<S> {
     pass: Option<Rc<RefCell<Pass>>>,
     is_settled: Cell<bool>,
     principal: Option<Arc<str>>,
-    /// Of a request that came before the login.
+    /// The client id of a request that arrived before the login.
     early_client_id: Cell<Option<String>>,
 }
 
@@ -65,7 +65,7 @@ impl<S: Service> Seated<S> {
 }
 
 impl<S: Service> Service for Seated<S> {
-    /// Only requests that come before the login start here.
+    /// This method is called only for requests that arrive before the login. All others use `start_holding`.
     fn start(&self, frame: BytesMut) -> Reply {
         self.early_client_id.set(client_id(&frame));
         self.service.start(frame)

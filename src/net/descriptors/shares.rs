@@ -12,26 +12,27 @@ use crate::peers::{BROKER_CLIENT_ID, CONTROLLER_CLIENT_ID, FOLLOWER_CLIENT_ID};
 pub(super) const CONNECTION_BYTES: usize = 8 << 10;
 /// A core's runtime has three descriptors, and the core reads its disk counters through a fourth.
 const PER_CORE: usize = 4;
-/// For the other threads, the journals, the quorum's log, files that are open for a moment, and connections to other nodes and stores.
+/// The minimum reserve for the node's own use: its other threads, the journals, the quorum's log, briefly opened files, and outgoing
+/// connections.
 const OWN_MIN: usize = 96;
-/// A node with a very low limit must still serve somebody.
+/// The number of client connections that a node allows even under a very low limit of open files.
 const CLIENTS_MIN: usize = 32;
 
-/// What the division depends on.
+/// The properties of the process from which the shares are computed.
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     /// `RLIMIT_NOFILE`.
     pub open_files_max: usize,
     /// The memory that the process may use.
     pub memory_bytes: usize,
-    /// The data cores of all listeners together.
+    /// The total number of data cores of all listeners.
     pub cores: usize,
-    /// The clients' listeners and the quorum's.
+    /// The number of client listeners and quorum listeners.
     pub listeners: usize,
     pub http_listeners: usize,
 }
 
-/// What the segments of one data directory use.
+/// The numbers of open segment files and of logs in one data directory.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DirectoryUse {
     pub(super) open_files: usize,
@@ -39,27 +40,28 @@ pub(super) struct DirectoryUse {
 }
 
 impl DirectoryUse {
-    /// A written file must be flushed before it is closed, so the logs in use need some room. Other files can be closed at any time.
+    /// The number of descriptors that the directory should get. Logs in use need spare descriptors, because a written file must be flushed
+    /// before it can be closed. Other files can be closed at any time.
     fn wanted(self) -> usize {
         self.open_files + self.open_files.min(self.logs) / 2
     }
 }
 
-/// Numbers of descriptors.
+/// The number of file descriptors for each use.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shares {
-    /// For each HTTP listener.
+    /// The share of each HTTP listener.
     pub(super) http: usize,
-    /// For each other listener's new connections, while the clients' share is nearly full.
+    /// The reserve of each Kafka listener for new connections, used while the clients' share is nearly full.
     pub(super) lobby: usize,
-    /// For connections from other nodes.
+    /// The reserve for connections from other nodes.
     pub(super) nodes: usize,
-    /// For the command line, while the clients' share is full.
+    /// The reserve for the command line, used while the clients' share is nearly full.
     pub(super) tools: usize,
-    /// For segments and clients together.
+    /// The descriptors that segments and clients share.
     common: usize,
     total: usize,
-    /// Idle connections may take half of the memory.
+    /// The number of idle connections that would fill half of the memory.
     clients_max: usize,
 }
 
@@ -72,7 +74,7 @@ impl Shares {
         let tools = (total / 256).clamp(8, 256);
         let own = OWN_MIN + total / 64;
         let of_listeners = process.http_listeners * http + process.listeners * lobby;
-        // Under a very low limit the reserves overlap, because a node that sets them all aside could not work at all.
+        // The reserves get at most a third of the descriptors. Under a very low limit, full reserves would leave none for real work.
         let reserved = (own + of_listeners + nodes + tools).min(total / 3);
         Self {
             http,
@@ -85,7 +87,7 @@ impl Shares {
         }
     }
 
-    /// What segments always get, so that a full node can still open logs.
+    /// The minimum share of the segments, so that a node that is full of connections can still open logs.
     fn segments_min(&self) -> usize {
         self.total / 16
     }
@@ -96,17 +98,17 @@ impl Shares {
         directories: impl Iterator<Item = DirectoryUse> + Clone,
     ) -> usize {
         let open: usize = directories.clone().map(|it| it.open_files).sum();
-        // The directories get equal limits, so the busiest one decides.
+        // All directories get the same limit, so that limit must suit the busiest directory.
         let busiest = directories.clone().map(DirectoryUse::wanted).max();
         let wanted = busiest.map_or(0, |most| most * directories.count());
-        // However many partitions are in use, clients may grow to a quarter.
+        // Leave a quarter of all descriptors for clients, however many partitions are in use.
         let granted = wanted.min(self.common.saturating_sub(self.total / 4));
         let kept = granted.max(open).max(self.segments_min());
         let left = self.common.saturating_sub(kept);
         left.min(self.clients_max).max(CLIENTS_MIN)
     }
 
-    /// How many segment files all directories together may have open beside so many connections of clients.
+    /// The total number of segment files that may be open while clients have `clients` connections.
     pub(super) fn segment_limit(&self, clients: usize) -> usize {
         let left = self.common.saturating_sub(clients);
         left.clamp(self.segments_min(), self.segments_max())
@@ -117,12 +119,13 @@ impl Shares {
     }
 }
 
-/// Whether the clients' share takes a connection that has sent nothing yet. Its last eighth is for clients that have said who they are.
+/// Whether the clients' share accepts a connection that has sent no request yet. The last eighth of the share is kept for identified
+/// clients.
 pub(super) fn takes_silent(limit: usize, free: usize) -> bool {
     free > limit / 8
 }
 
-/// Who has opened a connection. Anybody can send any client id, so the shares of nodes and tools are bounded too.
+/// The kind of program that has opened a connection. Client ids can be forged, so the reserves for nodes and tools are bounded too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     Node,
@@ -131,7 +134,7 @@ pub(super) enum Caller {
 }
 
 impl Caller {
-    /// Judges the first request. Only nodes make private calls, which have no client id.
+    /// Classifies a connection by its first request. Private calls have no client id, but only nodes make them.
     pub(super) fn of(principal: &str, client_id: &str, is_private_call: bool) -> Self {
         let has_nodes_id =
             [BROKER_CLIENT_ID, CONTROLLER_CLIENT_ID, FOLLOWER_CLIENT_ID].contains(&client_id);
@@ -181,7 +184,7 @@ mod tests {
         assert_eq!(shares.segment_limit(0), 15_000);
     }
 
-    /// Connections had no share, so a client that leaked them left no descriptor for the next segment.
+    /// Regression: connections had no limit of their own, so a client that leaked them left no descriptor for the next segment.
     #[test]
     fn the_shares_never_exceed_the_limit_together() {
         for total in [1_024, 4_096, 20_000, 1 << 20] {

@@ -1,4 +1,4 @@
-//! Who gets a descriptor on a node that is full.
+//! Tests of which connections a node accepts when it runs short of file descriptors.
 
 use ottla_wire::header::OWN_CLIENT_ID;
 use tokio::sync::oneshot::error::TryRecvError;

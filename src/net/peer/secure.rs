@@ -21,7 +21,7 @@ use super::{PeerConnection, PeerError};
 use crate::stream::Stream;
 use crate::tls::TlsStream;
 
-/// Of both requests: every broker since Kafka 2.2 has it, and it tells how long the session lasts.
+/// The version of `SaslHandshake` and `SaslAuthenticate`. Every broker since Kafka 2.2 supports it, and it reports the session's lifetime.
 const VERSION: i16 = 1;
 
 pub(super) async fn encrypt(
@@ -47,7 +47,7 @@ pub(super) async fn encrypt(
     }
 }
 
-/// Returns how long the session lasts, if it has an end. Each answer may take `within`.
+/// Runs the SASL login, and returns the session's lifetime if it is limited. `within` is the timeout of each request.
 pub(super) async fn log_in(
     connection: &PeerConnection,
     login: &Login,
