@@ -1,6 +1,6 @@
-//! Access control entries, and the filters that select them. Names and numbers are Kafka's. Pure.
+//! ACLs and the filters that select them. Names and codes are the same as in Kafka. Pure.
 //!
-//! The types are part of format version 4 of the metadata: variants keep their order.
+//! These types are part of metadata format version 4, so their variants must keep their order.
 
 use std::fmt;
 
@@ -8,14 +8,14 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 /// The only name of the resource type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// As a literal name every resource of a type; as a host every host.
+/// Matches every resource of a type when used as a literal name, and every host when used as a host.
 pub const WILDCARD: &str = "*";
 /// The code of "any" in a filter's resource type, pattern type, operation and permission.
 pub const ANY: i8 = 1;
 /// The code of [`PatternFilter::Match`].
 pub const MATCH: i8 = 2;
 
-/// An enum with Kafka's number and name for each variant.
+/// Declares an enum whose variants have Kafka's codes and names.
 macro_rules! coded {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident $code:literal,)* }) => {
         $(#[$doc])*
@@ -28,7 +28,7 @@ macro_rules! coded {
         impl $name {
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// The number in requests and responses.
+            /// The code used in requests and responses.
             pub const fn code(self) -> i8 {
                 match self {
                     $(Self::$variant => $code,)*
@@ -55,7 +55,7 @@ macro_rules! coded {
 }
 
 coded! {
-    /// What a request does to a resource.
+    /// The operation that a request performs on a resource.
     Operation {
         /// In an ACL: every operation.
         All 2,
@@ -65,7 +65,7 @@ coded! {
         Delete 6,
         Alter 7,
         Describe 8,
-        /// What only brokers do: fetch as a follower.
+        /// An inter-broker operation, such as fetching as a follower.
         ClusterAction 9,
         DescribeConfigs 10,
         AlterConfigs 11,
@@ -100,14 +100,14 @@ coded! {
 }
 
 coded! {
-    /// What an ACL says about the requests that it matches.
+    /// Whether an ACL allows or denies the requests that it matches.
     Permission {
         Deny 2,
         Allow 3,
     }
 }
 
-/// One rule. The order of the fields sorts the rules of one pattern by principal.
+/// One access rule. The field order matters: it sorts the ACLs of one resource pattern by principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub struct Acl {
     pub resource_type: ResourceType,
@@ -122,7 +122,7 @@ pub struct Acl {
 }
 
 impl Acl {
-    /// Whether its pattern covers the resource of that name.
+    /// Whether this ACL's pattern matches the resource `name`.
     pub fn covers(&self, name: &str) -> bool {
         match self.pattern_type {
             PatternType::Literal => self.name == name || self.name == WILDCARD,
@@ -153,11 +153,11 @@ impl fmt::Display for Acl {
 /// Which patterns a filter selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatternFilter {
-    /// Those with the filter's name, of either type.
+    /// Literal and prefixed patterns whose name equals the filter's name.
     Any,
-    /// Those that apply to a resource with the filter's name.
+    /// All patterns that apply to a resource with the filter's name.
     Match,
-    /// Those with the filter's name and this type.
+    /// Patterns of this type whose name equals the filter's name.
     Exactly(PatternType),
 }
 

@@ -1,6 +1,6 @@
-//! What the cluster keeps of a user's password: enough to check it, not enough to log in (RFC 5802). Pure.
+//! Stored SCRAM credentials (RFC 5802). They suffice to verify a user's password, but not to log in as that user. Pure.
 //!
-//! The types are part of format version 4 of the metadata: variants keep their order.
+//! These types are part of metadata format version 4, so their variants must keep their order.
 
 use std::fmt;
 
@@ -43,13 +43,13 @@ pub struct Credential {
     pub salt: Vec<u8>,
     /// Rounds of PBKDF2.
     pub iterations: u32,
-    /// Checks a client's proof.
+    /// The key with which the server verifies a client's proof.
     pub stored_key: Vec<u8>,
-    /// Proves the server to the client.
+    /// The key with which the server authenticates itself to the client.
     pub server_key: Vec<u8>,
 }
 
-// By hand: salt and keys allow guessing the password offline, so no log or dump shows them.
+// The salt and the keys would allow an offline attack on the password, so they must not appear in logs or dumps.
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credential")

@@ -1,9 +1,10 @@
-//! What is different between two images: what the broker side acts on. Pure.
+//! Computes the difference between two images, which tells a broker what it has to update. Pure.
 //!
-//! - Computed by comparing, never by remembering: it is right across any number of entries and
-//!   across a snapshot. Parts that both images share cost nothing.
-//! - A topic is its id: one that was deleted and created again is in both lists, and deletions are
-//!   acted on first. So is one that was deleted and restored under another name.
+//! A delta comes from comparing the images rather than from tracking records, so it is correct across any number of entries and across a
+//! snapshot. The comparison skips the parts that both images share.
+//!
+//! Topics are identified by id. A topic that was deleted and recreated appears as both deleted and created, and so does a topic that was
+//! deleted and restored under another name. Users of a delta must process the deletions first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,50 +15,50 @@ use crate::{
     TopicImage,
 };
 
-/// A partition that is new or different.
+/// A partition that was created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDelta {
-    /// What it was; `None` if it is new.
+    /// The previous state, or `None` for a new partition.
     pub old: Option<Arc<PartitionImage>>,
-    /// What it is.
+    /// The current state.
     pub new: Arc<PartitionImage>,
 }
 
-/// A broker that is new, different or gone.
+/// A broker registration that was added, changed or removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerDelta {
-    /// What it was; `None` if it is new.
+    /// The previous registration, or `None` for a new broker.
     pub old: Option<Arc<BrokerImage>>,
-    /// What it is; `None` if it is gone.
+    /// The current registration, or `None` if the broker was unregistered.
     pub new: Option<Arc<BrokerImage>>,
 }
 
 /// The difference between two images.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataDelta {
-    /// Topics that are gone, as they were.
+    /// The deleted topics, with their state in the old image.
     pub topics_deleted: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// Topics that are new; their partitions are in `partitions`, too.
+    /// The created topics. Their partitions also appear in `partitions`.
     pub topics_created: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// Topics that were kept and have since been restored or purged, as they were kept.
+    /// The deleted topics that the old image kept, and that have since been restored or purged. The values are from the old image.
     pub topics_released: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// New and different partitions.
+    /// The partitions that were created or changed.
     pub partitions: BTreeMap<(TopicId, PartitionIndex), PartitionDelta>,
-    /// Resources whose dynamic configs are different, and topics whose phase in a mirror is. A deleted topic is not among them.
+    /// The resources whose dynamic configs changed, and the topics whose mirroring phase changed. Deleted topics are omitted.
     pub configs: BTreeSet<ConfigResource>,
-    /// Registrations that are different.
+    /// The broker registrations that changed.
     pub brokers: BTreeMap<BrokerId, BrokerDelta>,
 }
 
 impl MetadataDelta {
-    /// What makes `new` out of `old`.
+    /// Returns the changes from `old` to `new`.
     pub fn between(old: &MetadataImage, new: &MetadataImage) -> Self {
         let mut delta = Self::default();
         delta.compare_topics(old, new);
         delta.compare_deletions(old, new);
         delta.compare_configs(old, new);
         if old.conditions.settings != new.conditions.settings {
-            // They take part in the effective settings of every topic.
+            // The nodes' declared settings affect the effective settings of every topic.
             delta.configs.insert(ConfigResource::Cluster);
         }
         delta.compare_mirrored_topics(old, new);
@@ -65,7 +66,7 @@ impl MetadataDelta {
         delta
     }
 
-    /// Whether nothing is different.
+    /// Whether the delta contains no changes.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -118,7 +119,7 @@ impl MetadataDelta {
                 Change::Changed(index, old, new) => {
                     self.add_partition(id, *index, Some(old.clone()), new);
                 }
-                // A topic never loses partitions while it lives.
+                // Partitions are never removed from an existing topic.
                 Change::Removed(..) => {}
             }
         }

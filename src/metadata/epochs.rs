@@ -1,15 +1,15 @@
-//! Every change of a partition's leader epoch (M2), and the states that an epoch encodes. Pure.
+//! Computes every new leader epoch (M2), and derives a partition's history from the value of its epoch. Pure.
 //!
-//! An election raises the epoch by one. A cluster that continues another history jumps over every epoch that the other history may
-//! have used. A jump that has no room returns -1, which the image rejects.
+//! An election raises the epoch by one. After an import, a restore or a recovery of the quorum, the epoch instead jumps over all values
+//! that the previous cluster may have used. A jump that would overflow returns -1, which the image rejects.
 
 use crate::record::{PartitionChange, Record};
 use crate::{PartitionImage, PartitionIndex, RecoveryState, TopicId, TopicImage};
 
 /// The number of epochs in an [`Era`].
 pub const ERA_LENGTH: i32 = 1_000_000;
-/// A mirrored partition leads this far above the source's leader epoch. A source that lives on after a promotion would need half as
-/// many elections to reach an epoch of this cluster.
+/// The distance by which a mirrored partition's leader epoch starts above the source's. If the source keeps running after a promotion, it
+/// needs at least half this many elections to reach an epoch of this cluster.
 pub const MIRROR_LEAD: i32 = 1 << 16;
 
 /// A range of epochs. An import, a restore and a recovery of the quorum move each partition to the first epoch of a later era.
@@ -58,17 +58,17 @@ pub fn above_source(source: i32) -> Option<i32> {
     (source < i32::MAX - 2 * MIRROR_LEAD).then(|| source.max(0) + MIRROR_LEAD)
 }
 
-/// Whether a mirror's source has used up half of the lead that the `local` epoch had over it.
+/// Whether the source's leader epoch has come within half of `MIRROR_LEAD` of the `local` epoch, or has passed it.
 pub(crate) const fn is_near_source(local: i32, source: i32) -> bool {
     local < source.saturating_add(MIRROR_LEAD / 2)
 }
 
-/// Whether `later` is further above `epoch` than elections and reversals take a partition, which shows a recovery or a restore.
+/// Whether `later` is too far above `epoch` to result from elections and reversals. That indicates a recovery or a restore.
 pub const fn is_jump(epoch: i32, later: i32) -> bool {
     later > epoch.saturating_add(ERA_LENGTH / 2)
 }
 
-/// Makes the new partitions among `records` begin in `leader_epoch`.
+/// Sets the initial leader epoch of the partitions that `records` create.
 pub fn beginning_in(leader_epoch: i32, mut records: Vec<Record>) -> Vec<Record> {
     for record in &mut records {
         if let Record::Partition { state, .. } = record {
@@ -82,7 +82,7 @@ pub fn beginning_in(leader_epoch: i32, mut records: Vec<Record>) -> Vec<Record> 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RaiseError {
-    /// Another epoch would hide that no replica of the partition is known to be complete.
+    /// A partition has had no leader since a recovery. Raising its epoch would hide that none of its replicas is known to be complete.
     #[error(
         "a partition has had no leader since the recovery of the quorum: see `ottla partition elect`"
     )]
@@ -91,7 +91,7 @@ pub enum RaiseError {
     Exhausted,
 }
 
-/// Begins one new leader epoch, of at least `least`, in all partitions of a mirrored topic. Returns that epoch and the changes.
+/// Raises all partitions of a mirrored topic to the same new leader epoch, which is at least `least`. Returns the epoch and the records.
 ///
 /// # Errors
 /// [`RaiseError`].
@@ -114,8 +114,8 @@ pub fn raise_topic(topic: &TopicImage, least: i32) -> Result<(i32, Vec<Record>),
 }
 
 impl PartitionImage {
-    /// Whether another log may have gone on after the records of `epoch`, with records that this partition lacks. That is so after
-    /// an unclean election, a promotion, an import, a restore and a recovery.
+    /// Whether the partition's history may have forked after `epoch`, so that another log has records that this partition lacks. This is
+    /// the case after an unclean election, a promotion, an import, a restore or a recovery of the quorum.
     pub fn may_have_forked_since(&self, epoch: i32) -> bool {
         let now = self.leader_epoch.get();
         Era::of(now) != Era::of(epoch)
@@ -167,7 +167,7 @@ impl PartitionImage {
 mod tests {
     use super::*;
 
-    /// These numbers are stored, and other releases must read the same states from them.
+    /// These epochs are stored in the metadata, so every release must interpret them in the same way.
     #[test]
     fn each_jump_keeps_its_stored_value() {
         assert_eq!(after_import(7), 1_000_000);

@@ -1,21 +1,21 @@
-//! The table of feature levels: the level that each feature needs, and what stands in the way of a downgrade below it. Pure.
+//! The table of feature levels, which lists the level that each feature needs and the conditions that block a downgrade. Pure.
 //!
 //! - The meaning of a released level never changes. A new feature gets a new row at the end, with the next level.
 //! - Code asks [`MetadataImage::supports`] before it uses a feature, and refuses with [`Feature::refusal`].
-//! - The controller looks for each [`Usage`] before a downgrade. Records that the cluster can do without, such as the conditions of
-//!   nodes, have no usage: the image forgets them when it applies the lower level.
+//! - Before a downgrade, the controller checks each [`Usage`] of the features that would be lost. Dispensable records, such as the
+//!   conditions of nodes, have no `Usage`: the image drops them when it applies the lower level.
 
 use std::fmt;
 
 use crate::MetadataImage;
 
-/// Declares [`Feature`] and its columns, so that no feature can lack a row.
+/// Declares [`Feature`] and its accessors from one table, so that every feature has all of its properties.
 macro_rules! features {
     ($(
         $(#[$doc:meta])*
         $feature:ident: $level:literal, $name:literal, blocked by [$($obstacle:ident),*], loses [$($loss:ident),*];
     )*) => {
-        /// Something that a cluster may use only from a certain level of `ottla.version` on.
+        /// A capability that the cluster may use only once `ottla.version` has reached a certain level.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Feature {
@@ -34,7 +34,7 @@ macro_rules! features {
                 }
             }
 
-            /// What messages call the feature.
+            /// The feature's name in messages.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$feature => $name,)*
@@ -65,11 +65,11 @@ features! {
     GroupConfigs: 2, "configs of consumer groups", blocked by [], loses [GroupConfigs];
     /// Every node can send entries of many MiB when it leads the quorum.
     LargeEntries: 2, "large changes of the metadata", blocked by [], loses [];
-    /// Partitions can move to other brokers: every controller and every leader counts their replicas alike.
+    /// Partitions can be reassigned, because all controllers and leaders count the replicas of a moving partition in the same way.
     Reassignments: 3, "reassignments, draining and decommissioning", blocked by [Moves, LimitedBrokers], loses [];
     /// There are users, ACLs and quotas, and an authorizer is enforced.
     Security: 4, "users, ACLs and quotas", blocked by [], loses [SecurityRecords];
-    /// Every broker keeps aborted records from `read_committed` consumers.
+    /// Transactions are available, and every broker hides aborted records from `read_committed` consumers.
     Transactions: 5, "transactions", blocked by [], loses [Transactions];
     /// There are subscriptions to clients' metrics.
     ClientMetrics: 6, "subscriptions to clients' metrics", blocked by [], loses [Subscriptions];
@@ -90,13 +90,13 @@ features! {
     ShareGroups: 12, "share groups", blocked by [], loses [ShareSettings];
     /// Brokers store the problems that they could not find again after a restart.
     Findings: 13, "remembering problems across restarts", blocked by [], loses [];
-    /// All nodes check each other, the controller records what they find, and brokers store their doubts about logs and clocks.
+    /// Nodes monitor each other, and the controller records the results. Brokers also persist which logs and clocks are in doubt.
     Checkups: 14, "working around faulty nodes", blocked by [], loses [SafestSettings];
     /// The cluster stamps its object store. There are pins, partial backups, excluded topics and restores of single topics.
     Stamps: 15, "pins, partial backups and restores of single topics", blocked by [Stamps], loses [];
     /// A mirror has a history, can keep a topic that it replaces, can tier its topics, and can log in with a reference to a secret.
     Failover: 16, "switching between mirrored clusters", blocked by [TieredMirroredTopics, MirrorLogins], loses [];
-    /// A share group can have a retry delay, and its progress can have a supplement with counts and changes.
+    /// A share group can have a retry delay, and its stored progress can include a supplement with counts and changes.
     ShareRetries: 17, "retry delays and assignment modes of share groups", blocked by [], loses [RetrySettings];
     /// Every broker serves the schema registry and checks the schema ids of records.
     Schemas: 18, "the schema registry", blocked by [], loses [RegistrySettings];
@@ -104,7 +104,7 @@ features! {
     Handovers: 19, "handing over leaderships", blocked by [Handovers], loses [];
     /// A mirror can be a standby. A cluster can be read-only, can export its users, and has a random incarnation.
     Standby: 20, "standbys", blocked by [Standby, Restores], loses [];
-    /// A log appends to its file of checksums, and leaves out producer snapshots that are large beside its segments.
+    /// A log appends to its checksum file, and skips producer snapshots that are large compared with its segments.
     CheapRolls: 21, "rolling segments at a constant cost", blocked by [], loses [];
     /// Clients can produce over HTTP, and every node knows the setting for it.
     HttpProduce: 22, "producing over HTTP", blocked by [], loses [HttpProduce];
@@ -112,7 +112,7 @@ features! {
     WriteAheadLog: 23, "the write-ahead log", blocked by [], loses [];
 }
 
-/// A way in which a cluster depends on a feature. If several stand in the way of a downgrade, the first in this order is reported.
+/// A way in which a cluster depends on a feature. If several usages block a downgrade, the one declared first is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Usage {
     /// The quorum was recovered, restored or imported.
@@ -123,7 +123,7 @@ pub enum Usage {
     Standby,
     /// A topic is being restored from a backup, is excluded from backups, or is behind its object store.
     Stamps,
-    /// A topic is being restored from a backup, and may wait for the positions of its groups or come from an earlier prefix.
+    /// A topic is being restored from a backup. The restore may still have to store group offsets, or may read from an earlier prefix.
     Restores,
     /// A topic that a mirror writes is tiered.
     TieredMirroredTopics,
@@ -133,7 +133,7 @@ pub enum Usage {
     Mirrors,
     /// A backup or a tiered topic exists.
     ObjectStore,
-    /// The nodes differ in a setting that deletes, and use the value that keeps the most. After a downgrade, each uses its own.
+    /// The nodes disagree on a setting that deletes data, so they all use the safest value. After a downgrade, each would use its own.
     SafestSettings,
     /// Transactions were used. After a downgrade, their records stay, and consumers see the aborted ones.
     Transactions,
@@ -149,7 +149,7 @@ pub enum Usage {
     GroupConfigs,
     /// A subscription to clients' metrics exists.
     Subscriptions,
-    /// A group has settings of share groups.
+    /// A group has settings that apply to share groups.
     ShareSettings,
     /// A share group has a retry delay or an assignment mode.
     RetrySettings,
@@ -169,8 +169,8 @@ impl Feature {
         level >= self.level()
     }
 
-    /// Whether a cluster at `level` gets the feature only by an upgrade. This is false for the level 0, which a new cluster leaves by
-    /// itself once all of its first nodes have registered.
+    /// Whether a cluster at `level` needs an explicit upgrade to get the feature. This is false at level 0, because a new cluster raises
+    /// its level automatically once all of its initial nodes have registered.
     pub const fn needs_upgrade_from(self, level: u16) -> bool {
         level != 0 && !self.exists_at(level)
     }
@@ -192,7 +192,7 @@ impl MetadataImage {
         feature.exists_at(self.feature_level())
     }
 
-    /// Whether the cluster gets the feature only by an upgrade. A new cluster neither supports a feature nor needs an upgrade for it.
+    /// Whether the cluster needs an explicit upgrade to get the feature. This is false for a new cluster that has no level yet.
     pub fn needs_upgrade_for(&self, feature: Feature) -> bool {
         feature.needs_upgrade_from(self.feature_level())
     }
@@ -207,7 +207,7 @@ pub struct LevelTooLow {
 }
 
 impl LevelTooLow {
-    /// For an error that holds the needed level as a number. Otherwise use [`Feature::refusal`].
+    /// Creates the message from a numeric level. Prefer [`Feature::refusal`] if the feature is known.
     pub const fn new(what: &'static str, needed: u16) -> Self {
         Self {
             what,
@@ -216,7 +216,7 @@ impl LevelTooLow {
         }
     }
 
-    /// Also names the cluster's current level.
+    /// Adds the cluster's current level to the message.
     #[must_use]
     pub const fn at(mut self, current: u16) -> Self {
         self.current = Some(current);

@@ -1,7 +1,7 @@
-//! The numbers that the metadata gives meaning to, one type each. Pure.
+//! Distinct types for the ids and epochs in the metadata. Pure.
 //!
-//! A value of one of these types is in its legal range; the negatives that the wire uses for "none"
-//! are `Option`s inside.
+//! A value of these types is always in its valid range. Where the wire protocol uses a negative number for "none", the code uses an
+//! `Option`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,12 +19,12 @@ macro_rules! non_negative {
             /// The lowest value.
             pub const ZERO: Self = Self(0);
 
-            /// `None` for the negatives, which mean "none" or "unknown".
+            /// Returns `None` for a negative number, which means "none" or "unknown".
             pub const fn from_wire(raw: $raw) -> Option<Self> {
                 if raw >= 0 { Some(Self(raw)) } else { None }
             }
 
-            /// The number as it stands on the wire.
+            /// The raw number, as used on the wire.
             pub const fn get(self) -> $raw {
                 self.0
             }
@@ -37,7 +37,7 @@ macro_rules! non_negative {
                 }
             }
 
-            /// The next value; `None` beyond the largest.
+            /// The next value, or `None` on overflow.
             pub const fn next(self) -> Option<Self> {
                 match self.0.checked_add(1) {
                     Some(raw) => Some(Self(raw)),
@@ -55,27 +55,27 @@ macro_rules! non_negative {
 }
 
 non_negative! {
-    /// A node, chosen by its operator.
+    /// The id of a node.
     BrokerId(i32)
 }
 
 non_negative! {
-    /// One registration of a broker: from a counter in the image, never used twice.
+    /// Identifies one registration of a broker. Epochs come from a counter in the image and are never reused.
     BrokerEpoch(i64)
 }
 
 non_negative! {
-    /// A partition of a topic, from 0 without gaps.
+    /// The number of a partition within its topic. Partitions are numbered consecutively from 0.
     PartitionIndex(i32)
 }
 
 non_negative! {
-    /// How often a partition has changed: +1 with every change (M2).
+    /// The version of a partition's metadata. Every change increases it by one (M2).
     PartitionEpoch(i32)
 }
 
 impl PartitionIndex {
-    /// The index at `position` of a list, `None` beyond the wire's range.
+    /// Converts a position in a list to a partition index. Returns `None` if it does not fit into an `i32`.
     pub fn from_position(position: usize) -> Option<Self> {
         i32::try_from(position).ok().map(Self)
     }
@@ -86,12 +86,12 @@ impl PartitionIndex {
     }
 }
 
-/// How many entries of commands an image has applied.
+/// The number of metadata entries that have been applied to an image, not counting rejected ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ImageVersion(pub u64);
 
 impl ImageVersion {
-    /// The version that one more entry makes.
+    /// The version after one more entry has been applied.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -104,12 +104,12 @@ impl fmt::Display for ImageVersion {
     }
 }
 
-/// A topic for as long as it exists: a topic of the same name created later has another id.
+/// The unique id of a topic. A topic that is recreated under the same name gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(Uuid);
 
 impl TopicId {
-    /// The highest number of the low ids, which mean things of their own in Kafka.
+    /// Ids up to this value are reserved for special meanings, as in Kafka.
     const RESERVED_MAX: u128 = 100;
 
     /// Wraps 16 bytes. All-zero means "no topic" on the wire: see [`TopicId::from_wire`].
@@ -123,18 +123,18 @@ impl TopicId {
         (!uuid.is_nil()).then_some(Self(uuid))
     }
 
-    /// The id as the wire's codec has it.
+    /// The id as a UUID, which the protocol codec uses.
     pub const fn uuid(self) -> Uuid {
         self.0
     }
 
-    /// The bytes as they stand on the wire.
+    /// The id's bytes in wire order.
     pub const fn to_bytes(self) -> [u8; 16] {
         self.0.into_bytes()
     }
 
-    /// A fresh id out of random bits; `None` if these bits would make one that Kafka doesn't use:
-    /// a reserved one, or one whose text looks like a flag on a command line.
+    /// Creates an id from random bits. Returns `None` for an id that Kafka would not assign: a reserved id, or one whose text starts with
+    /// `-` and would look like a command-line flag.
     pub fn from_random(bits: u128) -> Option<Self> {
         let id = Self(uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid());
         let is_usable = id.0.as_u128() > Self::RESERVED_MAX && !id.to_string().starts_with('-');
@@ -170,10 +170,10 @@ impl Incarnation {
     pub(crate) const LOST: Self = Self(Uuid::nil());
 }
 
-/// The directory of a replica that no broker has placed yet.
+/// The directory id of a replica that its broker has not placed in a directory yet.
 pub const DIRECTORY_UNASSIGNED: DirectoryId = DirectoryId::new(Uuid::from_u128(1));
 
-/// The directory of a replica that its broker can't use, or of which no one knows where it lies.
+/// The directory id of a replica that its broker cannot use or cannot find.
 pub const DIRECTORY_LOST: DirectoryId = DirectoryId::new(Uuid::from_u128(2));
 
 /// The directory of a replica whose log is damaged or conflicts with the leader's. It is never online, so the replica cannot join
@@ -209,7 +209,7 @@ impl Location {
     }
 }
 
-/// Whether an id is in the low range that means things of its own and names no directory.
+/// Whether the id is reserved for a special meaning, and therefore names no real directory.
 pub fn is_reserved_directory(id: DirectoryId) -> bool {
     id.uuid().as_u128() <= TopicId::RESERVED_MAX
 }
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn ids_that_read_as_flags_or_reserved_are_not_given() {
-        // The first six bits of a text that begins with '-' are 62.
+        // In URL-safe Base64, '-' encodes the six-bit value 62.
         let flag_like = 62_u128 << 122;
         assert_eq!(TopicId::from_random(flag_like), None);
         let id = TopicId::from_random(7).unwrap();

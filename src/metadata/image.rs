@@ -1,9 +1,11 @@
-//! The metadata at one version: an immutable value that is cheap to clone and to change. Pure.
+//! The image: the cluster's complete metadata at one version. Pure.
 //!
-//! - [`MetadataImage::apply`] is total: an entry makes the next image, or is a counted rejection that
-//!   changes nothing else. Which of the two is a function of the image and the entry (M1).
-//! - `digest` is a function of the content, kept up to date with each change.
-//! - Clones share everything: maps are chunked behind `Arc`s, so a change copies a few small pieces.
+//! Applying an entry of the quorum's log to an image produces a new image. This is cheap, because the maps consist of chunks that clones
+//! share, so a change copies only a few small chunks.
+//!
+//! - [`MetadataImage::apply`] never fails. It either applies the entry, or rejects it and only counts the rejection. The result depends on
+//!   nothing but the image and the entry (M1).
+//! - The digest depends only on the image's content, and is updated incrementally.
 
 mod acls;
 mod apply;
@@ -54,7 +56,7 @@ pub use users::UsersImage;
 use digest::Digest;
 use directory_states::DirectoryStatesImage;
 
-/// Everything the cluster has agreed on.
+/// The cluster's complete metadata at one version.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataImage {
     version: ImageVersion,
@@ -77,7 +79,8 @@ pub struct MetadataImage {
     brokers_and_acls_version: Stamp,
 }
 
-/// The version at which this process saw a part of the image change. It is not content: all stamps are equal.
+/// The version at which this process last saw a part of the image change. All values compare equal, so that this local information does not
+/// affect the comparison of images.
 #[derive(Clone, Copy, Debug, Default)]
 struct Stamp(ImageVersion);
 
@@ -88,23 +91,23 @@ impl PartialEq for Stamp {
 }
 
 impl MetadataImage {
-    /// Two images that one node has published have the same brokers, ACLs, first administrator and feature levels if this is equal.
-    /// It is not part of the digest or of a snapshot, so it can differ between nodes.
+    /// A version that changes whenever the brokers, the ACLs, the first administrator or the feature levels change. It is not part of the
+    /// digest or of a snapshot, so it can only be compared between images of the same node.
     pub const fn brokers_and_acls_version(&self) -> ImageVersion {
         self.brokers_and_acls_version.0
     }
 
-    /// How many entries it has applied.
+    /// The number of entries applied so far.
     pub const fn version(&self) -> ImageVersion {
         self.version
     }
 
-    /// How many entries were rejected on the way.
+    /// The number of entries rejected so far.
     pub const fn rejected(&self) -> u64 {
         self.rejected
     }
 
-    /// The level of `ottla.version`; 0 before the first record.
+    /// The level of `ottla.version`, or 0 in a new cluster that has no level yet.
     pub fn feature_level(&self) -> u16 {
         self.features.get(FEATURE).copied().unwrap_or(0)
     }
@@ -157,12 +160,12 @@ impl MetadataImage {
         &self.mirrors
     }
 
-    /// The number the next registration gets.
+    /// The broker epoch that the next registration will get.
     pub const fn next_broker_epoch(&self) -> BrokerEpoch {
         self.next_broker_epoch
     }
 
-    /// The first producer id that was not given out.
+    /// The lowest producer id that has not been allocated.
     pub const fn next_producer_id(&self) -> i64 {
         self.next_producer_id
     }
@@ -172,12 +175,12 @@ impl MetadataImage {
         self.configs.find(&ConfigResource::Topic(topic))
     }
 
-    /// A broker's dynamic values, if it has any.
+    /// A broker's dynamic configs, if it has any.
     pub fn broker_overrides(&self, broker: BrokerId) -> Option<&Overrides> {
         self.configs.find(&ConfigResource::Broker(broker))
     }
 
-    /// Whether the cluster has [`HAD_FIRST_ADMINISTRATOR`] or [`HAD_FIRST_USERS`].
+    /// Whether the cluster's configs contain `mark`, which is [`HAD_FIRST_ADMINISTRATOR`] or [`HAD_FIRST_USERS`].
     pub fn has_mark(&self, mark: &str) -> bool {
         self.cluster_overrides()
             .is_some_and(|values| values.contains_key(mark))
@@ -188,7 +191,7 @@ impl MetadataImage {
         self.configs.find(&ConfigResource::Cluster)
     }
 
-    /// The cluster's id as somebody chose it, if that is not the id on its disks.
+    /// The cluster id that the operator chose, if it differs from the id in the data directories.
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_overrides()?
             .get(CLUSTER_ID)
@@ -200,14 +203,15 @@ impl MetadataImage {
         self.configs.find(&ConfigResource::Group(group.into()))
     }
 
-    /// Whether a broker leads a partition.
+    /// Whether the broker leads at least one partition.
     pub fn leads_any(&self, broker: BrokerId) -> bool {
         self.topics.load(broker).led > 0
     }
 
-    /// A number that is equal for equal content of one version and, in practice, for no other (M1).
-    /// Rejections are left out: they come between two versions, so of two nodes that are at one version
-    /// one may have seen more of them.
+    /// A hash of the image's version and content, used to detect diverging nodes (M1).
+    ///
+    /// It omits the count of rejected entries. A rejection does not change the version, so two nodes at the same version can have different
+    /// counts.
     pub fn digest(&self) -> u64 {
         let mut digest = Digest::new(0);
         digest.number(self.version.0);
@@ -220,7 +224,7 @@ impl MetadataImage {
         digest.number(self.brokers.digest());
         digest.number(self.topics.digest());
         digest.number(self.configs.digest());
-        // Nodes of older releases compute the same digest, and stored snapshots have it.
+        // Newer parts count only when enabled or present, so that the digest matches that of older releases and stored snapshots.
         if self.supports(Feature::Security) {
             digest.number(self.users.digest());
             digest.number(self.acls.digest());
@@ -247,8 +251,7 @@ impl MetadataImage {
         digest.finish()
     }
 
-    /// The facts that make this image out of an empty one, apart from its counters. Equal images
-    /// give equal lists.
+    /// The records that rebuild this image from an empty one, except for its counters. Equal images produce equal lists.
     pub fn to_records(&self) -> Vec<Record> {
         let features = self.features.iter();
         let features = features.map(|(name, level)| Record::FeatureLevel {
@@ -271,7 +274,7 @@ impl MetadataImage {
         records
     }
 
-    /// The facts that make all users, ACLs and quotas, or those that remove them.
+    /// The records that create all users, ACLs and quotas, or that remove them if `is_present` is false.
     pub fn security_records(&self, is_present: bool) -> impl Iterator<Item = Record> {
         let credentials = self.users.iter();
         let credentials = credentials.map(move |(user, hash, credential)| Record::Credential {
@@ -298,7 +301,7 @@ impl MetadataImage {
         credentials.chain(administrator).chain(acls).chain(quotas)
     }
 
-    /// Puts back the counters that [`MetadataImage::to_records`] leaves out.
+    /// Restores the counters that [`MetadataImage::to_records`] omits.
     pub(crate) fn with_counters(
         mut self,
         version: ImageVersion,

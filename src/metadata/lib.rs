@@ -1,12 +1,11 @@
-//! What the cluster has agreed on: brokers, topics, partitions, configs, users, ACLs, quotas, counters.
+//! The cluster's replicated metadata: brokers, topics, partitions, configs, users, ACLs, quotas and counters.
 //!
-//! - M1: the image is a function of the log: equal index, equal digest, on every node, also through
-//!   snapshots.
-//! - M2: a partition's epoch rises with every change of it.
-//! - M3: ISR and ELR are disjoint subsets of the replicas; a leader is in the ISR.
+//! The controller writes changes as [`record`]s in the entries of the quorum's log. Each node passes these entries to
+//! [`MetadataImage::apply`] and publishes the resulting image. A published image never changes.
 //!
-//! Facts come in as [`record`]s inside entries of the quorum's log; [`MetadataImage::apply`] is the
-//! only thing that changes an image, and an image that was published never changes.
+//! - M1: the image depends only on the log. At the same index all nodes have the same digest, even after loading a snapshot.
+//! - M2: the partition epoch increases with every change to the partition.
+//! - M3: the ISR and the ELR are disjoint subsets of the replicas, and the leader is in the ISR.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -40,9 +39,9 @@ pub use image::{
 };
 pub use publisher::Publisher;
 
-/// The topic that holds what coordinators know of groups.
+/// The topic in which the group coordinators store their state.
 pub const GROUP_TOPIC: &str = "__consumer_offsets";
-/// The topic that holds what coordinators know of transactions.
+/// The topic in which the transaction coordinators store their state.
 pub const TRANSACTION_TOPIC: &str = "__transaction_state";
 
 /// Topics that only coordinators write.

@@ -1,6 +1,9 @@
-//! What the metadata say about mirrors of other clusters (decision 0037). Pure.
+//! The metadata of mirrors, which copy topics from other clusters (decision 0037). Pure.
 //!
-//! The types are part of format version 10 of the metadata, so their fields and variants keep their order.
+//! A `Mirror` holds a mirror's configuration, and a `MirroredTopic` holds the state of one copied topic. Brokers change both by sending a
+//! `MirrorChange` to the controller.
+//!
+//! The stored types are part of metadata format version 10, so their fields and variants must keep their order.
 
 mod effects;
 mod history;
@@ -25,21 +28,23 @@ pub use standby::{
 /// A promotion moves the next producer id this far above every id that the mirror has seen.
 pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
 
-/// The mirror of a topic that has none. While such a topic is read-only, its leaders copy it from a backup (decision 0047).
+/// The mirror name stored for a topic that belongs to no mirror. If such a topic is read-only, its leaders are restoring it from a backup
+/// (decision 0047).
 pub const NO_MIRROR: &str = "";
 
-/// The mirror of a copy that a standby has deleted or given up. No mirror can have this name, so a restored copy does not follow a source again.
+/// The mirror name stored for a topic that a standby has deleted or no longer mirrors. No real mirror can have this name, so restoring the
+/// topic does not resume the mirroring.
 pub const FORMER_MIRROR: &str = "(former mirror)";
 
-/// A deleted topic has this setting only if a mirror has deleted it, or if it was a standby's copy. It is then not purged early
-/// when a disk fills up.
+/// The topic setting that protects a topic from deletion. A deleted topic has it only if a mirror deleted the topic, or if the topic was a
+/// standby's copy. Such a topic is not purged early when a disk fills up.
 pub const DELETE_PROTECTION: &str = "delete.protection";
-/// An encoded change ends with these bytes if it has an [`Addition`]. Any other ends with a boolean.
+/// The suffix of an encoded change that has an [`Addition`]. It is unambiguous, because a change without a suffix ends with a boolean.
 const HAS_ADDITION: &[u8] = b"v16";
-/// It ends with these if it has a [`StandbyChange`].
+/// The suffix of an encoded change that has a [`StandbyChange`].
 const HAS_STANDBY_CHANGE: &[u8] = b"v20";
 
-/// The topic settings that describe a cluster and not a topic's records. An operator can change them on a mirrored topic.
+/// The topic settings that are specific to each cluster. An operator can change them even on a mirrored topic.
 const LOCAL_SETTINGS: [&str; 7] = [
     crate::remote::BACKUP_EXCLUDE,
     DELETE_PROTECTION,
@@ -55,7 +60,7 @@ pub fn follows_source(key: &str) -> bool {
     !LOCAL_SETTINGS.contains(&key) && !is_about_tiering(key)
 }
 
-/// The same for a mirror that may be a standby, which also follows the protection from deletion.
+/// Like `follows_source`, except that a standby also copies `delete.protection`.
 pub fn follows_source_of(key: &str, is_standby: bool) -> bool {
     follows_source(key) || (is_standby && key == DELETE_PROTECTION)
 }
@@ -65,7 +70,7 @@ pub fn is_about_tiering(key: &str) -> bool {
     key.starts_with("remote.") || key.starts_with("local.retention.")
 }
 
-/// What an operator has chosen for a mirror.
+/// The options that an operator has set for a mirror.
 #[derive(
     Clone,
     Debug,
@@ -102,7 +107,7 @@ pub struct MirrorOptions {
     pub replication_factor: Option<i16>,
     /// How often topics, settings, offsets, ACLs and quotas are compared with the source.
     pub sync_interval_ms: u64,
-    /// Whether a compacted topic goes on although the source may have removed tombstones that the mirror has not copied.
+    /// Whether to keep mirroring a compacted topic even if the source may have removed tombstones before they were copied.
     pub allow_missed_deletes: bool,
 }
 
@@ -121,7 +126,7 @@ pub struct MirrorOptions {
 pub struct SourceSecret(pub String);
 
 impl SourceSecret {
-    /// Whether it has a reference or uses OAUTHBEARER, which brokers understand from feature level 16 on.
+    /// Whether the credentials refer to an external secret or use OAUTHBEARER. Both require feature level 16.
     pub fn is_version_2(&self) -> bool {
         self.0.ends_with(r#","version":2}"#)
     }
@@ -171,7 +176,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Whether the ACL is only about a promoted topic, so that it no longer follows the source.
+    /// Whether the ACL applies only to a promoted topic. The mirror no longer syncs such an ACL with the source.
     pub fn has_released(&self, acl: &Acl) -> bool {
         (acl.resource_type, acl.pattern_type) == (ResourceType::Topic, PatternType::Literal)
             && self.promoted.binary_search(&acl.name).is_ok()
@@ -186,8 +191,8 @@ pub struct MirroredTopic {
     /// The topic's id at the source.
     pub source_id: [u8; 16],
     pub phase: Phase,
-    /// A time, in milliseconds since 1970, by which every record that the source had was copied later. It is only kept up to date
-    /// for compacted topics.
+    /// The copy contains every record that the source had at this time, in milliseconds since 1970. The mirror updates the value only for
+    /// compacted topics. For a topic that is restored from a backup, this is the backup's moment.
     pub complete_at: i64,
     pub stops: Vec<Stop>,
     pub reversal: Option<Reversal>,
@@ -201,12 +206,12 @@ impl MirroredTopic {
         Some(&stop.reason)
     }
 
-    /// Whether clients cannot change the topic.
+    /// Whether the topic is read-only for clients.
     pub const fn is_read_only(&self) -> bool {
         !matches!(self.phase, Phase::Promoted(_))
     }
 
-    /// The promotion, once it cannot be undone.
+    /// The topic's promotion, once it has become irreversible.
     pub const fn promotion(&self) -> Option<&Promotion> {
         match &self.phase {
             Phase::Aborting(promotion) | Phase::Promoted(promotion) => Some(promotion),
@@ -215,20 +220,20 @@ impl MirroredTopic {
     }
 }
 
-/// Who writes to a topic. Every change of the phase begins a new leader epoch in all its partitions.
+/// The phase of a mirrored topic, which determines its writer. Every phase change starts a new leader epoch in all partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Phase {
-    /// The mirror writes.
+    /// Only the mirror writes to the topic.
     Following,
-    /// Nobody writes, so that a promotion or a reversal can learn where the logs end. The number identifies the attempt.
+    /// All writes are stopped, so that a promotion or a reversal can determine the log end offsets. The number identifies the attempt.
     Frozen(u64),
     /// A forced promotion writes the markers that abort the source's open transactions.
     Aborting(Promotion),
-    /// Clients write.
+    /// The topic was promoted, and clients write to it.
     Promoted(Promotion),
 }
 
-/// Where the source's history of a topic ends and this cluster's begins.
+/// The details of a topic's promotion, including the boundary between mirrored and locally written records.
 #[derive(
     Clone,
     Debug,
@@ -274,14 +279,14 @@ pub struct OpenTransaction {
     pub first_offset: i64,
 }
 
-/// Why copying would make the data differ from the source's.
+/// A partition that the mirror has stopped copying, because continuing could make it differ from the source.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Stop {
     pub partition: i32,
     pub reason: String,
 }
 
-/// The source is a former mirror of this topic, and was promoted.
+/// The details of a reversal, in which a topic starts to mirror its own promoted copy in the other cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Reversal {
     /// The [`Promotion::end_offsets`] of the source.
@@ -292,34 +297,36 @@ pub struct Reversal {
     pub own_ends: Vec<i64>,
 }
 
-/// A topic as the source has it.
+/// The description of a topic in the source cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct SourceTopic {
     pub name: String,
     pub partition_count: i32,
     /// The highest leader epoch among its partitions.
     pub leader_epoch: i32,
-    /// The overrides that the local topic needs in order to behave alike.
+    /// The config overrides that make the local topic behave like the source's.
     pub settings: Vec<(String, String)>,
-    /// The state of a topic that the mirror does not have yet. With a reversal in it, the mirror takes over the local topic.
+    /// The initial state, if the topic is new to the mirror. If it contains a reversal, the mirror adopts the existing local topic.
     pub first_state: Option<MirroredTopic>,
 }
 
 impl SourceTopic {
-    /// Whether the source has used up half of the margin below the local topic's leader epochs.
+    /// Whether the source's leader epoch has come within half of `EPOCH_MARGIN` of a local partition's leader epoch.
     pub fn is_near_epochs_of(&self, local: &TopicImage) -> bool {
         local
             .partitions()
             .any(|(_, it)| is_near_source(it.leader_epoch.get(), self.leader_epoch))
     }
 
-    /// The overrides of an existing topic, after those that follow the source have been replaced. The broker's values also
-    /// win for the settings of tiered storage, and in a reversal for all local settings.
+    /// Merges `self.settings` into the `local` overrides of an existing topic.
+    ///
+    /// The settings that follow the source are replaced completely. Values in `self.settings` also take precedence for tiered storage and,
+    /// in a reversal, for all cluster-specific settings.
     pub fn settings_over(&self, local: &Overrides) -> Overrides {
         self.settings_of_copy(local, false)
     }
 
-    /// The same for a mirror that may be a standby.
+    /// Like `settings_over`, but also supports a standby.
     pub fn settings_of_copy(&self, local: &Overrides, is_standby: bool) -> Overrides {
         let follows = |key: &str| follows_source_of(key, is_standby);
         let mut settings = local.clone();
@@ -336,12 +343,12 @@ impl SourceTopic {
     }
 }
 
-/// What a broker asks the controller to change about one mirror.
+/// A change to one mirror, which a broker sends to the controller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirrorChange {
-    /// The [`revision`](crate::image::MirrorsImage::revision) on which the broker has decided.
+    /// The [`revision`](crate::image::MirrorsImage::revision) on which the broker based this change.
     pub revision: u64,
-    /// The mirror as it is to be, if it changes.
+    /// The mirror's new state, or `None` to leave it unchanged.
     pub mirror: Option<Mirror>,
     pub is_removal: bool,
     /// The topics to create, or to bring in line with the source.
@@ -362,12 +369,12 @@ pub struct Addition {
     pub history: Option<MirrorHistory>,
     /// The ids of the topics to delete before any other change. They stay restorable, even if the cluster keeps no other topics.
     pub keep: Vec<[u8; 16]>,
-    /// The time of that deletion, in milliseconds since 1970.
+    /// The time at which the topics in `keep` are deleted, in milliseconds since 1970.
     pub now_ms: i64,
 }
 
 impl MirrorChange {
-    /// The bytes of an `UpdateMirror` request. A change that is too large gives bytes that do not decode.
+    /// Encodes the change for an `UpdateMirror` request. If the change is too large, the result cannot be decoded.
     pub fn encode(&self) -> Vec<u8> {
         if self.standby != StandbyChange::default() {
             let all = (self.clone(), self.addition.clone(), self.standby.clone());

@@ -1,23 +1,23 @@
-//! What the cluster knows about a node besides its membership and its registration as a broker.
+//! The metadata of a node, apart from its quorum membership and its broker registration.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// The roles of a node and its claim to a vote. A node that is in `--peers`, has both roles and has an automatic seat needs no record.
+/// A node's roles and voting status. No record is stored for a node that is in `--peers`, has both roles and has `Seat::Automatic`.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// Whether it registers as a broker.
+    /// Whether the node registers as a broker.
     pub is_broker: bool,
-    /// Whether it may vote.
+    /// Whether the node may vote in the quorum.
     pub is_controller: bool,
-    /// Whether it entered a running cluster without being in its own `--peers`.
+    /// Whether the node joined a running cluster without being listed in its own `--peers`.
     pub has_joined: bool,
     /// The rack of a node that is not a broker. A broker's rack is in its registration.
     pub rack: Option<String>,
-    /// The lowest feature level of a node that is not a broker, or 0.
+    /// The lowest feature level that a controller-only node supports. It is 0 for a broker.
     pub feature_min: u16,
-    /// The highest feature level of a node that is not a broker, or 0.
+    /// The highest feature level that a controller-only node supports. It is 0 for a broker.
     pub feature_max: u16,
-    /// Whether it is to have a vote.
+    /// Whether the node should be a voter.
     pub seat: Seat,
 }
 
@@ -35,13 +35,13 @@ impl Default for NodeRecord {
     }
 }
 
-/// Whether a node is to have a vote in the quorum.
+/// Whether a node should be a voter in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Seat {
-    /// The leader decides.
+    /// The quorum's leader decides whether the node votes.
     Automatic,
-    /// It gets a vote once it has caught up. Its seat is then automatic again.
+    /// The node becomes a voter once it has caught up. The value then returns to `Automatic`.
     Promised,
-    /// An operator has removed it from the voters.
+    /// An operator has removed the node from the voters.
     Withdrawn,
 }

@@ -1,9 +1,8 @@
-//! The latest image, for everybody in the process, and its changes in order.
+//! Shares the latest image with all threads of the process, and notifies subscribers of changes.
 //!
-//! - Reading is one atomic load; an image that was read never changes.
-//! - A subscriber sees every change exactly once and in order. One that falls behind gets several
-//!   entries as one delta: its queue is the latest image, so it can't grow and never holds up the
-//!   quorum.
+//! - Reading the image takes one atomic load, and the returned image never changes.
+//! - A subscriber sees every change exactly once and in order. If it falls behind, it receives several entries as one delta. There is no
+//!   queue, so a slow subscriber neither builds up a backlog nor delays the quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,23 +12,23 @@ use tokio::sync::watch;
 
 use crate::{ImageVersion, MetadataDelta, MetadataImage};
 
-/// Where images are published. Clones are the same place.
+/// Holds the latest image. All clones share the same image.
 #[derive(Clone, Debug)]
 pub struct Publisher {
     current: Arc<ArcSwap<MetadataImage>>,
     version: watch::Sender<ImageVersion>,
 }
 
-/// One step of a subscription.
+/// An update delivered to a subscriber.
 #[derive(Clone, Debug)]
 pub struct Published {
-    /// What is different.
+    /// The changes since the subscriber's previous update.
     pub delta: MetadataDelta,
-    /// The image after it.
+    /// The image that includes those changes.
     pub image: Arc<MetadataImage>,
 }
 
-/// A reader of changes.
+/// A subscription to metadata changes.
 #[derive(Debug)]
 pub struct Subscription {
     current: Arc<ArcSwap<MetadataImage>>,
@@ -52,7 +51,7 @@ impl Publisher {
         self.current.load_full()
     }
 
-    /// The latest image, for a moment on this thread: cheaper than [`Publisher::image`].
+    /// Borrows the latest image for brief use on this thread. This is cheaper than [`Publisher::image`].
     pub fn load(&self) -> arc_swap::Guard<Arc<MetadataImage>> {
         self.current.load()
     }
@@ -69,15 +68,14 @@ impl Publisher {
         self.version.subscribe()
     }
 
-    /// Waits until the latest image is at `version` or beyond, at most for `patience`. Returns
-    /// whether it is.
+    /// Waits until the latest image has reached `version`. Returns false if the timeout `patience` expires first.
     pub async fn reached(&self, version: ImageVersion, patience: Duration) -> bool {
         let mut versions = self.version.subscribe();
         let reached = versions.wait_for(|current| *current >= version);
         matches!(tokio::time::timeout(patience, reached).await, Ok(Ok(_)))
     }
 
-    /// Subscribes to changes, beginning with everything that is there, as one delta from nothing.
+    /// Subscribes to changes. The first update contains the whole current image, as a delta from an empty one.
     pub fn subscribe(&self) -> Subscription {
         let mut version = self.version.subscribe();
         version.mark_changed();
@@ -95,7 +93,7 @@ impl Subscription {
         loop {
             self.version.changed().await.ok()?;
             let image = self.current.load_full();
-            // The version can be announced once more than there were images to see.
+            // The previous call may have loaded this image before its version was announced.
             if Arc::ptr_eq(&image, &self.seen) {
                 continue;
             }

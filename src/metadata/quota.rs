@@ -1,15 +1,15 @@
-//! Whom a quota is for, and what it limits. Names are Kafka's. Pure.
+//! The entities, keys and values of client quotas. The names are the same as in Kafka. Pure.
 //!
-//! The types are part of format version 4 of the metadata: variants keep their order.
+//! These types are part of metadata format version 4, so their variants must keep their order.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// The entity types of requests.
+/// The name of the entity type for users in quota requests.
 pub const USER: &str = "user";
 pub const CLIENT_ID: &str = "client-id";
 pub const IP: &str = "ip";
 
-/// One user, client id or address, or the default for each one without a quota of its own.
+/// A specific user, client id or address, or the default that applies to those without their own quota.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub enum EntityName {
     Default,
@@ -17,7 +17,7 @@ pub enum EntityName {
 }
 
 impl EntityName {
-    /// In requests the default is null.
+    /// Converts a name from a request, in which null means the default entity.
     pub fn from_wire(name: Option<&str>) -> Self {
         name.map_or(Self::Default, |name| Self::Named(name.to_owned()))
     }
@@ -30,7 +30,7 @@ impl EntityName {
     }
 }
 
-/// A user, a client id, both together, or an address.
+/// The entity to which a quota applies: a user, a client id, a pair of both, or an IP address.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize,
 )]
@@ -41,7 +41,7 @@ pub struct QuotaEntity {
 }
 
 impl QuotaEntity {
-    /// The entity types that it has, each with its name.
+    /// The entity's components, as pairs of entity type and name.
     pub fn parts(&self) -> impl Iterator<Item = (&'static str, &EntityName)> {
         let all = [
             (USER, &self.user),
@@ -52,7 +52,7 @@ impl QuotaEntity {
             .filter_map(|(kind, name)| Some((kind, name.as_ref()?)))
     }
 
-    /// The place of an entity type; `None` if there is no such type.
+    /// The field for the entity type `kind`, or `None` if the type is unknown.
     pub fn part_mut(&mut self, kind: &str) -> Option<&mut Option<EntityName>> {
         match kind {
             USER => Some(&mut self.user),
@@ -74,20 +74,20 @@ impl std::fmt::Display for QuotaEntity {
     }
 }
 
-/// What a quota limits, on each broker.
+/// The quantity that a quota limits. The limit applies to each broker separately.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Archive, Serialize, Deserialize,
 )]
 pub enum QuotaKey {
-    /// Bytes of produce requests a second.
+    /// Bytes of produce requests per second.
     ProducerByteRate,
-    /// Bytes of fetch responses a second.
+    /// Bytes of fetch responses per second.
     ConsumerByteRate,
     /// Time spent in handlers, in percent of one core.
     RequestPercentage,
-    /// Partitions created or deleted a second.
+    /// Partitions created or deleted per second.
     ControllerMutationRate,
-    /// New connections of an address a second.
+    /// New connections per second from one address.
     ConnectionCreationRate,
 }
 
@@ -115,7 +115,7 @@ impl QuotaKey {
     }
 }
 
-/// A finite number above zero, kept as its bits so that facts can be compared exactly.
+/// A finite number above zero, kept as its bits so that records can be compared exactly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct QuotaValue(u64);
 

@@ -1,15 +1,18 @@
 //! Ranks the replicas of a partition by their logs, for the controller's unclean recovery and for `ottla partition elect`. Pure.
 //!
-//! - Logs are ranked by their last leader epoch, then by their end, and then intact ones come before damaged ones.
-//! - A replica outside the last members comes last if its log diverges from the best of theirs. Its later epoch was then never
-//!   committed, and a leader after it may have committed other records at those offsets without appending any of its own.
-//! - A member, which a snapshot may have restored, comes last if its log diverges below another member's high watermark.
-//!   If that applies to all members, as it can while a mirror is reversed, it decides nothing.
+//! Logs are ranked by their last leader epoch, and then by their end offset. Among equal logs, intact ones come first.
+//!
+//! A *member* is a replica that was last known to hold all acknowledged records. The members' logs can demote other logs:
+//!
+//! - A non-member comes last if its log diverges from the best member's log. Its later epoch was then never committed, and a subsequent
+//!   leader may have committed other records at those offsets without appending any of its own.
+//! - A member comes last if its log diverges below another member's high watermark, as it can after a restore from a disk snapshot. This
+//!   rule is ignored if it applies to all members, which can happen during the reversal of a mirror.
 
 use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::{LeaderEpoch, Offset};
 
-/// One replica's log, and the replica's standing in its partition.
+/// A replica's log, together with the flags that affect its rank.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 #[expect(
@@ -27,12 +30,12 @@ pub struct Candidate<'a> {
     pub is_in_doubt: bool,
     /// Whether the replica was last known to hold all acknowledged records.
     pub is_member: bool,
-    /// Whether its broker accepts new leaderships. This only decides between equal logs.
+    /// Whether the replica's broker accepts new leaderships. This only breaks ties between equal logs.
     pub is_wanted: bool,
 }
 
 impl<'a> Candidate<'a> {
-    /// Describes a log whose latest leader epochs begin at `epochs`. All flags are false.
+    /// Creates a candidate with all flags false. `epochs` holds the start offsets of the log's latest leader epochs.
     pub const fn new(
         last_epoch: Option<LeaderEpoch>,
         epochs: &'a [EpochEntry],
@@ -51,17 +54,17 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Whether the log is intact up to an end that is not in doubt.
+    /// Whether the log is intact and its end is not in doubt.
     pub fn is_sound(&self, leader_epoch: LeaderEpoch) -> bool {
         self.has_true_epochs(leader_epoch) && !self.is_in_doubt
     }
 
-    /// Whether the log is intact, and its epochs do not contradict that.
+    /// Whether the log's epochs can be trusted, which requires an intact log with a plausible last epoch.
     fn has_true_epochs(&self, leader_epoch: LeaderEpoch) -> bool {
         self.is_intact && self.is_plausible(leader_epoch)
     }
 
-    /// No log can hold an epoch that the partition has not reached, so such an epoch comes from damaged bytes.
+    /// Whether the log's last epoch is at most the partition's `leader_epoch`. A higher epoch can only come from damaged bytes.
     fn is_plausible(&self, leader_epoch: LeaderEpoch) -> bool {
         self.last_epoch <= Some(leader_epoch)
     }
@@ -73,7 +76,7 @@ impl<'a> Candidate<'a> {
         Some(epoch(self)? == epoch(other)?)
     }
 
-    /// Whether this log has other epochs than `member` has below the offset `end`.
+    /// Whether this log's epochs differ from those of `member` below the offset `end`.
     fn diverges(&self, member: &Self, end: Offset) -> bool {
         let is_later = |it: &EpochEntry| Some(it.epoch) > member.last_epoch && it.start < end;
         self.epochs.iter().any(is_later)
@@ -81,8 +84,8 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// Returns the key of the most complete log, and of equal logs the first. The other arguments describe the partition: see
-/// [`crate::PartitionImage::awaits_survivors`].
+/// Returns the key of the most complete log. The first candidate wins a tie. `leader_epoch` and `awaits_survivors` describe the partition:
+/// see [`crate::PartitionImage::awaits_survivors`].
 pub fn most_complete<K: Copy>(
     candidates: &[(K, Candidate<'_>)],
     leader_epoch: LeaderEpoch,
@@ -90,12 +93,12 @@ pub fn most_complete<K: Copy>(
 ) -> Option<K> {
     let extent = |log: &Candidate<'_>| (log.last_epoch, log.log_end);
     let logs = candidates.iter().map(|(_, log)| log);
-    // A damaged or empty log may have forgotten its epochs, so it contradicts nothing.
+    // A damaged or empty log may have lost its epochs, so it is not used as evidence against other logs.
     let members = logs.filter(|it| it.is_member && it.has_true_epochs(leader_epoch));
     let (witnesses, emptied): (Vec<_>, Vec<_>) = members.partition(|it| it.last_epoch.is_some());
     let best_member = witnesses.iter().max_by_key(|log| extent(log));
-    // A log that retention emptied or that began anew has no epoch to rank it by, but its high watermark says how far the partition had
-    // come. A shorter log would use those offsets a second time.
+    // A log that was reset, or emptied by retention, has no epoch to rank it by. Its high watermark still shows which offsets the partition
+    // has used, and electing a shorter log would reuse them.
     let reached = emptied.iter().map(|it| it.high_watermark).max();
     let reached = reached.unwrap_or_default();
     // In an imported partition, a longer log outside the members may hold records that were never committed.
@@ -143,7 +146,7 @@ mod tests {
         }
     }
 
-    /// One member had cut its log for a reversal and the other had not, so a replica that was far behind won.
+    /// Regression: a replica that was far behind won, because only one of the two members had truncated its log for a reversal.
     #[test]
     fn members_that_contradict_each_other_still_come_before_a_shorter_log() {
         let epoch = |it| LeaderEpoch::from_wire(it).unwrap();

@@ -1,11 +1,12 @@
-//! The facts of the metadata and the entries that carry them through the quorum's log. Pure.
+//! Metadata records, and the encoding of the entries that carry them in the quorum's log. Pure.
 //!
-//! - A fact says what is, never what to do: a node of another version replays it identically.
-//! - An entry is a frame of 16 bytes (magic, format version, checksum, length) and an rkyv archive of
-//!   {image version decided on, facts}. The types here are those of the newest format version, `v1` has those of the
-//!   first. Types of a version that was released never change. docs/formats/metadata.md draws the bytes.
-//! - The version written is the feature level that the cluster has agreed on: the oldest build in it reads that.
-//! - Any bytes decode to an entry or to an error, never to a panic (W1 in spirit: a disk is hostile).
+//! A record, also called a *fact*, states the result of a decision rather than the command behind it, so every release replays it
+//! identically. An entry consists of a 16-byte header (magic, format version, checksum, length) and an rkyv archive. The archive holds the
+//! records and the image version on which they are based. See docs/formats/metadata.md for the layout.
+//!
+//! - The types here belong to the newest format version, and those in `v1` to the first. A released format never changes.
+//! - Entries are written in the format version that equals the cluster's feature level, so the oldest node can read them.
+//! - Decoding never panics. Bytes from a disk are treated as untrusted, like input from the network (W1).
 
 pub(super) mod v1;
 
@@ -20,18 +21,18 @@ use crate::node::NodeRecord;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use crate::remote::{BackupRef, RemoteLog, RemoteStore, StoreHistory};
 
-/// For "ottla metadata".
+/// Stands for "ottla metadata".
 const MAGIC: [u8; 4] = *b"OTME";
 const FRAME_SIZE: usize = 16;
 
 /// The feature whose level says which format versions may be written.
 pub const FEATURE: &str = "ottla.version";
-/// The lowest level of [`FEATURE`] that this build works with.
+/// The lowest level of [`FEATURE`] that this release supports.
 pub const FEATURE_MIN: u16 = 1;
-/// The highest: the format versions of entries and snapshots are levels of this feature.
+/// The highest feature level that this release supports. It is also the newest format version of entries and snapshots.
 pub const FEATURE_MAX: u16 = Feature::ALL[Feature::ALL.len() - 1].level();
 
-// The levels under their earlier names, which are public. A new feature needs no constant.
+// These constants remain because they are public. New features use `Feature::level` and need no constant.
 pub const GROUP_CONFIGS_SINCE: u16 = Feature::GroupConfigs.level();
 pub const LARGE_ENTRIES_SINCE: u16 = Feature::LargeEntries.level();
 pub const REASSIGNMENTS_SINCE: u16 = Feature::Reassignments.level();
@@ -53,79 +54,79 @@ pub const SHARE_RETRIES_SINCE: u16 = Feature::ShareRetries.level();
 pub const SCHEMAS_SINCE: u16 = Feature::Schemas.level();
 pub const HANDOVERS_SINCE: u16 = Feature::Handovers.level();
 
-/// One fact. Fields are plain numbers and texts: the image gives them their types and checks them.
+/// One change to the metadata. Fields are plain numbers and strings, which the image validates and converts when it applies the record.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Record {
-    /// The cluster works with this level of a feature.
+    /// Sets the cluster's level of a feature.
     FeatureLevel {
-        /// Its name.
+        /// The feature's name.
         name: String,
         /// The level.
         level: u16,
     },
     /// A broker has registered.
     BrokerRegistration(BrokerRegistration),
-    /// Something about a registration is different now.
+    /// Changes some fields of a broker's registration.
     BrokerChange(BrokerChange),
-    /// A registration is gone.
+    /// Removes a broker's registration.
     BrokerRemoval {
         /// The broker.
         broker: i32,
-        /// The registration that is gone.
+        /// The epoch of the registration to remove.
         epoch: i64,
     },
-    /// A topic exists.
+    /// Creates a topic.
     Topic {
-        /// Its id.
+        /// The topic's id.
         id: [u8; 16],
-        /// Its name.
+        /// The topic's name.
         name: String,
     },
-    /// A partition exists.
+    /// Creates a partition.
     Partition {
         /// The topic.
         topic: [u8; 16],
-        /// From 0, without gaps.
+        /// The partition's index. Partitions must be created consecutively from 0.
         partition: i32,
-        /// Everything about it.
+        /// The partition's initial state.
         state: PartitionState,
     },
-    /// Some fields of a partition are different now.
+    /// Changes some fields of a partition.
     PartitionChange(PartitionChange),
-    /// A topic, its partitions and its configs are gone.
+    /// Permanently removes a topic with its partitions and configs.
     TopicRemoval {
         /// The topic.
         id: [u8; 16],
     },
-    /// A config of a resource has this value, or none.
+    /// Sets or removes one dynamic config of a resource.
     Config {
-        /// What it configures.
+        /// The resource to configure.
         resource: Resource,
         /// The key.
         key: String,
         /// The value in canonical text; `None` removes the override.
         value: Option<String>,
     },
-    /// Producer ids below this one were given out.
+    /// Allocates the producer ids below `next`.
     ProducerIds {
         /// The broker that got the block.
         broker: i32,
-        /// Its registration.
+        /// The broker's epoch.
         broker_epoch: i64,
-        /// The first id that was not given out.
+        /// The lowest id that has not been allocated.
         next: i64,
     },
-    /// A user has this credential for a mechanism, or none. Since version 4, as those below.
+    /// Sets or removes a user's credential for one mechanism. This variant and the next three exist since version 4.
     Credential {
         user: String,
         hash: ScramHash,
         credential: Option<Credential>,
     },
-    /// This user is the first administrator, or nobody is.
+    /// Sets or clears the first administrator.
     Administrator { user: Option<String> },
-    /// An ACL exists, or does not.
+    /// Adds or removes an ACL.
     Acl { acl: Acl, is_present: bool },
-    /// An entity has this quota, or none.
+    /// Sets or removes a quota of an entity.
     Quota {
         entity: QuotaEntity,
         key: QuotaKey,
@@ -140,36 +141,37 @@ pub enum Record {
         /// The leader epoch that the election began.
         leader_epoch: i32,
     },
-    /// A topic is deleted, and is kept with its partitions and configs. Since version 8, as those below.
+    /// Deletes a topic, but keeps its partitions and configs for a restore. This variant and the next three exist since version 8.
     TopicDeletion {
         /// The topic.
         id: [u8; 16],
-        /// Its name at the deletion.
+        /// The topic's name at the deletion.
         name: String,
-        /// Milliseconds since 1970.
+        /// The time of the deletion, in milliseconds since 1970.
         deleted_at: i64,
-        /// When the controller purges it, in milliseconds since 1970.
+        /// When the controller will purge the topic, in milliseconds since 1970.
         kept_until: i64,
-        /// A registration with a lower epoch is of a process that was running at the deletion.
+        /// The next broker epoch at the time of the deletion. A broker with a lower epoch has not restarted since then.
         next_broker_epoch: i64,
-        /// Only a producer with a lower id can have written to the topic.
+        /// The next producer id at the time of the deletion. Only producers with lower ids can have written to the topic.
         next_producer_id: i64,
     },
-    /// A kept topic exists again.
+    /// Restores a kept topic.
     TopicRestoration {
         /// The topic.
         id: [u8; 16],
-        /// Its name from now on.
+        /// The name under which the topic is restored.
         name: String,
     },
-    /// A kept topic, its partitions and its configs are gone.
+    /// Permanently removes a kept topic with its partitions and configs.
     TopicPurge {
         /// The topic.
         id: [u8; 16],
-        /// When, in milliseconds since 1970. `None` forgets the deletion too, and leaves a restored topic as it is.
+        /// The time of the purge, in milliseconds since 1970. With `None`, the image also forgets the deletion. If the topic has been
+        /// restored, that is the only effect.
         purged_at: Option<i64>,
     },
-    /// A producer's transaction has ended after a topic in it was deleted.
+    /// Stores the outcome of a transaction that ended after one of its topics was deleted.
     DeferredMarker {
         /// The topic.
         topic: [u8; 16],
@@ -178,14 +180,14 @@ pub enum Record {
         /// The marker that the topic's logs lack; `None` once it is written.
         marker: Option<DeferredMarker>,
     },
-    /// A node has these roles and this seat. Since version 9.
+    /// Sets a node's roles and voting status. Since version 9.
     Node {
         /// The node.
         node: i32,
         /// `None` removes the record.
         value: Option<NodeRecord>,
     },
-    /// These directories of a broker, and no others, take no new replicas. Since version 9.
+    /// Replaces a broker's lists of full and cordoned directories. Since version 9.
     DirectoryStates {
         /// The broker.
         broker: i32,
@@ -194,23 +196,23 @@ pub enum Record {
         /// The directories that `cordoned.log.dirs` names.
         cordoned: Vec<[u8; 16]>,
     },
-    /// A mirror is like this. Since version 10.
+    /// Creates, updates or removes a mirror. Since version 10.
     Mirror {
-        /// Its name.
+        /// The mirror's name.
         name: String,
-        /// `None` removes it.
+        /// The mirror's new state, or `None` to remove the mirror.
         value: Option<Box<Mirror>>,
     },
-    /// A topic is mirrored, or was promoted. The record stays while the topic is kept. Since version 10.
+    /// Sets the state of a mirrored or promoted topic. The state remains while the topic is deleted but kept. Since version 10.
     MirroredTopic {
         /// The topic.
         topic: [u8; 16],
-        /// Its state.
+        /// The topic's mirroring state.
         value: Box<MirroredTopic>,
     },
-    /// The cluster's part of the object store.
+    /// Sets the state of the cluster's directory in the object store.
     RemoteStore(Box<RemoteStore>),
-    /// What the store holds of a tiered partition. It goes when the topic is purged or stops being tiered.
+    /// Sets the remote log of a tiered partition. The image drops it when the topic is purged or stops being tiered.
     RemoteLog {
         topic: [u8; 16],
         partition: i32,
@@ -221,24 +223,24 @@ pub enum Record {
         moment_ms: i64,
         value: Option<Box<BackupRef>>,
     },
-    /// The controller has found something out. Since version 14.
+    /// Records a condition of a node or topic, such as a sidelined broker. Since version 14.
     Condition(Box<crate::image::Condition>),
-    /// How far the cluster has written to its object store. Since version 15.
+    /// Sets the object store's latest stamp and the list of overtaken partitions. Since version 15.
     StoreHistory(Box<StoreHistory>),
-    /// What a mirror remembers about its source. It is removed with the mirror. Since version 16.
+    /// Sets a mirror's history, which is removed together with the mirror. Since version 16.
     MirrorHistory {
         name: String,
         value: Box<MirrorHistory>,
     },
-    /// A partition's leader is asked to hand it over, or no longer is. A change of the leader ends that too. Since version 19.
+    /// Asks a partition's leader for a handover, or withdraws the request. A leader change also clears the request. Since version 19.
     Handover {
         topic: [u8; 16],
         partition: i32,
         is_asked: bool,
     },
-    /// A mirror's kind, and what it has seen of its source. It is removed with the mirror. Since version 20.
+    /// Sets a mirror's standby flag and its view of the source. Both are removed together with the mirror. Since version 20.
     MirrorStanding { name: String, value: Box<Standing> },
-    /// This cluster as the source of mirrors. Since version 20.
+    /// Sets the state that this cluster keeps as a source for mirrors. Since version 20.
     Site(Box<Site>),
 }
 
@@ -251,7 +253,7 @@ pub struct DeferredMarker {
     pub producer_epoch: i16,
     /// The epoch of the coordinator that ended the transaction.
     pub coordinator_epoch: i32,
-    /// Committed, or aborted.
+    /// True for a commit, false for an abort.
     pub is_commit: bool,
     /// The version of the transaction protocol: 1 or 2.
     pub transaction_version: i8,
@@ -293,19 +295,19 @@ impl Record {
     }
 }
 
-/// What versions without [`Feature::Security`] can't hold.
+/// The error for a record that needs [`Feature::Security`].
 const NO_SECURITY: EncodeError = EncodeError::Unknown("users, ACLs or quotas");
-/// What versions without [`Feature::ClientMetrics`] can't hold.
+/// The error for a record that needs [`Feature::ClientMetrics`].
 const NO_SUBSCRIPTIONS: EncodeError = EncodeError::Unknown("subscriptions to clients' metrics");
-/// Versions without [`Feature::Repair`] cannot hold this record.
+/// The error for a record that needs [`Feature::Repair`].
 const NO_UNCLEAN_ELECTIONS: EncodeError = EncodeError::Unknown("records of unclean elections");
-/// Versions without [`Feature::KeptTopics`] cannot hold these records.
+/// The error for a record that needs [`Feature::KeptTopics`].
 const NO_KEPT_TOPICS: EncodeError = EncodeError::Unknown("kept topics");
-/// Versions without [`Feature::Nodes`] cannot hold this record.
+/// The error for a record that needs [`Feature::Nodes`].
 const NO_NODES: EncodeError = EncodeError::Unknown("records of nodes");
-/// Versions without [`Feature::DirectoryStates`] cannot hold this record.
+/// The error for a record that needs [`Feature::DirectoryStates`].
 const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned directories");
-/// Versions without [`Feature::Mirrors`] cannot hold these records.
+/// The error for a record that needs [`Feature::Mirrors`].
 const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
 const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
 const NO_HISTORIES: EncodeError = EncodeError::Unknown("histories of mirrors");
@@ -314,8 +316,8 @@ const NO_STANDBYS: EncodeError = EncodeError::Unknown("standbys");
 const NO_STAMPS: EncodeError = EncodeError::Unknown("stamps of the object store");
 const NO_REMOTE: EncodeError = EncodeError::Unknown("tiered storage or backups");
 
-/// Refuses facts that readers of a level's format version do not know. Versions 4 and 6 to 10 only appended variants, so the others have the
-/// same bytes from version 2 on.
+/// Rejects records that do not exist in the format version `level`. Versions after 2 have only appended variants, so all other records have
+/// the same encoding in each of them.
 pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeError> {
     if !Feature::Security.exists_at(level) && records.iter().any(Record::is_security) {
         return Err(NO_SECURITY);
@@ -383,18 +385,18 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
     Ok(())
 }
 
-/// What a config belongs to.
+/// The resource to which a dynamic config applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub enum Resource {
-    /// A topic, by id: configs end with their topic, whatever is called like it later.
+    /// A topic, by id, so that a later topic with the same name does not inherit the configs.
     Topic([u8; 16]),
     /// One broker.
     Broker(i32),
     /// All brokers.
     Cluster,
-    /// A consumer group, by name: it need not exist. Since version 2.
+    /// A consumer group, by name. The group need not exist. Since version 2.
     Group(String),
-    /// A subscription to clients' metrics, by name: it is its configs. Since version 6.
+    /// A client metrics subscription, by name. A subscription consists only of its configs. Since version 6.
     ClientMetrics(String),
 }
 
@@ -405,27 +407,27 @@ pub struct BrokerRegistration {
     pub broker: i32,
     /// The broker epoch: the number of this registration, never used twice.
     pub epoch: i64,
-    /// The UUID of the process that registered: a restarted broker has another one.
+    /// The UUID of the process that registered. It changes with every restart.
     pub incarnation: [u8; 16],
-    /// The version of the image that has this registration, to know when the broker caught up.
+    /// The first image version that contains this registration. The broker has caught up once it has applied that version.
     pub registered_at: u64,
-    /// Where clients and other brokers reach it, an address for each listener.
+    /// The broker's advertised addresses, one for each listener.
     pub endpoints: Vec<EndpointRecord>,
     /// `broker.rack`: replicas of a partition are spread over racks.
     pub rack: Option<String>,
     /// Data directories that are online.
     pub directories: Vec<[u8; 16]>,
-    /// The lowest level of [`FEATURE`] it works with.
+    /// The lowest level of [`FEATURE`] that the broker supports.
     pub feature_min: u16,
-    /// The highest.
+    /// The highest level that the broker supports.
     pub feature_max: u16,
     /// A fenced broker leads nothing, is in no ISR, and is not shown to clients.
     pub fenced: bool,
-    /// Whether it is shutting down.
+    /// Whether the broker is in controlled shutdown.
     pub in_controlled_shutdown: bool,
 }
 
-/// One address.
+/// A broker's address for one listener.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct EndpointRecord {
     /// The listener's name.
@@ -443,26 +445,26 @@ pub struct EndpointRecord {
 pub struct BrokerChange {
     /// The broker.
     pub broker: i32,
-    /// The registration that this is about.
+    /// The epoch of the registration to change.
     pub epoch: i64,
     /// See [`BrokerRegistration`].
     pub fenced: Option<bool>,
-    /// Whether it is shutting down.
+    /// Whether the broker is in controlled shutdown.
     pub in_controlled_shutdown: Option<bool>,
     /// Data directories that are online.
     pub directories: Option<Vec<[u8; 16]>>,
 }
 
-/// Everything about a partition.
+/// The complete state of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PartitionState {
-    /// Broker ids; the first one leads when it can.
+    /// The broker ids of the replicas. The first one is the preferred leader.
     pub replicas: Vec<i32>,
     /// The directory of each replica; empty when none is assigned yet.
     pub directories: Vec<[u8; 16]>,
     /// The in-sync replicas.
     pub isr: Vec<i32>,
-    /// Eligible to lead although out of sync.
+    /// The replicas that are out of sync but still eligible to lead.
     pub elr: Vec<i32>,
     /// Replicas that left the last ISR or ELR uncleanly. Below version 7, only the last leader.
     pub last_known_elr: Vec<i32>,
@@ -472,7 +474,7 @@ pub struct PartitionState {
     pub removing: Vec<i32>,
     /// The leader's broker id; -1 if there is none.
     pub leader: i32,
-    /// Rises with each change of the leader, and when a replica is removed (M2).
+    /// Increases when the leader changes, when a replica is removed, and in the other cases that M2 lists.
     pub leader_epoch: i32,
     /// Rises by one with each change of the partition (M2).
     pub partition_epoch: i32,
@@ -485,7 +487,7 @@ pub struct PartitionState {
 pub struct PartitionChange {
     /// The topic.
     pub topic: [u8; 16],
-    /// From 0, without gaps.
+    /// The partition's index.
     pub partition: i32,
     /// See [`PartitionState`].
     pub replicas: Option<Vec<i32>>,
@@ -503,9 +505,9 @@ pub struct PartitionChange {
     pub removing: Option<Vec<i32>>,
     /// The new leader; -1 if nobody leads any more.
     pub leader: Option<i32>,
-    /// After the change.
+    /// The leader epoch after the change.
     pub leader_epoch: i32,
-    /// After the change: one more than before.
+    /// The partition epoch after the change, which must be one higher than before.
     pub partition_epoch: i32,
     /// See [`PartitionState`].
     pub recovering: Option<bool>,
@@ -514,13 +516,13 @@ pub struct PartitionChange {
 /// One entry of the quorum's log.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Entry {
-    /// The version of the image that the facts were decided on.
+    /// The version of the image on which the controller based the records.
     pub decided_on: u64,
-    /// The facts, in the order they take effect.
+    /// The records, in the order they take effect.
     pub records: Vec<Record>,
 }
 
-/// Why bytes of our own metadata could not be read.
+/// Why an entry or a snapshot could not be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The format version is unknown: a newer version of ottla wrote it.
@@ -534,30 +536,30 @@ pub enum DecodeError {
         /// The highest version that this build reads.
         supported: u16,
     },
-    /// The bytes are not what was written.
+    /// The bytes are damaged.
     #[error("metadata is corrupt: {reason}")]
     Corrupt {
-        /// What doesn't fit.
+        /// The check that failed.
         reason: &'static str,
     },
 }
 
-/// Why facts could not be made into bytes.
+/// Why records could not be encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
-    /// A length is beyond 32 bits.
+    /// A length does not fit into 32 bits.
     #[error("the metadata are too large to encode")]
     TooLarge,
-    /// The format version to write has no form for a fact: whoever decided it did not look at the feature level.
+    /// The format version cannot represent a record. The code that created the record failed to check the feature level.
     #[error("metadata of this format version have no {0}")]
     Unknown(&'static str),
 }
 
 impl Entry {
-    /// The bytes for the quorum's log, in the format version that belongs to a feature level.
+    /// Encodes the entry for the quorum's log, in the format version of the feature level `level`.
     ///
     /// # Errors
-    /// The entry is beyond any legal size, or says what that version has no form for.
+    /// Fails if the entry is too large, or contains a record that the format version cannot represent.
     pub fn encode(self, level: u16) -> Result<Vec<u8>, EncodeError> {
         check_level(&self.records, level)?;
         let payload = if level < 2 {
@@ -568,7 +570,7 @@ impl Entry {
         frame(MAGIC, level, &payload.map_err(|_| EncodeError::TooLarge)?)
     }
 
-    /// Reads what [`Entry::encode`] wrote.
+    /// Decodes the output of [`Entry::encode`].
     ///
     /// # Errors
     /// A newer version wrote the bytes, or they are corrupt.
@@ -582,9 +584,9 @@ impl Entry {
     }
 }
 
-/// Magic, format version, two zero bytes, checksum and length of the payload, then the payload.
+/// Prepends the header to `payload`: the magic, the format version, two zero bytes, the checksum and the payload's length.
 ///
-/// Level 0 is that of a cluster that has agreed on nothing yet, and the oldest version is what everybody reads.
+/// A new cluster at level 0 writes format version 1, which every release can read.
 pub(crate) fn frame(magic: [u8; 4], level: u16, payload: &[u8]) -> Result<Vec<u8>, EncodeError> {
     let length = u32::try_from(payload.len()).map_err(|_| EncodeError::TooLarge)?;
     let mut bytes = Vec::with_capacity(FRAME_SIZE + payload.len());
@@ -598,7 +600,8 @@ pub(crate) fn frame(magic: [u8; 4], level: u16, payload: &[u8]) -> Result<Vec<u8
     Ok(bytes)
 }
 
-/// From version 3 on it covers the magic and the version: one version's payload may read as another's.
+/// From version 3 on, the checksum also covers the magic and the version. A damaged version number could otherwise go unnoticed, because
+/// the same payload can be valid in several versions.
 fn checksum(version: u16, head: &[u8], payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     if version >= 3 {
@@ -608,7 +611,7 @@ fn checksum(version: u16, head: &[u8], payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// The format version and the payload of a frame whose every byte is accounted for.
+/// Validates a frame's header and checksum, and returns its format version and payload.
 pub(crate) fn unframe(magic: [u8; 4], bytes: &[u8]) -> Result<(u16, &[u8]), DecodeError> {
     const fn corrupt(reason: &'static str) -> DecodeError {
         DecodeError::Corrupt { reason }

@@ -1,4 +1,4 @@
-//! What the metadata know of the object store (decisions 0039 and 0040). Pure.
+//! The metadata of tiered storage and backups (decisions 0039 and 0040). Pure.
 //!
 //! The quorum holds one pointer for each tiered partition and for each backup. Everything that grows with the data is in the store.
 
@@ -10,10 +10,10 @@ pub const TIERING: &str = "remote.storage.enable";
 /// The topic setting that keeps a topic's records out of the backups.
 pub const BACKUP_EXCLUDE: &str = "backup.exclude";
 
-/// How far the generation jumps in a recovery or a restore, so that it is above every generation of the history that was left.
+/// The amount by which a recovery or a restore raises the store's generation, so that it exceeds any that the old cluster used.
 pub const GENERATION_MARGIN: u64 = 1 << 32;
 
-/// Names an object within its directory, and says what it must contain.
+/// A reference to an object within its directory, with the object's expected size and checksum.
 #[derive(
     Clone,
     Copy,
@@ -54,11 +54,11 @@ pub struct ObjectRef {
 pub struct Extent {
     pub end: i64,
     pub bytes: u64,
-    /// The time from which their age is counted.
+    /// The time from which retention measures the age of these records.
     pub newest_ms: i64,
 }
 
-/// The offsets `start..end` of a partition, as the store holds them.
+/// The part of a partition that is in the object store, which covers the offsets `start..end`.
 #[derive(
     Clone,
     Copy,
@@ -79,9 +79,9 @@ pub struct RemoteLog {
     pub last_epoch: i32,
     /// The epoch of the leader that has recorded the manifest.
     pub leader_epoch: i32,
-    /// `None` if, and only if, `start` is `end`.
+    /// The manifest that lists the log's chunks. It is `None` if, and only if, `start` equals `end`.
     pub manifest: Option<ObjectRef>,
-    /// Manifests of one lineage name the same chunks for the same offsets.
+    /// Identifies a series of manifests that all use the same chunks for the same offsets.
     pub lineage: u64,
     pub bytes: u64,
     /// The part of `bytes` that still lies under the prefix from which the cluster was restored.
@@ -89,12 +89,12 @@ pub struct RemoteLog {
     pub max_timestamp: i64,
     /// The latest [`Extent::newest_ms`] of its chunks.
     pub newest_ms: i64,
-    /// The first chunk. It tells without a request whether retention has work to do.
+    /// The extent of the first chunk. Retention uses it to check for expired records without a request to the store.
     pub oldest: Extent,
 }
 
 impl RemoteLog {
-    /// A log without records, which goes on at `offset`.
+    /// An empty log that starts and ends at `offset`.
     pub fn empty_at(offset: i64) -> Self {
         Self {
             start: offset,
@@ -105,7 +105,7 @@ impl RemoteLog {
         }
     }
 
-    /// The log without the records below `start`. Unless none are left, its sizes stay too large until the manifest is read again.
+    /// Returns the log without the records below `start`. If any records remain, the sizes are overestimates until the manifest is reread.
     #[must_use]
     pub fn starting_at(self, start: i64) -> Self {
         let start = start.max(self.start);
@@ -125,33 +125,35 @@ impl RemoteLog {
 pub struct RemoteStore {
     /// The random name of the cluster's directory below `remote.storage.url`. A restored cluster begins without one.
     pub id: Option<String>,
-    /// Rises with each sweep.
+    /// A counter that increases with each sweep. Every object is tagged with the generation in which its upload began.
     pub generation: u64,
-    /// T3: no record may begin to name an object of a lower generation, so a sweep can delete those that none names.
+    /// T3: the controller accepts no new reference to an object with a generation below this value. A sweep can therefore safely delete
+    /// such objects if they are unreferenced.
     pub fence: u64,
     pub swept_at_ms: i64,
-    /// Whether sweeps wait for an operator, because the metadata may have forgotten objects.
+    /// Whether sweeps are suspended until an operator runs one, because the metadata may have lost references to objects.
     pub is_held: bool,
     pub origin: Option<Origin>,
 }
 
-/// A token that the metadata record first, and that the store gets afterwards (decision 0046).
+/// A token that the cluster writes first to its metadata and then to the object store. An unknown stamp in the store therefore shows that a
+/// diverged copy of the cluster has written there (decision 0046).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Stamp {
     pub number: u64,
     pub nonce: u64,
 }
 
-/// The evidence that no other history of this cluster has written to its directory.
+/// The state used to detect that a diverged copy of this cluster has written to its directory in the object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct StoreHistory {
     /// The latest stamp. There is none after an upgrade or a recovery of the quorum.
     pub stamp: Option<Stamp>,
-    /// The partitions for which another history has uploaded later records, in ascending order. They take no writes.
+    /// The partitions for which a diverged copy of the cluster has uploaded later records, sorted. These partitions reject writes.
     pub overtaken: Vec<([u8; 16], i32)>,
 }
 
-/// A topic that comes back from a backup, with a new id.
+/// A topic to restore from a backup. The restored topic gets a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct TopicRestore {
     pub backup_ms: i64,
@@ -169,11 +171,11 @@ pub struct TopicRestore {
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Origin {
     pub url: String,
-    /// Objects of lower generations lie there.
+    /// Objects with a generation below this value are stored under `url`.
     pub first_own_generation: u64,
 }
 
-/// A complete backup. The number of its object is its moment.
+/// A reference to a complete backup. `object.number` is the backup's moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct BackupRef {
     pub object: ObjectRef,
@@ -181,7 +183,7 @@ pub struct BackupRef {
     pub lacks_secrets: bool,
 }
 
-/// What a leader wants to record about its partition.
+/// A change that a leader requests for its partition's remote log.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum LogChange {
     /// Deletes the records below this offset, in both tiers.
@@ -194,12 +196,12 @@ pub enum LogChange {
     },
 }
 
-/// What a broker asks the controller to record.
+/// A change to the object store's metadata, which a broker sends to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum RemoteChange {
-    /// Names the cluster's directory, unless it has one. In that case the answer only confirms that the broker's image is current.
+    /// Sets the name of the cluster's directory. If it already has a name, the response only confirms that the broker's image is current.
     Claim { id: String, now_ms: i64 },
-    /// Gives up the directory of this name if nothing is stored in it, because `remote.storage.url` now leads elsewhere.
+    /// Releases the named directory after `remote.storage.url` has changed. This succeeds only if the directory is not in use.
     Disown(String),
     Log {
         topic: [u8; 16],
@@ -212,7 +214,7 @@ pub enum RemoteChange {
         backup: BackupRef,
         basis: Option<i64>,
     },
-    /// Forgets the backup of this moment, whose object is gone.
+    /// Removes the backup with this moment from the metadata, because its object no longer exists.
     DropBackup(i64),
     BeginSweep {
         now_ms: i64,
@@ -222,12 +224,13 @@ pub enum RemoteChange {
         is_thorough: bool,
         ends_hold: bool,
     },
-    /// Replaces the stamp, if it is still `base`. The broker has found no stamp of another history, so no partition stays overtaken.
-    /// This variant and the following ones need feature level 15.
+    /// Replaces the stamp, if it is still `base`. The broker has found no foreign stamp, so overtaken partitions are released, except those
+    /// that a leader has yet to check after a recovery. This variant and the following ones need feature level 15.
     Stamp { base: Option<Stamp>, next: Stamp },
-    /// Stops the writes to these partitions.
+    /// Marks these partitions as overtaken by a diverged copy of the cluster, which stops writes to them.
     Overtake(Vec<([u8; 16], i32)>),
-    /// Gives a recovered cluster the directory `id`, in which no object has a higher `generation`, and tiers these topics again.
+    /// Attaches a recovered cluster to the directory `id`, and re-enables tiering for the topics in `tiered`. No object in that directory
+    /// has a generation above `generation`.
     Attach {
         id: String,
         generation: u64,
@@ -235,14 +238,14 @@ pub enum RemoteChange {
     },
     /// Creates a topic that stays read-only until its leaders have copied it from the backup.
     BeginRestore(Box<TopicRestore>),
-    /// Makes such a topic writable. Each partition has a leader epoch and the end that was committed in that epoch.
+    /// Makes a restored topic writable. For each partition, `ends` holds a leader epoch and the end offset committed in that epoch.
     FinishRestore {
         topic: [u8; 16],
         ends: Vec<(i32, i64)>,
         now_ms: i64,
     },
-    /// Lets the leaders fill such a topic, now that the groups have their positions in it. Only a topic that was created at feature
-    /// level 20 waits for this.
+    /// Lets the leaders start copying a topic from its backup, once the groups' offsets have been restored. This step is needed only for
+    /// restores that began at feature level 20 or higher.
     ThawRestore([u8; 16]),
 }
 

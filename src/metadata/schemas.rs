@@ -1,11 +1,11 @@
-//! What the metadata say about the schema registry: who writes its topic, and which ACLs cover a subject (decision 0050). Pure.
+//! The schema registry's rules in the metadata: whether it manages its topic, and which ACLs cover a subject (decision 0050). Pure.
 
 use crate::acl::{Acl, ResourceType};
 use crate::{MetadataImage, Overrides};
 
 /// The topic that holds the registry's state.
 pub const TOPIC: &str = "_schemas";
-/// The topic setting that hands [`TOPIC`] to ottla's registry.
+/// The topic setting that puts [`TOPIC`] under the control of ottla's registry.
 pub const MANAGED: &str = "schema.registry.managed";
 /// The settings that the registry's topic gets when it is created or handed over.
 pub const TOPIC_SETTINGS: [(&str, &str); 5] = [
@@ -15,7 +15,7 @@ pub const TOPIC_SETTINGS: [(&str, &str); 5] = [
     ("flush.on.ack", "true"),
     ("unclean.leader.election.enable", "false"),
 ];
-/// Kafka's clients know no resource type for subjects. A subject therefore counts as a topic with this prefix, which no topic can have.
+/// Kafka has no ACL resource type for subjects, so ACLs treat a subject as a topic with this prefix. No real topic name can contain it.
 pub const ACL_PREFIX: &str = "@subject:";
 
 /// The name of a subject in ACLs.

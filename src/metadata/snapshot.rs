@@ -1,9 +1,9 @@
-//! The whole image as bytes: what a snapshot of the quorum holds. Pure.
+//! Encodes and decodes a whole image for the quorum's snapshots. Pure.
 //!
-//! - Equal images give equal bytes, and the bytes give back an equal image (M1): the digest stands
-//!   in the snapshot and is compared.
-//! - The frame is that of entries, with a magic of its own; the content is the counters and the
-//!   facts that make the image out of nothing.
+//! A snapshot has the same header as an entry, with a different magic. It contains the image's counters, and the records that rebuild the
+//! image from an empty one.
+//!
+//! Equal images encode to equal bytes, and decoding returns an equal image (M1). The decoder verifies this against the stored digest.
 
 use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -12,10 +12,10 @@ use crate::image::Rejection;
 use crate::record::{DecodeError, EncodeError, Record, check_level, frame, unframe, v1};
 use crate::{BrokerEpoch, ImageVersion, MetadataImage};
 
-/// For "ottla image".
+/// Stands for "ottla image".
 const MAGIC: [u8; 4] = *b"OTIM";
 
-/// `R` are the facts of a format version.
+/// The payload of a snapshot. `R` is the record type of its format version.
 #[derive(Archive, Serialize, Deserialize)]
 struct Snapshot<R> {
     version: u64,
@@ -32,28 +32,28 @@ pub enum LoadError {
     /// The bytes are not a snapshot that this build reads.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The facts contradict each other.
+    /// The records contradict each other.
     #[error("cannot load the metadata snapshot: {0}")]
     Facts(Rejection),
     /// A counter is negative.
     #[error("the metadata snapshot has an illegal counter")]
     Counter,
-    /// The image is not the one that was saved.
+    /// The loaded image's digest differs from the stored digest.
     #[error(
         "the metadata snapshot is corrupt: it records the digest {saved:016x}, but its content has {loaded:016x}"
     )]
     Digest {
-        /// What stands in the snapshot.
+        /// The digest stored in the snapshot.
         saved: u64,
-        /// What the loaded image has.
+        /// The digest of the loaded image.
         loaded: u64,
     },
 }
 
-/// The bytes of an image, in the format version that belongs to its feature level.
+/// Encodes an image in the format version of its feature level.
 ///
 /// # Errors
-/// The image is beyond any legal size.
+/// Fails if the image is too large, or contains a record that the format version cannot represent.
 pub fn encode(image: &MetadataImage) -> Result<Vec<u8>, EncodeError> {
     let (level, records) = (image.feature_level(), image.to_records());
     check_level(&records, level)?;
@@ -76,10 +76,10 @@ fn of<R>(image: &MetadataImage, records: Vec<R>) -> Snapshot<R> {
     }
 }
 
-/// The image of some bytes.
+/// Decodes a snapshot into an image.
 ///
 /// # Errors
-/// A newer version wrote them, or they are not what was written.
+/// Fails if a newer release wrote the snapshot, or if it is corrupt.
 pub fn decode(bytes: &[u8]) -> Result<MetadataImage, LoadError> {
     let (version, payload) = unframe(MAGIC, bytes)?;
     let snapshot = match version {

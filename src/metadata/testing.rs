@@ -8,7 +8,7 @@ use crate::record::{
     Record, Resource,
 };
 
-/// One of each fact, every field set.
+/// Samples of every record type in format version 1.
 pub fn every_record() -> Vec<Record> {
     let state = PartitionState {
         replicas: vec![1, 2, 3],
@@ -106,7 +106,7 @@ pub fn every_record() -> Vec<Record> {
     ]
 }
 
-/// One of each fact that version 4 has added.
+/// One sample of each record type that format version 4 added.
 pub fn security_records() -> Vec<Record> {
     let acl = Acl {
         resource_type: ResourceType::TransactionalId,

@@ -7,10 +7,10 @@ use crate::acl::{Acl, PatternType, ResourceType, WILDCARD};
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
 
-/// The ACLs of each name, sorted. No name has an empty list.
+/// The sorted ACLs for each resource name. Empty lists are removed.
 type ByName = CowMap<Arc<str>, Arc<Vec<Acl>>>;
 
-/// A set of ACLs. No kind of pattern has an empty map.
+/// A set of ACLs, grouped by resource type and pattern type. Empty groups are removed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclsImage {
     by_pattern: BTreeMap<(ResourceType, PatternType), ByName>,
@@ -18,7 +18,7 @@ pub struct AclsImage {
 }
 
 impl AclsImage {
-    /// All of them, in order.
+    /// All ACLs, in sorted order.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
         let lists = self.by_pattern.values().flat_map(CowMap::iter);
         lists.flat_map(|(_, acls)| acls.iter())
@@ -30,7 +30,7 @@ impl AclsImage {
         acls.is_some_and(|acls| acls.binary_search(acl).is_ok())
     }
 
-    /// The ACLs of each pattern that covers a resource, sorted by principal.
+    /// Returns one list of ACLs for each pattern that matches the resource. Each list is sorted by principal.
     pub fn covering(&self, kind: ResourceType, name: &str) -> impl Iterator<Item = &[Acl]> {
         let of = |pattern| self.by_pattern.get(&(kind, pattern)).into_iter();
         let literal = of(PatternType::Literal)
@@ -45,7 +45,7 @@ impl AclsImage {
             .map(|acls| acls.as_slice())
     }
 
-    /// Adds an ACL, unless it is there.
+    /// Adds an ACL, unless it already exists.
     pub fn insert(&mut self, acl: &Acl) {
         let names = self.by_pattern.entry((acl.resource_type, acl.pattern_type));
         let names = names.or_default();

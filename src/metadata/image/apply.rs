@@ -1,7 +1,7 @@
-//! How an entry makes the next image.
+//! Applies an entry of the quorum's log to an image.
 //!
-//! Total: a stale entry, or one with a fact that doesn't fit the image, is rejected as a whole and
-//! counted; every node rejects the same ones, because it has the same image (M1).
+//! An entry that is stale or contains an invalid record is rejected as a whole, and the rejection is counted. All nodes reject the same
+//! entries, because they apply them to the same image (M1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,25 +16,25 @@ use crate::record::{Entry, FEATURE, FEATURE_MAX, Record, Resource};
 use crate::remote::{StoreHistory, TIERING};
 use crate::{ImageVersion, TopicId};
 
-/// Why a fact doesn't fit the image: a bug of the controller that wrote it.
+/// Why a record cannot be applied. Except for `Upgrade`, this indicates a bug in the controller that wrote the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The topic is not there.
+    /// The topic does not exist.
     #[error("unknown topic")]
     UnknownTopic,
-    /// A topic of that name or id is there.
+    /// A topic with that name or id already exists.
     #[error("the topic exists")]
     TopicExists,
-    /// The partition is not there.
+    /// The partition does not exist.
     #[error("unknown partition")]
     UnknownPartition,
-    /// The registration is not there.
+    /// The broker registration does not exist.
     #[error("unknown broker registration")]
     UnknownBroker,
-    /// A field has no legal value, or breaks M2 or M3.
+    /// A field has an invalid value, or violates M2 or M3.
     #[error("illegal {0}")]
     Field(&'static str),
-    /// The feature level is beyond this build: the node must stop.
+    /// This release does not support the feature level, so the node must stop.
     #[error(
         "feature {FEATURE} is at level {0}, but this release supports only levels up to {FEATURE_MAX}: upgrade me by \
          installing a newer ottla"
@@ -42,38 +42,38 @@ pub enum RecordError {
     Upgrade(u16),
 }
 
-/// Why an entry changed nothing.
+/// Why an entry was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
-    /// It was decided on another image.
+    /// The controller based the entry on a different version of the image.
     #[error("decided on image version {decided_on}, the image is at {version}")]
     Stale {
-        /// The version it was decided on.
+        /// The version on which the entry was based.
         decided_on: ImageVersion,
-        /// The version it met.
+        /// The image's actual version.
         version: ImageVersion,
     },
-    /// One of its facts doesn't fit.
+    /// One of the entry's records cannot be applied.
     #[error("record {position}: {reason}")]
     Invalid {
-        /// Which fact.
+        /// The record's position in the entry.
         position: usize,
-        /// What is wrong with it.
+        /// Why the record cannot be applied.
         reason: RecordError,
     },
 }
 
-/// The image after an entry.
+/// The result of applying an entry.
 #[derive(Clone, Debug)]
 pub struct ApplyOutcome {
-    /// One version further, or unchanged but for the count of rejections.
+    /// The new image. If the entry was rejected, only the count of rejections has changed.
     pub image: MetadataImage,
-    /// Why the entry changed nothing, if so.
+    /// The reason, if the entry was rejected.
     pub rejection: Option<Rejection>,
 }
 
 impl MetadataImage {
-    /// The image after `entry`.
+    /// Applies `entry` to a copy of this image.
     pub fn apply(&self, entry: &Entry) -> ApplyOutcome {
         let decided_on = ImageVersion(entry.decided_on);
         let mut next = self.clone();
@@ -100,10 +100,10 @@ impl MetadataImage {
         }
     }
 
-    /// Applies facts without a new version: what a group under decision looks like so far.
+    /// Applies records in place, without raising the version. The controller uses this to preview records before it proposes them.
     ///
     /// # Errors
-    /// [`Rejection`]. After an error the image holds some of the facts and is of no use.
+    /// Returns a [`Rejection`] for an invalid record. The image is then partly updated and must be discarded.
     pub fn apply_records(&mut self, records: &[Record]) -> Result<(), Rejection> {
         for (position, record) in records.iter().enumerate() {
             self.apply_record(record)
@@ -391,7 +391,7 @@ impl MetadataImage {
 
 fn is_about_brokers_or_acls(record: &Record) -> bool {
     if let Record::Config { key, .. } = record {
-        // It decides whether a sidelined broker may be in sync.
+        // This setting affects whether a sidelined broker may join an ISR.
         return key == super::conditions::MIN_INSYNC_REPLICAS;
     }
     matches!(

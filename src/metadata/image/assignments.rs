@@ -1,19 +1,21 @@
-//! What each broker is given to do: a dynamic config of its own, which stays when its registration goes.
+//! The `broker.assignments` setting, which drains or decommissions a broker.
+//!
+//! It is a dynamic config of the broker, so it persists after the broker has been unregistered.
 
 use crate::{BrokerId, MetadataImage};
 
-/// The dynamic config of one broker that says it.
+/// The name of the per-broker dynamic config that holds the broker's `Assignments`.
 pub const ASSIGNMENTS: &str = "broker.assignments";
 
-/// What a broker is given to do.
+/// The kinds of work that the controller may assign to a broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Assignments {
-    /// Replicas and leaderships.
+    /// The broker holds replicas and leads partitions.
     #[default]
     All,
-    /// Replicas, and leaderships only where no other replica can lead.
+    /// The broker is drained. It holds replicas, but leads a partition only if no other replica can.
     Replicas,
-    /// Nothing: it gives up what it has, then its vote in the quorum and its registration.
+    /// The broker is being decommissioned. It loses its replicas, and then its vote in the quorum and its registration.
     Nothing,
 }
 
@@ -21,7 +23,7 @@ impl Assignments {
     /// The values of the config.
     pub const VALUES: &[&str] = &["all", "replicas", "none"];
 
-    /// What a value of the config says.
+    /// Parses a value of the config. An unknown value means `All`.
     pub fn parse(value: &str) -> Self {
         match value {
             "replicas" => Self::Replicas,
@@ -32,20 +34,20 @@ impl Assignments {
 }
 
 impl MetadataImage {
-    /// What a broker is given to do, whether it is registered or not.
+    /// The work that may be assigned to the broker, whether or not it is registered.
     pub fn assignments(&self, broker: BrokerId) -> Assignments {
         let overrides = self.broker_overrides(broker);
         let value = overrides.and_then(|values| values.get(ASSIGNMENTS));
         value.map_or_else(Assignments::default, |value| Assignments::parse(value))
     }
 
-    /// The brokers that are to have nothing, registered or not.
+    /// The brokers that are being or have been decommissioned.
     pub fn leaving(&self) -> impl Iterator<Item = BrokerId> {
         let limited = self.configs().brokers();
         limited.filter(|broker| self.assignments(*broker) == Assignments::Nothing)
     }
 
-    /// Whether a broker has a replica.
+    /// Whether the broker holds at least one replica.
     pub fn has_any_replica(&self, broker: BrokerId) -> bool {
         self.topics().load(broker).replicas > 0
     }

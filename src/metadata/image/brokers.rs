@@ -12,12 +12,12 @@ use crate::image::digest::Digest;
 use crate::record::{BrokerChange, BrokerRegistration, EndpointRecord, Record};
 use crate::{BrokerEpoch, BrokerId, ImageVersion, Incarnation};
 
-/// The levels of a feature that a broker works with.
+/// The range of feature levels that a broker supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureRange {
-    /// The lowest.
+    /// The lowest supported level.
     pub min: u16,
-    /// The highest.
+    /// The highest supported level.
     pub max: u16,
 }
 
@@ -26,34 +26,34 @@ pub struct FeatureRange {
 pub struct BrokerImage {
     /// The broker.
     pub id: BrokerId,
-    /// The number of this registration: what an earlier process of the broker sends names an older one.
+    /// Identifies this registration. Requests from an earlier process of the broker carry a lower epoch.
     pub epoch: BrokerEpoch,
-    /// The process that registered: a restarted broker has another one.
+    /// Identifies the process that registered. It changes with every restart.
     pub incarnation: Incarnation,
-    /// The version of the image that has this registration.
+    /// The first image version that contains this registration.
     pub registered_at: ImageVersion,
-    /// Where clients and other brokers reach it, an address for each listener.
+    /// The broker's advertised addresses, one for each listener.
     pub endpoints: Vec<EndpointRecord>,
     /// `broker.rack`: replicas of a partition are spread over racks.
     pub rack: Option<String>,
     /// Data directories that are online.
     pub directories: Vec<DirectoryId>,
-    /// Levels of `ottla.version` it works with.
+    /// The levels of `ottla.version` that the broker supports.
     pub feature: FeatureRange,
-    /// Fenced: it leads nothing, is in no ISR, and is not shown to clients.
+    /// Whether the broker is fenced. A fenced broker leads no partition, is in no ISR, and is hidden from clients.
     pub is_fenced: bool,
-    /// Whether it is shutting down.
+    /// Whether the broker is in controlled shutdown.
     pub in_controlled_shutdown: bool,
 }
 
 impl BrokerImage {
-    /// Whether it may lead and be in an ISR.
+    /// Whether the broker may be elected as a leader and join an ISR.
     pub const fn is_active(&self) -> bool {
         !self.is_fenced && !self.in_controlled_shutdown
     }
 
-    /// Whether a replica that lies there can be served. One that was not placed yet is: whenever a directory goes, those
-    /// that may have been in it are marked as lost.
+    /// Whether the broker can serve a replica in `directory`. An unassigned replica counts as online, because the controller marks a
+    /// broker's unassigned replicas as lost whenever one of its directories fails.
     pub fn is_online(&self, directory: DirectoryId) -> bool {
         match Location::of(directory) {
             Location::Unassigned => true,
@@ -62,9 +62,9 @@ impl BrokerImage {
         }
     }
 
-    /// Its address on a listener.
+    /// The broker's address for `listener`.
     ///
-    /// A node that is only a controller has no inter-broker listener. Its empty name selects the first endpoint, which is the broker's own.
+    /// An empty name selects the broker's first endpoint. Controller-only nodes use this, because they have no inter-broker listener.
     pub fn endpoint(&self, listener: &str) -> Option<&EndpointRecord> {
         self.endpoints
             .iter()
@@ -150,7 +150,7 @@ impl BrokersImage {
         self.by_id.len()
     }
 
-    /// One broker.
+    /// The registration of the broker `id`.
     pub fn find(&self, id: BrokerId) -> Option<&Arc<BrokerImage>> {
         self.by_id.find(&id)
     }
@@ -160,7 +160,7 @@ impl BrokersImage {
         self.by_id.iter().map(|(_, broker)| broker)
     }
 
-    /// Whether a broker may lead and be in an ISR.
+    /// Whether the broker is registered, unfenced and not shutting down.
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.find(id).is_some_and(|broker| broker.is_active())
     }
@@ -173,7 +173,7 @@ impl BrokersImage {
         self.digest
     }
 
-    /// Registers or amends. `next_epoch` is the lowest number a new registration may have.
+    /// Adds or updates a registration. `next_epoch` is the lowest epoch that a new registration may have.
     pub(super) fn register(
         &mut self,
         record: &BrokerRegistration,
@@ -216,7 +216,7 @@ impl BrokersImage {
 
     pub(super) fn to_records(&self, records: &mut Vec<Record>) {
         let mut brokers: Vec<&Arc<BrokerImage>> = self.iter().collect();
-        // Registrations are accepted in the order of their numbers only.
+        // `register` accepts new registrations only in ascending order of epochs.
         brokers.sort_by_key(|broker| broker.epoch);
         records.extend(
             brokers

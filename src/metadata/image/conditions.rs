@@ -1,6 +1,8 @@
-//! What the controller has found out about nodes: their settings, and which brokers are sidelined (decision 0044).
+//! The results of the nodes' checkups: each node's declared settings, and the sidelined brokers (decision 0044).
 //!
-//! It also lists the internal topics that are waiting for more brokers.
+//! The controller sidelines a slow or poorly connected broker by taking it out of leaderships and ISRs where that is safe.
+//!
+//! This module also tracks the internal topics that will get more replicas when more brokers join.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,24 +19,24 @@ pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Ailment {
-    /// It answers or flushes far more slowly than the others.
+    /// The broker responds or flushes far more slowly than the others.
     Slow,
-    /// Other brokers cannot reach it.
+    /// Other brokers cannot reach this broker.
     Unreachable,
-    /// It cannot reach other brokers. It can still lead where the ISR cannot do without it.
+    /// The broker cannot reach other brokers. It may still lead a partition whose ISR would be too small without it.
     Isolated,
 }
 
-/// One finding of the controller. Since version 14.
+/// A condition of a node or topic that the controller has recorded. Since version 14.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Condition {
-    /// A node was started with these values of the settings that should agree.
+    /// A node's startup values for the settings that should be equal on all nodes.
     Settings {
         node: i32,
         values: Vec<(String, String)>,
     },
-    /// A registration is sidelined, or with `None` no longer.
+    /// Sidelines a broker's registration, or ends the sidelining if `ailment` is `None`.
     Sidelined {
         broker: i32,
         epoch: i64,
@@ -154,7 +156,7 @@ impl MetadataImage {
             .map(|(node, values)| (*node, &**values))
     }
 
-    /// Why a broker is sidelined, if it is. A restart ends that.
+    /// Why the broker is sidelined, or `None` if it is not. The sidelining ends when the broker restarts.
     pub fn ailment(&self, broker: BrokerId) -> Option<Ailment> {
         let (epoch, ailment) = self.conditions.sidelined.get(&broker)?;
         (self.brokers.find(broker)?.epoch.get() == *epoch).then_some(*ailment)
@@ -165,7 +167,7 @@ impl MetadataImage {
         self.conditions.growing.iter().copied()
     }
 
-    /// The members that an ISR of this topic keeps, even if some of them are sidelined.
+    /// The size below which an ISR of this topic must not shrink when sidelined brokers are removed from it.
     pub fn isr_floor(&self, topic: TopicId) -> usize {
         let layers = self
             .topic_overrides(topic)
@@ -184,7 +186,7 @@ impl MetadataImage {
         partition: &PartitionImage,
         broker: BrokerId,
     ) -> bool {
-        // A move ends only once its new replicas have been in sync.
+        // A replica that a reassignment is adding must be able to join, because the reassignment cannot complete otherwise.
         let is_spare = || {
             !partition.isr.contains(&broker)
                 && !partition.adding_replicas.contains(&broker)

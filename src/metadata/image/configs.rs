@@ -1,5 +1,4 @@
-//! Dynamic configs by what they belong to. Whether a value is legal was decided before it became
-//! a fact; here it is text.
+//! The dynamic configs of each resource. Values are stored as plain text, because the controller has already validated them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,18 +8,19 @@ use crate::image::digest::Digest;
 use crate::record::{Record, Resource};
 use crate::{BrokerId, TopicId};
 
-/// Dynamic values of one resource, canonical texts by key.
+/// The dynamic configs of one resource, as a map from keys to normalised values.
 pub type Overrides = BTreeMap<String, String>;
 
-/// Among the configs of the cluster: the id that clients are told, if somebody chose a text that is no id of ours. It is
-/// written when the cluster begins, and stays.
+/// The cluster config that holds the id shown to clients, if the operator chose a text that is not a valid Kafka cluster id. It is written
+/// when the cluster is created, and never changes.
 pub const CLUSTER_ID: &str = "cluster.id";
-/// Among the cluster's values once it has had a first administrator, who must not come back after being deleted. It is no setting.
+/// An internal flag among the cluster's configs. It records that the first administrator was created, so that a restart does not recreate
+/// that user after its deletion.
 pub const HAD_FIRST_ADMINISTRATOR: &str = "cluster.had.first.administrator";
-/// The same for the users that a node's environment names.
+/// Like `HAD_FIRST_ADMINISTRATOR`, but for the initial users that a node's environment defines.
 pub const HAD_FIRST_USERS: &str = "cluster.had.first.users";
 
-/// What a config belongs to.
+/// The resource to which a dynamic config applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigResource {
     /// A topic.
@@ -46,7 +46,7 @@ impl ConfigResource {
         }
     }
 
-    /// As facts have it.
+    /// Converts the resource to the form used in records.
     pub fn to_record(&self) -> Resource {
         match self {
             Self::Topic(id) => Resource::Topic(id.to_bytes()),
@@ -71,14 +71,14 @@ impl ConfigsImage {
         self.by_resource.find(resource).map(|values| &**values)
     }
 
-    /// Every resource with values.
+    /// Every resource that has dynamic configs.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &Overrides)> {
         self.by_resource
             .iter()
             .map(|(resource, values)| (resource, &**values))
     }
 
-    /// Brokers with values of their own.
+    /// The brokers that have dynamic configs of their own.
     pub fn brokers(&self) -> impl Iterator<Item = BrokerId> {
         self.iter().filter_map(|(resource, _)| match resource {
             ConfigResource::Broker(id) => Some(*id),

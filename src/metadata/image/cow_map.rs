@@ -13,7 +13,7 @@ const CHUNK_MAX: usize = 64;
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
-/// The map.
+/// An ordered copy-on-write map.
 #[derive(Clone, Debug)]
 pub struct CowMap<K, V> {
     chunks: Arc<Vec<Chunk<K, V>>>,
@@ -23,11 +23,11 @@ pub struct CowMap<K, V> {
 /// One difference between two maps.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change<'a, K, V> {
-    /// Only the newer one has it.
+    /// Only the newer map has the key.
     Added(&'a K, &'a V),
-    /// Only the older one has it.
+    /// Only the older map has the key.
     Removed(&'a K, &'a V),
-    /// Both have it: the older value, then the newer.
+    /// The key's value has changed. The old value comes before the new one.
     Changed(&'a K, &'a V, &'a V),
 }
 
@@ -49,7 +49,6 @@ impl<K: PartialEq, V: PartialEq> PartialEq for CowMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
-    /// How many entries it has.
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
@@ -64,7 +63,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         chunk.get(at).map(|(_, value)| value)
     }
 
-    /// The value of `key`, to change it; its chunk is copied if another map shares it.
+    /// A mutable reference to the value of `key`. Copies the value's chunk first if another map shares it.
     pub(crate) fn find_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -75,7 +74,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         Arc::make_mut(chunk).get_mut(found).map(|(_, value)| value)
     }
 
-    /// Sets the value of `key` and returns the one it had.
+    /// Sets the value of `key` and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let Some(at) = self.chunk_of(&key) else {
             self.chunks = Arc::new(vec![Arc::new(vec![(key, value)])]);
@@ -93,7 +92,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
                 chunk.insert(gap, (key, value));
                 self.len += 1;
                 if chunk.len() > CHUNK_MAX {
-                    // Ascending inserts are the common case: a full left half stays full.
+                    // Keys are usually inserted in ascending order, so splitting after an append leaves the left chunk full.
                     let is_append = gap + 1 == chunk.len();
                     let cut = if is_append { CHUNK_MAX } else { CHUNK_MAX / 2 };
                     let right = chunk.split_off(cut);
@@ -150,8 +149,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         chunks.skip(skip).map(|(key, value)| (key, value))
     }
 
-    /// What is different in `newer`. Chunks that both share cost nothing; `is_same` judges values
-    /// of the others.
+    /// Returns the changes from `self` to `newer`. Shared chunks are skipped, and `is_same` compares the values in all other chunks.
     pub(crate) fn diff<'a>(
         &'a self,
         newer: &'a Self,
@@ -197,7 +195,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         }
     }
 
-    /// The chunk that has `key` or would get it; `None` only for the empty map.
+    /// The index of the chunk in which `key` belongs, or `None` if the map is empty.
     fn chunk_of<Q: Ord + ?Sized>(&self, key: &Q) -> Option<usize>
     where
         K: Borrow<Q>,
@@ -251,7 +249,7 @@ impl<'a, K, V> Cursor<'a, K, V> {
         }
     }
 
-    /// Steps over a chunk that both maps share, when both stand at its beginning.
+    /// Skips a chunk that both maps share, if both cursors are at its start.
     fn skip_shared(&mut self, other: &mut Self) -> bool {
         let (Some(ours), Some(theirs)) =
             (self.chunks.get(self.chunk), other.chunks.get(other.chunk))

@@ -1,8 +1,11 @@
-//! Deleted topics that are kept, and the transaction markers that their logs lack (decision 0032).
+//! Tracks deleted topics, which the cluster keeps for a while so that they can be restored (decision 0032).
 //!
-//! - A kept topic is not among the topics, so nothing changes its partitions and its name is free. Its configs stay under its id.
-//! - A deletion outlasts the restoration of its topic, because a transaction that was open at the deletion can end after either.
-//! - It also outlasts the purge, so that a broker that was down knows that it may remove the logs (S11).
+//! A kept topic is eventually either restored or purged. Its `Deletion` also stores the transaction markers that could not be written to
+//! its logs.
+//!
+//! - A kept topic is not in `TopicsImage`, so its partitions do not change and its name can be reused. Its configs stay under its id.
+//! - The `Deletion` remains after the topic is restored, because a transaction that was open at the deletion may still be open.
+//! - It also remains after the purge, so that a broker that was down learns that it may remove the logs (S11).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,19 +25,19 @@ pub struct Deletion {
     pub id: TopicId,
     /// The topic's name at the deletion.
     pub name: Arc<str>,
-    /// The other names that it had at earlier deletions. A transaction that is still open may know it by one of them.
+    /// The topic's other names at earlier deletions. A transaction that is still open may refer to the topic by one of them.
     pub former_names: BTreeSet<Arc<str>>,
     /// When the topic was deleted.
     pub deleted_at: WallMillis,
     /// When the controller purges the topic, unless it is restored. For a purged topic, it is when that happened.
     pub kept_until: WallMillis,
-    /// A registration with a lower epoch is of a process that was running at the deletion.
+    /// The next broker epoch at the time of the deletion. A broker with a lower epoch has not restarted since then.
     pub next_broker_epoch: i64,
-    /// Only a producer with a lower id can have written to the topic before the deletion.
+    /// The next producer id at the time of the deletion. Only producers with lower ids can have written to the topic before then.
     pub next_producer_id: i64,
-    /// The topic as it was; `None` once it is restored or purged.
+    /// The topic's state at the deletion, or `None` once it is restored or purged.
     pub topic: Option<Arc<TopicImage>>,
-    /// For each producer id, the end of its first transaction after the deletion; `None` once the marker is written.
+    /// For each producer id, the marker of the first transaction that ended after the deletion, or `None` once that marker is written.
     pub markers: BTreeMap<i64, Option<DeferredMarker>>,
 }
 
@@ -89,7 +92,8 @@ impl Deletion {
         digest.finish()
     }
 
-    /// The facts that delete a topic that exists under the name `current`. It is deleted and restored once for each former name.
+    /// Appends the records that recreate this deletion for an existing topic named `current`. To rebuild `former_names`, they delete and
+    /// restore the topic once for each former name.
     fn to_records(&self, current: &str, records: &mut Vec<Record>) {
         let id = self.id.to_bytes();
         let deletion = |name: &str| Record::TopicDeletion {
@@ -123,7 +127,7 @@ pub struct DeletionsImage {
 }
 
 impl DeletionsImage {
-    /// Whether there is none.
+    /// Whether no deletions are recorded.
     pub const fn is_empty(&self) -> bool {
         self.by_id.len() == 0
     }
@@ -162,7 +166,7 @@ impl DeletionsImage {
         self.digest
     }
 
-    /// Adds a deletion. It takes over the names and the unwritten markers of an earlier one of the same topic.
+    /// Adds a deletion. It inherits the names and unwritten markers of any earlier deletion of the same topic.
     pub(super) fn insert(&mut self, mut deletion: Deletion) {
         if let Some(earlier) = self.remove(deletion.id) {
             let unwritten = earlier.unwritten();
@@ -201,7 +205,8 @@ impl DeletionsImage {
         Ok(result)
     }
 
-    /// The facts that make `topics` and the deletions. Kept and purged topics come first, because a later topic may have the same name.
+    /// Appends the records that rebuild `topics` and the deletions. Kept and purged topics come first, because a newer topic may have
+    /// reused their name.
     pub(super) fn to_records(&self, topics: &TopicsImage, records: &mut Vec<Record>) {
         for deletion in self.iter() {
             if let Some(topic) = &deletion.topic {

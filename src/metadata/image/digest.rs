@@ -1,14 +1,14 @@
-//! A 64-bit digest that every build of every platform computes alike.
+//! A 64-bit hash that is the same in every release and on every platform. It detects diverging nodes, and is not cryptographic.
 //!
-//! A map's digest is the wrapping sum of its items' digests: it doesn't depend on the order of
-//! changes, and one change costs one item. It guards against divergence, not against attackers.
+//! A map's digest is the wrapping sum of its items' digests. It is therefore independent of the order of changes, and a change only needs
+//! to hash the affected item.
 
-/// The digest of one item while it is fed.
+/// The hasher for one item.
 #[derive(Debug)]
 pub(super) struct Digest(u64);
 
 impl Digest {
-    /// The digest of a set of facts after one of them was replaced, added or removed.
+    /// Updates `sum`, the digest of a set of records, after one record was replaced, added or removed.
     pub(super) fn replace_in(sum: u64, old_and_new: [Option<crate::record::Record>; 2]) -> u64 {
         let [old, new] = old_and_new.map(|record| {
             record.map_or(0, |record| {
@@ -25,23 +25,21 @@ impl Digest {
         Self(0x6f74_746c_6121_0000 ^ tag)
     }
 
-    /// Feeds a number.
     pub(super) const fn number(&mut self, word: u64) {
         let mixed = (self.0 ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.0 = mixed ^ (mixed >> 29);
     }
 
-    /// Feeds a number of the wire.
     pub(super) fn signed(&mut self, word: i32) {
         self.number(u64::from(word.cast_unsigned()));
     }
 
-    /// Feeds a text with its length, so that neighbours don't flow into each other.
+    /// Hashes a string together with its length, so that the boundary between adjacent strings affects the digest.
     pub(super) fn text(&mut self, text: &str) {
         self.bytes(text.as_bytes());
     }
 
-    /// Feeds bytes with their length.
+    /// Hashes bytes together with their length.
     pub(super) fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
         for chunk in bytes.chunks(8) {
@@ -53,7 +51,6 @@ impl Digest {
         }
     }
 
-    /// Feeds 16 bytes.
     pub(super) const fn uuid(&mut self, bytes: [u8; 16]) {
         let value = u128::from_le_bytes(bytes);
         #[expect(clippy::cast_possible_truncation, reason = "both halves are fed")]
@@ -63,12 +60,11 @@ impl Digest {
         }
     }
 
-    /// Feeds a flag.
     pub(super) fn flag(&mut self, flag: bool) {
         self.number(u64::from(flag));
     }
 
-    /// The digest (finaliser of splitmix64, so that sums of similar items don't cancel out).
+    /// Returns the digest. The finaliser of splitmix64 keeps similar items from cancelling out in a sum.
     pub(super) const fn finish(self) -> u64 {
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -100,7 +96,7 @@ mod tests {
         assert_ne!(a, b);
     }
 
-    /// Changing this number changes every stored snapshot's digest: it needs a format version.
+    /// Stored snapshots contain digests, so changing the hash function requires a new format version.
     #[test]
     fn the_digest_is_pinned() {
         let value = of(|digest| {

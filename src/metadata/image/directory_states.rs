@@ -1,4 +1,4 @@
-//! The data directories that their brokers report as full or cordoned, and what follows from that for replicas.
+//! The data directories that brokers report as full or cordoned, and their effect on replica placement and ISR membership.
 //!
 //! A report outlives a restart of its broker, so that a cordoned broker gets no replicas while it is down.
 
@@ -15,9 +15,9 @@ use crate::{BrokerId, MetadataImage, PartitionImage};
 /// The directories of one broker that take no new replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DirectoryStates {
-    /// Their disks have no room, so their replicas cannot append either.
+    /// The directories whose disks are full. Their existing replicas cannot append either.
     pub full: Vec<DirectoryId>,
-    /// `cordoned.log.dirs` names them. Their replicas work as usual.
+    /// The directories listed in `cordoned.log.dirs`. Their existing replicas work as usual.
     pub cordoned: Vec<DirectoryId>,
 }
 
@@ -53,7 +53,7 @@ impl DirectoryStates {
 /// Whether a broker has a directory for a new replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vacancy {
-    /// It has one that is neither full nor cordoned.
+    /// At least one directory is neither full nor cordoned.
     Open,
     /// Every directory that is not cordoned is full.
     Full,
@@ -102,7 +102,7 @@ impl DirectoryStatesImage {
 }
 
 impl MetadataImage {
-    /// What a broker last reported about its directories.
+    /// The directory states that the broker last reported.
     pub fn directory_states(&self, broker: BrokerId) -> &DirectoryStates {
         let reported = self.directory_states.by_broker.find(&broker);
         reported.unwrap_or(&ALL_OPEN)
@@ -125,7 +125,8 @@ impl MetadataImage {
         }
     }
 
-    /// Whether a replica in this directory has no room. One that is not placed yet has none if its broker has no place for it.
+    /// Whether a replica in `directory` is out of disk space. For an unassigned replica, this is true if all uncordoned directories of the
+    /// broker are full.
     pub fn is_full(&self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
         if directory == Some(DIRECTORY_UNASSIGNED) {
             return self.vacancy(broker) == Vacancy::Full;

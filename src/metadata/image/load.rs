@@ -1,21 +1,21 @@
-//! Counts each broker's part in the partitions, so that a heartbeat does not have to look at all of them.
+//! Counts each broker's replicas and leaderships, so that handling a heartbeat does not require a scan of all partitions.
 
 use std::collections::BTreeMap;
 
 use crate::{BrokerId, PartitionImage};
 
-/// In how many partitions a broker has each role. Kept topics do not count.
+/// The number of partitions in which a broker has each role. Deleted topics do not count, even while they are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerLoad {
-    /// It has a replica.
+    /// Partitions with a replica on the broker.
     pub replicas: usize,
-    /// It has a replica that no reassignment is still adding.
+    /// Like `replicas`, but without the replicas that a reassignment is still adding.
     pub settled: usize,
-    /// It is in the ISR.
+    /// Partitions whose ISR contains the broker.
     pub in_sync: usize,
-    /// It leads.
+    /// Partitions that the broker leads.
     pub led: usize,
-    /// See [`PartitionImage::awaits`].
+    /// Partitions that may be waiting for the broker to lead them. See [`PartitionImage::awaits`].
     pub awaited: usize,
 }
 

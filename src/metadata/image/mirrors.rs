@@ -24,12 +24,12 @@ impl MirrorsImage {
         self.by_name.find(name)
     }
 
-    /// A mirror gets its history with its first change at feature level 16.
+    /// The mirror's history. It is `None` until the mirror first changes at feature level 16 or higher.
     pub fn history(&self, name: &str) -> Option<&Arc<MirrorHistory>> {
         self.histories.find(name)
     }
 
-    /// A mirror gets this with its first change at feature level 20.
+    /// The mirror's standby flag and its view of the source. It is `None` until the mirror first changes at feature level 20 or higher.
     pub fn standing(&self, name: &str) -> Option<&Arc<Standing>> {
         self.standings.find(name)
     }
@@ -38,7 +38,7 @@ impl MirrorsImage {
         self.standings.iter()
     }
 
-    /// This cluster as the source of mirrors.
+    /// The state that this cluster keeps in its role as a source for mirrors.
     pub fn site(&self) -> &Site {
         &self.site
     }
@@ -53,7 +53,7 @@ impl MirrorsImage {
         self.topics.find(&id)
     }
 
-    /// The name of the mirror that keeps clients from changing a topic.
+    /// The name of the mirror that writes the topic, or `None` if the topic is not mirrored or was promoted.
     pub fn writer_of(&self, id: TopicId) -> Option<&str> {
         Some(&self.topic(id).filter(|it| it.is_read_only())?.mirror)
     }
@@ -126,7 +126,7 @@ impl MirrorsImage {
         self.set_site(&Site::default());
     }
 
-    /// The read-only topics whose mirror no longer exists, each with the name that it had. Some of them may be deleted topics.
+    /// The read-only topics whose mirror no longer exists, each with that mirror's name. The result can include deleted topics.
     pub fn orphans(&self) -> impl Iterator<Item = (TopicId, &str)> {
         let writers = self.topics.iter().filter(|(_, it)| it.is_read_only());
         writers
@@ -200,7 +200,7 @@ impl Record {
         }
     }
 
-    /// The record's bytes, as the format version fixes them.
+    /// The record's serialised bytes, which are stable within a format version.
     pub fn archived(&self) -> Vec<u8> {
         rkyv::to_bytes::<rkyv::rancor::Error>(self)
             .unwrap_or_default()

@@ -1,4 +1,4 @@
-//! The records of the nodes that have joined, have only one role, or have a seat that is not automatic.
+//! The stored `NodeRecord`s. A node has one only if it joined a running cluster, has a single role, or was promised or denied a vote.
 
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
@@ -44,7 +44,7 @@ fn item_digest(node: BrokerId, value: &NodeRecord) -> u64 {
 }
 
 impl MetadataImage {
-    /// The record of a node, unless it would be the default one.
+    /// The node's record, or `None` if the node has the default values.
     pub fn node(&self, node: BrokerId) -> Option<&NodeRecord> {
         self.nodes.by_id.find(&node)
     }

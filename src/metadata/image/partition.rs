@@ -1,4 +1,4 @@
-//! One partition: who holds it, who leads it, who may lead it.
+//! The metadata of one partition: its replicas, leader, ISR and ELR. Every change is checked against M2 and M3.
 
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use uuid::Uuid;
@@ -18,22 +18,22 @@ pub const fn is_under_replicated(in_sync: usize, replicas: usize, adding: usize)
 /// Whether a leader may lack records that were acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryState {
-    /// It has everything.
+    /// The leader was elected cleanly, or has reported that it has recovered from an unclean election.
     Recovered,
-    /// It was elected uncleanly and has not said yet that it carries on.
+    /// The leader was elected uncleanly and has not yet reported that it has recovered.
     Recovering,
 }
 
-/// Everything about a partition.
+/// The complete metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionImage {
-    /// In order of preference: the first one leads when it can.
+    /// The replicas in order of preference. The first one is the preferred leader.
     pub replicas: Vec<BrokerId>,
     /// The directory of each replica, in the order of `replicas`.
     pub directories: Vec<DirectoryId>,
-    /// In sync with the leader.
+    /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// Out of sync and still sure to have every acknowledged record (KIP-966).
+    /// The eligible leader replicas, which are outside the ISR but have every acknowledged record (KIP-966).
     pub elr: Vec<BrokerId>,
     /// Replicas that left the last ISR or ELR uncleanly. One of them has the most complete log if ISR and ELR are empty.
     /// Below feature level 7, the controller keeps only the last leader here.
@@ -42,18 +42,18 @@ pub struct PartitionImage {
     pub adding_replicas: Vec<BrokerId>,
     /// Replicas that a reassignment removes once the added ones are in sync.
     pub removing_replicas: Vec<BrokerId>,
-    /// Who leads.
+    /// The leader, if the partition has one.
     pub leader: Option<BrokerId>,
-    /// The leader's epoch, or the last leader's if nobody leads.
+    /// The leader epoch. It also increases when the partition loses its leader.
     pub leader_epoch: LeaderEpoch,
-    /// Rises by one with each change (M2), so that a change names the state that it was decided on.
+    /// Increases by one with each change (M2), so that the controller can reject a request that is based on an outdated state.
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader may lack acknowledged records.
     pub recovery_state: RecoveryState,
-    /// The leader epoch that began with the last unclean election that an operator or the topic's setting chose. A follower may cut
-    /// committed records only if its log ends in an earlier epoch. It is always `None` below feature level 7.
+    /// The leader epoch of the last unclean election that an operator or the topic's setting allowed. A follower may truncate committed
+    /// records only if its log ends in an earlier epoch. Always `None` below feature level 7.
     pub unclean_epoch: Option<LeaderEpoch>,
-    /// Whether the controller wants another leader, and waits until this one's followers have all that it has acknowledged.
+    /// Whether the controller has asked for a handover, and is waiting until the followers have every record that the leader acknowledged.
     pub is_handing_over: bool,
 }
 
@@ -77,8 +77,8 @@ impl PartitionImage {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// How many replicas count for `min.insync.replicas`: not those that a reassignment is still adding, or a partition that
-    /// gets more replicas would take no writes until they have everything.
+    /// The number of replicas that count for `min.insync.replicas`. Replicas that a reassignment is still adding are excluded, because the
+    /// partition could otherwise reject writes until they have caught up.
     pub const fn settled_count(&self) -> usize {
         self.replicas
             .len()
@@ -91,17 +91,18 @@ impl PartitionImage {
         is_under_replicated(self.isr.len(), self.replicas.len(), adding)
     }
 
-    /// Whether a broker has a replica that no reassignment under way has brought.
+    /// Whether the broker has a replica that is not still being added by a reassignment.
     pub fn is_settled(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker) && !self.adding_replicas.contains(&broker)
     }
 
-    /// Whether the controller knows this broker as a replica.
+    /// Whether the broker is one of the partition's replicas.
     pub fn has_replica(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
     }
 
-    /// Whether a broker might take the lead once it is active: nobody leads, or a damaged replica leads in its place.
+    /// Whether the broker might be elected once it is active. Either the partition has no leader, or its leader is damaged and the broker
+    /// is in the ELR.
     pub fn awaits(&self, broker: BrokerId) -> bool {
         match self.leader {
             None => self.has_replica(broker),
@@ -166,7 +167,7 @@ impl PartitionImage {
         if next.leader != self.leader && !is_new_epoch {
             return Err(RecordError::Field("leader epoch"));
         }
-        // M2.
+        // M2: every change raises the partition epoch by exactly one.
         next.partition_epoch = PartitionEpoch::from_wire(change.partition_epoch)
             .filter(|epoch| self.partition_epoch.next() == Some(*epoch))
             .ok_or(RecordError::Field("partition epoch"))?;
@@ -174,7 +175,7 @@ impl PartitionImage {
         Ok(next)
     }
 
-    /// The partition after an unclean election that began `leader_epoch`, which the partition must have reached.
+    /// Returns a copy that records an unclean election in `leader_epoch`. That epoch must not exceed the current leader epoch.
     pub(super) fn with_unclean_epoch(&self, leader_epoch: i32) -> Result<Self, RecordError> {
         let epoch = LeaderEpoch::from_wire(leader_epoch)
             .filter(|epoch| *epoch <= self.leader_epoch && Some(*epoch) > self.unclean_epoch)
@@ -185,7 +186,8 @@ impl PartitionImage {
         })
     }
 
-    /// The partition with a handover asked for or withdrawn. A recovery of the quorum may have left it without a leader to ask.
+    /// Returns a copy with the handover request set or cleared. A request is ignored if the partition has no leader, which can happen after
+    /// a recovery of the quorum.
     pub(super) fn with_handover(&self, is_asked: bool) -> Self {
         Self {
             is_handing_over: is_asked && self.leader.is_some(),
@@ -193,7 +195,7 @@ impl PartitionImage {
         }
     }
 
-    /// M3, and that lists of replicas have no repetitions.
+    /// Checks M3, and that the replicas, the ISR and the ELR contain no duplicates.
     fn check(&self) -> Result<(), RecordError> {
         let is_set = |list: &[BrokerId]| {
             list.iter()
@@ -250,14 +252,14 @@ impl PartitionImage {
         if let Some(epoch) = self.unclean_epoch {
             digest.signed(epoch.get());
         }
-        // The same holds without a handover. No epoch is negative.
+        // For the same reason, the handover flag is hashed only when set. The value -1 cannot be confused with an unclean epoch.
         if self.is_handing_over {
             digest.signed(-1);
         }
         digest.finish()
     }
 
-    /// The fact that makes this partition, apart from its unclean epoch and its handover.
+    /// The partition's state as stored in a record. The unclean epoch and the handover flag have separate records.
     pub fn to_record(&self) -> PartitionState {
         let is_unassigned = self
             .directories
@@ -284,7 +286,7 @@ impl PartitionImage {
     }
 }
 
-/// Ids as the facts have them.
+/// Converts broker ids to the plain numbers used in records.
 pub(crate) fn raw(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }

@@ -26,7 +26,7 @@ impl QuotasImage {
         self.values.len() == 0
     }
 
-    /// Changes with every change of a quota; 0 without quotas.
+    /// A hash of all quotas, which changes whenever a quota does. It is 0 if there are none.
     pub const fn digest(&self) -> u64 {
         self.digest
     }

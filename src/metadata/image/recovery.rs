@@ -1,9 +1,11 @@
-//! The image with which a new incarnation of the cluster begins (decision 0036).
+//! Builds the image with which the cluster restarts after a recovery of the quorum (decision 0036).
 //!
-//! - The lost history may have used higher epochs and producer ids, so all of them jump.
-//! - It may have changed every ISR, so no partition keeps a leader, an ISR or an ELR. The replicas on surviving nodes become the last
-//!   known members, and the controller elects the one with the most complete log.
-//! - The feature level rises to one that no release without incarnations can read.
+//! The recovery starts from an image that may be outdated. The metadata changes after that image, the *lost history*, are unknown.
+//!
+//! - The lost history may have used higher epochs and producer ids, so all of these jump ahead.
+//! - It may have changed every ISR, so no partition keeps its leader, ISR or ELR. The replicas on surviving nodes form the last known ELR,
+//!   and the controller elects the one with the most complete log.
+//! - The feature level rises far enough to lock out releases that cannot tell the recovered cluster from the old one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,7 +25,7 @@ use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, epochs, is_internal}
 pub const COUNTER_MARGIN: i64 = 1_000_000_000;
 /// A kept topic stays at least this long, because the lost history may have restored it.
 const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
-/// This much of a name leaves room for the topic's id behind it.
+/// When a recovery renames a topic, it truncates the name to this length to leave room for the appended topic id.
 const RENAMED_LENGTH_MAX: usize = 200;
 /// The topic settings under which no record expires or is compacted away.
 pub const KEEPING_SETTINGS: &[(&str, &str)] = &[
@@ -39,7 +41,7 @@ pub struct SurvivingLog {
     pub node: BrokerId,
     /// The data directory.
     pub directory: DirectoryId,
-    /// The topic's name, as the log's directory has it.
+    /// The topic's name, taken from the name of the log's directory.
     pub name: String,
     /// The topic.
     pub topic: TopicId,
@@ -47,24 +49,24 @@ pub struct SurvivingLog {
     pub partition: PartitionIndex,
     /// The last leader epoch in the log, if it is known.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Whether it was set aside, or gave its name up to a newer topic.
+    /// Whether the log was set aside, or was renamed to make way for a newer topic with the same name.
     pub is_displaced: bool,
 }
 
-/// What a recovery knows besides the old image.
+/// The inputs of a quorum recovery, apart from the old image.
 #[derive(Clone, Debug)]
 pub struct QuorumRecovery {
     /// The only voter of the new quorum.
     pub node: BrokerId,
     /// The nodes that will not come back with their data.
     pub lost: BTreeSet<BrokerId>,
-    /// Logs that are to be replicas. Those that the old image does not know are adopted.
+    /// The logs that become replicas. Replicas, partitions and topics that the old image lacks are added to it.
     pub logs: Vec<SurvivingLog>,
-    /// The internal topics with their numbers of partitions, on which it depends where a coordinator looks for a key.
+    /// The internal topics and their partition counts. The counts must be preserved, because coordinators use them to locate a key.
     pub internal_topics: Vec<(&'static str, i32)>,
     /// The number of this recovery. Its epochs are above those of every recovery with a lower number.
     pub generation: u16,
-    /// Whether the known topics get [`KEEPING_SETTINGS`] too.
+    /// Whether the topics in the old image also get [`KEEPING_SETTINGS`], as the newly found topics do.
     pub keeps_records: bool,
     /// The time of the recovery.
     pub now: WallMillis,
@@ -80,7 +82,7 @@ impl MetadataImage {
         topic.map(AsRef::as_ref)
     }
 
-    /// The brokers that an earlier recovery gave up, and that have not registered since.
+    /// The brokers that an earlier recovery declared lost, and that have not registered since.
     pub fn lost_brokers(&self) -> impl Iterator<Item = BrokerId> {
         let lost = self
             .brokers
@@ -89,15 +91,15 @@ impl MetadataImage {
         lost.map(|broker| broker.id)
     }
 
-    /// Whether the quorum was ever recovered. No cluster reaches such a broker epoch by registrations.
+    /// Whether the quorum was ever recovered. Ordinary registrations never raise the broker epoch as far as a recovery does.
     pub const fn is_recovered(&self) -> bool {
         self.next_broker_epoch.get() >= COUNTER_MARGIN
     }
 
-    /// The first image of the next incarnation.
+    /// Returns the first image of the recovered cluster.
     ///
     /// # Errors
-    /// An epoch has no room for its jump.
+    /// Fails if the jump would overflow an epoch.
     pub fn recovered(&self, recovery: &QuorumRecovery) -> Result<Self, Rejection> {
         let mut logs: BTreeMap<TopicId, Logs<'_>> = BTreeMap::new();
         for log in recovery.logs.iter().filter(|it| !self.is_purged(it.topic)) {
@@ -151,7 +153,7 @@ impl MetadataImage {
         for (id, logs) in &logs {
             image.apply_records(&recovery.new_topic(&image, *id, logs, owners.contains(id)))?;
         }
-        // An earlier recovery may have begun with the same metadata, and only the clock tells the two apart.
+        // An earlier recovery may have started from the same image. Basing the counters on the clock keeps the two from overlapping.
         let clock = recovery.now.as_millis().saturating_mul(1000);
         // Each earlier recovery may have put the counters a margin further ahead of the clock.
         let lead = i64::from(recovery.generation.saturating_sub(1)) * COUNTER_MARGIN;
@@ -172,7 +174,7 @@ impl QuorumRecovery {
         BrokerId::from_wire(node).is_some_and(|node| self.lost.contains(&node))
     }
 
-    /// Changes the records that are not about partitions.
+    /// Adjusts a record for the recovered cluster. Partition records are handled by `reset` instead.
     fn amend(&self, record: &mut Record) {
         match record {
             Record::BrokerRegistration(registration) => {
@@ -206,7 +208,7 @@ impl QuorumRecovery {
         }
     }
 
-    /// Makes replicas of the partition's `logs`, and leaves it to an election by logs.
+    /// Adds the surviving `logs` as replicas and clears the leader, ISR and ELR, so that an unclean recovery elects the next leader.
     fn reset(&self, state: &mut PartitionState, logs: &[&SurvivingLog]) {
         let bytes = |directory: DirectoryId| directory.uuid().into_bytes();
         let location = |id| Location::of(DirectoryId::new(uuid::Uuid::from_bytes(id)));
@@ -242,7 +244,8 @@ impl QuorumRecovery {
         state.recovering = true;
     }
 
-    /// The partitions from `first` to the last that has a log, or to `count_min`. One without a log is placed like the last.
+    /// Creates the partitions from index `first` up to the highest one that has a log, so that the topic has at least `count_min`. A
+    /// partition without a log gets the same replicas as that highest one.
     fn new_partitions(
         &self,
         topic: TopicId,
@@ -265,7 +268,8 @@ impl QuorumRecovery {
         partitions.collect()
     }
 
-    /// Adopts a topic. Its settings are lost, so it gets ones under which no record expires.
+    /// Creates a topic that has logs but is missing from the old image. Its settings are lost, so it gets settings that let no record
+    /// expire.
     fn new_topic(
         &self,
         image: &MetadataImage,
@@ -297,15 +301,16 @@ impl QuorumRecovery {
     }
 }
 
-/// The topic's name. A displaced log may have an earlier or a shortened one.
+/// The topic's name according to its logs. Displaced logs are used last, because their names may be outdated or truncated.
 fn name_in<'a>(logs: &Logs<'a>) -> &'a str {
     let named = logs.values().flatten().min_by_key(|log| log.is_displaced);
     named.map_or("", |&log| log.name.as_str())
 }
 
-/// The unknown topics that may keep their names: each that has no rival, or is the only one of its name without displaced logs.
+/// Selects the newly found topics that may keep their names. If several have the same name and exactly one of them has no displaced logs,
+/// that topic gets the name.
 ///
-/// Otherwise no topic gets the name, because a guess could serve a deleted topic's records in place of the current ones.
+/// In any other conflict no topic gets the name, because a wrong guess would serve a deleted topic's records as the current ones.
 fn name_owners(unknown: &BTreeMap<TopicId, Logs<'_>>) -> BTreeSet<TopicId> {
     let mut by_name: BTreeMap<_, Vec<TopicId>> = BTreeMap::new();
     for (id, logs) in unknown {

@@ -13,7 +13,7 @@ use crate::record::Record;
 use crate::remote::{BACKUP_EXCLUDE, BackupRef, RemoteLog, RemoteStore, StoreHistory, TIERING};
 use crate::{PartitionIndex, TopicId};
 
-/// Everything that the metadata know of the object store.
+/// The metadata about the object store.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemoteImage {
     store: Option<Arc<RemoteStore>>,
@@ -26,7 +26,7 @@ pub struct RemoteImage {
 }
 
 impl MetadataImage {
-    /// What the metadata know of the object store.
+    /// The metadata about the object store.
     pub const fn remote(&self) -> &RemoteImage {
         &self.remote
     }
@@ -66,7 +66,7 @@ impl MetadataImage {
         self.mirrors().writer_of(topic) == Some(NO_MIRROR)
     }
 
-    /// Whether the topic's restore has yet to store the positions of the groups. Until then the topic stays empty.
+    /// Whether the restore of this topic still has to store the groups' offsets. The topic stays empty until then.
     pub fn awaits_positions(&self, topic: TopicId) -> bool {
         let state = self.mirrors().topic(topic);
         state.is_some_and(|it| it.mirror == NO_MIRROR && matches!(it.phase, Phase::Frozen(_)))
@@ -95,7 +95,7 @@ impl RemoteImage {
         &self.history
     }
 
-    /// Whether another history of this cluster has uploaded records at the partition's next offsets.
+    /// Whether a diverged copy of this cluster has already uploaded records at the offsets that this partition would write next.
     pub fn is_overtaken(&self, topic: TopicId, partition: PartitionIndex) -> bool {
         self.history
             .overtaken
@@ -127,7 +127,7 @@ impl RemoteImage {
         self.backups.iter().map(|(_, backup)| backup)
     }
 
-    /// Whether any record names an object.
+    /// Whether any remote log or backup refers to an object in the store.
     pub const fn is_in_use(&self) -> bool {
         self.bytes > 0 || self.backups.len() > 0
     }
@@ -137,7 +137,7 @@ impl RemoteImage {
         self.bytes
     }
 
-    /// The part of them that lies under the prefix from which the cluster was restored.
+    /// The bytes of remote logs that are still stored under the prefix from which the cluster was restored.
     pub const fn inherited_bytes(&self) -> u64 {
         self.inherited_bytes
     }

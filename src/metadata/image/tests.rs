@@ -1,4 +1,4 @@
-//! The image against its promises: total apply, M1, M2, M3, snapshots and deltas.
+//! Tests that applying an entry never panics, that M1 to M3 hold, and that snapshots and deltas are correct.
 
 use proptest::prelude::*;
 
@@ -10,7 +10,7 @@ use crate::record::{
 use crate::record::{FEATURE_MAX, REPAIR_SINCE};
 use crate::{PartitionIndex, snapshot};
 
-/// Facts over few names, so that most of them fit and many don't.
+/// Generates records from a small set of ids and names, so that both valid and invalid records are common.
 pub(crate) fn record() -> impl Strategy<Value = Record> {
     let id = || (1_u8..6).prop_map(|n| [n; 16]);
     let brokers = || prop::collection::vec(0_i32..4, 0..4);
@@ -131,7 +131,7 @@ fn log() -> impl Strategy<Value = Vec<(bool, Vec<Record>)>> {
     prop::collection::vec(entry, 0..60).prop_map(without_reused_ids)
 }
 
-/// Topic ids are random and never used twice.
+/// Drops records that reuse the id of a removed topic, because real topic ids are never reused.
 fn without_reused_ids(mut log: Vec<(bool, Vec<Record>)>) -> Vec<(bool, Vec<Record>)> {
     let mut used = std::collections::BTreeSet::new();
     for (_, records) in &mut log {
@@ -147,7 +147,7 @@ fn without_reused_ids(mut log: Vec<(bool, Vec<Record>)>) -> Vec<(bool, Vec<Recor
     log
 }
 
-/// Plays a log; entries whose flag is off name the wrong version.
+/// Applies a log and returns every image. An entry whose flag is false is made stale.
 fn play(log: &[(bool, Vec<Record>)]) -> Vec<MetadataImage> {
     let mut images = vec![MetadataImage::default()];
     for (is_current, records) in log {
@@ -181,8 +181,8 @@ fn digest_from_scratch(image: &MetadataImage) -> u64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// M1: equal logs give equal digests, the digest kept along the way is that of the content, and
-    /// images of different versions have different digests.
+    /// M1: equal logs produce equal digests, the incremental digest equals one computed from scratch, and different versions have different
+    /// digests.
     #[test]
     fn the_digest_is_a_function_of_the_content(log in log()) {
         let images = play(&log);
@@ -193,13 +193,13 @@ proptest! {
             prop_assert_eq!(image.digest(), digest_from_scratch(image));
         }
         for pair in images.windows(2) {
-            // Two nodes of one version agree, whichever rejections they have seen.
+            // Images with the same version have the same digest, regardless of rejected entries.
             let is_same_version = pair[0].version() == pair[1].version();
             prop_assert_eq!(pair[0].digest() == pair[1].digest(), is_same_version);
         }
     }
 
-    /// The counts that follow each change are those that a walk over all partitions finds.
+    /// The incrementally updated counts equal those from a scan of all partitions.
     #[test]
     fn loads_follow_the_partitions(log in log()) {
         for image in play(&log) {
@@ -235,7 +235,7 @@ proptest! {
         prop_assert_eq!(loaded.brokers_and_acls_version(), last.version());
     }
 
-    /// M1 through snapshots: equal bytes for equal images, and the image comes back.
+    /// M1: equal images produce equal snapshots, and decoding a snapshot returns the original image.
     #[test]
     fn an_image_survives_its_snapshot(log in log()) {
         let images = play(&log);
@@ -275,7 +275,7 @@ proptest! {
         }
     }
 
-    /// The delta from any image to any later one names exactly what is different.
+    /// The delta from an image to any later image contains exactly their differences.
     #[test]
     fn deltas_fold_into_the_image(log in log(), from in any::<prop::sample::Index>()) {
         let images = play(&log);
@@ -407,8 +407,7 @@ fn a_feature_level_beyond_this_build_is_told_apart() {
     assert!(upgrade.to_string().contains("upgrade me"));
 }
 
-/// M1: a replay of the log comes to the same image as the first time, down to the order of what it holds; else nodes
-/// part, and nobody notices.
+/// M1: replaying a log always produces the same image, including the order of its contents. Otherwise nodes could diverge unnoticed.
 #[test]
 fn every_replay_of_a_log_comes_to_the_same_image() {
     let registration = |broker: u8| BrokerRegistration {
@@ -475,7 +474,7 @@ fn a_snapshot_has_the_form_of_the_feature_level() {
     assert_eq!(loaded.group_overrides("g"), image.group_overrides("g"));
 }
 
-/// M1: a snapshot keeps the epoch of an unclean election, and a lower level leaves the image that an older release would have.
+/// M1: a snapshot preserves the epoch of an unclean election. A downgrade removes it, so that the image matches an older release's.
 #[test]
 fn an_unclean_epoch_survives_a_snapshot_and_ends_with_a_downgrade() {
     let level = |level| Record::FeatureLevel {

@@ -18,22 +18,22 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
-    /// Its id.
+    /// The topic's id.
     pub const fn id(&self) -> TopicId {
         self.id
     }
 
-    /// Its name.
+    /// The topic's name.
     pub const fn name(&self) -> &Arc<str> {
         &self.name
     }
 
-    /// How many partitions it has: indexes 0 to this number, exclusive.
+    /// The number of partitions. They are numbered consecutively from 0.
     pub const fn partition_count(&self) -> usize {
         self.partitions.len()
     }
 
-    /// One partition.
+    /// The partition with this index.
     pub fn partition(&self, index: PartitionIndex) -> Option<&Arc<PartitionImage>> {
         self.partitions.find(&index)
     }
@@ -45,7 +45,7 @@ impl TopicImage {
             .map(|(index, partition)| (*index, partition))
     }
 
-    /// The replicas that the first partition has, but for those that are being added: the topic's replication factor.
+    /// The number of replicas of the first partition, excluding any that a reassignment is still adding.
     pub fn replication_factor(&self) -> usize {
         self.partitions
             .find(&PartitionIndex::ZERO)
@@ -105,14 +105,14 @@ impl TopicImage {
 pub struct TopicsImage {
     by_id: CowMap<TopicId, Arc<TopicImage>>,
     by_name: CowMap<Arc<str>, TopicId>,
-    /// (name with '.' as '_', name) of every topic whose name has either.
+    /// An index for finding name collisions. It holds `(squashed_name(name), name)` for every topic whose name contains '.' or '_'.
     squashed: CowMap<(Arc<str>, Arc<str>), ()>,
     partition_count: usize,
     loads: Loads,
     digest: u64,
 }
 
-/// The form in which topic names must differ: metric names of older tools can't tell '.' from '_'.
+/// Replaces '.' with '_'. Topic names must be unique in this form, because older tools treat the two characters alike in metric names.
 pub fn squashed_name(name: &str) -> String {
     name.replace('.', "_")
 }
@@ -123,17 +123,17 @@ impl TopicsImage {
         self.by_id.len()
     }
 
-    /// How many partitions all topics have.
+    /// The total number of partitions in all topics.
     pub const fn partition_count(&self) -> usize {
         self.partition_count
     }
 
-    /// A broker's part in the partitions, whether it is registered or not.
+    /// The broker's replica and leadership counts, whether or not it is registered.
     pub fn load(&self, broker: BrokerId) -> BrokerLoad {
         self.loads.of(broker)
     }
 
-    /// Every broker that has a replica, with its part in the partitions.
+    /// The replica and leadership counts of every broker that has a replica.
     pub fn loads(&self) -> impl Iterator<Item = (BrokerId, BrokerLoad)> {
         self.loads.iter()
     }
@@ -189,7 +189,7 @@ impl TopicsImage {
         self.insert(id, name, CowMap::default())
     }
 
-    /// Adds a topic that was removed, under a name that may be another.
+    /// Reinserts a removed topic, possibly under a different name.
     pub(super) fn put_back(&mut self, topic: &TopicImage, name: &str) -> Result<(), RecordError> {
         self.insert(topic.id, name, topic.partitions.clone())
     }
@@ -288,7 +288,7 @@ impl TopicsImage {
         Ok(())
     }
 
-    /// Removes every unclean epoch, because the feature level no longer has a form for it.
+    /// Clears all unclean epochs, for a downgrade to a feature level that cannot store them.
     pub(super) fn forget_unclean_epochs(&mut self) -> Result<(), RecordError> {
         let before = self.clone();
         for topic in before.iter() {

@@ -6,12 +6,12 @@ use crate::credential::{Credential, ScramHash};
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
 
-/// Credentials by user and mechanism. A user exists while it has one.
+/// Credentials by user and mechanism. A user exists as long as it has at least one credential.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UsersImage {
     credentials: CowMap<(Arc<str>, ScramHash), Arc<Credential>>,
     administrator: Option<Arc<str>>,
-    /// Of the credentials.
+    /// The digest of `credentials`. It does not cover `administrator`.
     digest: u64,
 }
 
@@ -30,7 +30,7 @@ impl UsersImage {
         self.credentials.len() == 0
     }
 
-    /// The user that came with the cluster's first start: a super user for as long as it exists.
+    /// The administrator that was created at the cluster's first start. This user is a super user until it is deleted.
     pub fn administrator(&self) -> Option<&str> {
         self.administrator.as_deref()
     }
@@ -62,7 +62,7 @@ impl UsersImage {
     }
 }
 
-/// Without the keys: digests are shown in dumps and logs.
+/// Hashes a credential without its keys, because digests appear in dumps and logs.
 fn item_digest(user: &str, hash: ScramHash, credential: &Credential) -> u64 {
     let mut digest = Digest::new(6);
     digest.text(user);

@@ -1,4 +1,4 @@
-//! What a change of a mirror does to the cluster. The controller, the audit log and dry runs all use these functions.
+//! Computes the effects of a mirror change on the cluster. The controller, the audit log and dry runs all use these functions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use crate::record::Record;
 use crate::{MetadataImage, TopicId};
 
 impl Mirror {
-    /// The facts that bring the cluster's ACLs and quotas in line with this mirror when it is stored under `name`.
+    /// The records that update the cluster's ACLs and quotas when `self` becomes the new state of the mirror `name`.
     pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
         let mut records = Vec::new();
-        // The rights that a promoted mirror has copied belong to the cluster.
+        // After a promotion, the mirror no longer manages the ACLs and quotas that it copied.
         if self.state == MirrorState::Promoted {
             return records;
         }
@@ -56,7 +56,7 @@ impl Mirror {
                 }
             }
             for ((entity, key), value) in before {
-                // An operator who has changed a copied quota has taken it over.
+                // A copied quota that an operator has since changed is not removed.
                 if image.quotas().find(entity.clone(), key) == Some(value) {
                     records.push(Record::Quota {
                         entity: entity.clone(),
@@ -79,9 +79,9 @@ impl MirrorChange {
         }
     }
 
-    /// The facts about ACLs, quotas and users that this change of the mirror `name` brings.
+    /// The ACL, quota and user records that result from this change to the mirror `name`.
     pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
-        // All rights of a standby are copies, so it keeps no list of them.
+        // A standby copies all ACLs and quotas, so it does not track which ones came from the source.
         if self.is_of_standby(name, image) {
             return self.standby.facts.clone();
         }

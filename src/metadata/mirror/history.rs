@@ -1,4 +1,4 @@
-//! What a mirror remembers about its source (decision 0048).
+//! The state that a mirror stores about its source and its earlier syncs (decision 0048).
 //!
 //! The types are part of format version 16 of the metadata, so their fields keep their order.
 
@@ -7,7 +7,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::acl::Acl;
 use crate::quota::{QuotaEntity, QuotaKey};
 
-/// A reversal uses this to tell what was removed in this cluster from what never arrived in it.
+/// A mirror's record of earlier syncs. A reversal uses it to distinguish items deleted in this cluster from items that were never copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirrorHistory {
     /// The incarnation of an ottla source, which changes with every recovery and restore.
@@ -16,11 +16,11 @@ pub struct MirrorHistory {
     pub is_reversal: bool,
     /// The mirror's ACLs that an earlier release copied or that a reversal took over, sorted. They are never narrowed.
     pub inherited_acls: Vec<Acl>,
-    /// The rights of the source that also held here at the last sync, sorted.
+    /// The source's ACLs that were also in effect in this cluster at the last sync, sorted.
     pub shared_acls: Vec<Acl>,
     /// The quotas that both clusters had at the last sync.
     pub shared_quotas: Vec<(QuotaEntity, QuotaKey)>,
-    /// The settings that follow the source, each with its group, its key and the value that both clusters had.
+    /// The group settings that follow the source, as `((group, key), value)`. The value is the one that both clusters had.
     pub group_settings: Vec<((String, String), String)>,
     /// The topics that the mirror had when it was promoted as a whole.
     pub promoted_topics: Vec<PromotedTopic>,
@@ -33,7 +33,7 @@ pub struct PromotedTopic {
     pub name: String,
     pub id: [u8; 16],
     pub source_id: [u8; 16],
-    /// Its overrides that do not follow a source.
+    /// The topic's config overrides that mirrors do not copy.
     pub local_settings: Vec<(String, String)>,
 }
 

@@ -1,4 +1,4 @@
-//! What the metadata say about standbys, and about this cluster as the source of one (decision 0052).
+//! The metadata of standbys, and of a cluster that is the source of a standby (decision 0052).
 //!
 //! [`Site`], [`Standing`] and their parts belong to format version 20 of the metadata, so their fields keep their order.
 
@@ -10,14 +10,14 @@ use super::MirrorState;
 use crate::MetadataImage;
 use crate::record::{Record, Resource};
 
-/// The values of `scope` in `DescribeMirrors` whose answers depend on who asks.
+/// This constant and `USERS_SCOPE` are the values of `scope` in `DescribeMirrors` for which the response depends on the principal.
 pub const INVENTORY_SCOPE: i8 = 4;
 pub const USERS_SCOPE: i8 = 5;
 
-/// This cluster as the source of mirrors.
+/// The state that this cluster keeps in its role as a source for mirrors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Site {
-    /// A random id, which the cluster draws when a mirror first asks for it. A cluster that is created anew draws another one.
+    /// A random id, generated when a mirror first asks for it. A recreated cluster gets a different id.
     pub incarnation: Option<[u8; 16]>,
     /// Whether an operator or a switch has made the cluster read-only.
     pub is_read_only: bool,
@@ -25,18 +25,18 @@ pub struct Site {
     pub user_export: Option<String>,
 }
 
-/// A mirror's kind, and what it has seen of its source.
+/// Records whether a mirror is a standby, and the state of the source that the mirror last observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Standing {
     pub is_standby: bool,
-    /// Whether the source has shown another history. It stays set until an operator accepts the source.
+    /// Whether the source's history has contradicted the copy (X8). The flag stays set until an operator accepts the source.
     pub is_contradicted: bool,
     pub position: Option<SourcePosition>,
     /// The users that both clusters have, sorted by name. It is empty while the mirror copies the users.
     pub passwords: Vec<PasswordPair>,
 }
 
-/// How far the metadata of a source had got.
+/// A point in the history of the source's metadata.
 #[derive(
     Clone,
     Debug,
@@ -51,13 +51,14 @@ pub struct Standing {
 pub struct SourcePosition {
     /// The source's [`Site::incarnation`].
     pub incarnation: Option<[u8; 16]>,
-    /// The version of its image.
+    /// The version of the source's image.
     pub version: u64,
-    /// The registrations in that image.
+    /// The broker registrations in the source's image.
     pub starts: Vec<BrokerStart>,
 }
 
-/// A broker registers with a random id after every start, so two histories never share a registration after they have parted.
+/// One registration of a source broker. Each start uses a new random id, so two copies of a cluster never share a registration that was
+/// made after they diverged.
 #[derive(
     Clone,
     Copy,
@@ -77,7 +78,8 @@ pub struct BrokerStart {
     pub process: [u8; 16],
 }
 
-/// Hashes of a user's salts in both clusters, from the last time at which neither password was known to be newer.
+/// Hashes of a user's salts in both clusters, used to detect a password change in only one of them. They date from the last time at which
+/// neither password was known to be newer.
 #[derive(
     Clone,
     Debug,
@@ -100,12 +102,12 @@ pub struct PasswordPair {
 pub struct StandbyChange {
     pub site: Option<Site>,
     pub standing: Option<Standing>,
-    /// The facts that give a standby its source's ACLs, quotas, users and registry, in the order in which they apply.
+    /// The records that copy the source's ACLs, quotas, users and schema registry setting to a standby. They are applied in order.
     pub facts: Vec<Record>,
 }
 
 impl Record {
-    /// Whether this fact may be among [`StandbyChange::facts`].
+    /// Whether this record may be among [`StandbyChange::facts`].
     pub fn is_copied_by_standby(&self) -> bool {
         match self {
             Self::Acl { .. }
@@ -123,9 +125,9 @@ impl Record {
 /// Why clients cannot change the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadOnly {
-    /// It is the standby of another cluster, through the mirror of this name.
+    /// The cluster is a standby. The value is the name of its mirror.
     Standby(String),
-    /// An operator or a switch has made it read-only.
+    /// An operator or a switch has made the cluster read-only.
     Ordered,
 }
 
@@ -148,7 +150,7 @@ impl fmt::Display for ReadOnly {
 impl std::error::Error for ReadOnly {}
 
 impl MetadataImage {
-    /// Why clients cannot change the cluster, if they cannot.
+    /// Why the cluster is read-only, or `None` if clients can change it.
     pub fn read_only(&self) -> Option<ReadOnly> {
         if let Some(name) = self.mirrors().standby() {
             return Some(ReadOnly::Standby(name.to_owned()));
@@ -166,8 +168,8 @@ impl crate::image::MirrorsImage {
         self.standing(name).is_some_and(|it| it.is_standby)
     }
 
-    /// The mirror that makes this cluster a standby. It stops doing so with the promotion of its first topic, because a forced
-    /// promotion may have to leave some topics for later.
+    /// The name of the mirror that makes this cluster a standby. The cluster stops being a standby as soon as the first topic is promoted,
+    /// because a forced promotion may have to leave some topics for later.
     pub fn standby(&self) -> Option<&str> {
         let mut standbys = self.standings().filter(|(_, it)| it.is_standby);
         let (name, _) = standbys.find(|(name, _)| {

@@ -1,11 +1,11 @@
-//! Golden bytes and round trips of every fact; any bytes never panic.
+//! Tests the record encoding with golden files and round trips, and checks that decoding arbitrary bytes never panics.
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::testing::{every_record, security_records};
 
-/// The bytes that each version wrote on the day it was made. They never change; a new version gets a file of its own.
+/// The reference encoding of each format version. Never change these files: add a new file for a new version.
 const GOLDEN_V1: &[u8] = include_bytes!("golden-v1.bin");
 const GOLDEN_V2: &[u8] = include_bytes!("golden-v2.bin");
 const GOLDEN_V3: &[u8] = include_bytes!("golden-v3.bin");
@@ -332,14 +332,14 @@ fn version_11_has_remote_logs_and_backups() {
     assert_eq!(entry.encode(10), Err(NO_REMOTE));
 }
 
-/// A3: `ottla log` prints facts as `Debug` has them.
+/// A3: `ottla log` prints records with `Debug`, so that output must not contain secrets.
 #[test]
 fn a_credential_shows_neither_salt_nor_keys() {
     let shown = format!("{:?}", security_records()[0]);
     assert!(shown.contains("4096") && !shown.contains('['), "{shown}");
 }
 
-/// What version 2 has added.
+/// A group config, which format version 2 added.
 fn group_config() -> Record {
     Record::Config {
         resource: Resource::Group("g".to_owned()),
@@ -413,7 +413,7 @@ proptest! {
         let _ = Entry::decode(&bytes);
     }
 
-    /// Behind a valid frame, so that the archive itself is what is hostile.
+    /// The payload gets a valid header and checksum, so that the corrupt bytes reach the archive decoder.
     #[test]
     fn any_payload_never_panics(
         version in 1_u16..=2,

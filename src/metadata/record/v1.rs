@@ -1,7 +1,7 @@
 //! Format version 1 of entries and snapshots. These types never change.
 //!
-//! What they hold from the module above (registrations, partitions) is the same in all versions so far: a version that
-//! needs it otherwise gets its own, and leaves those as they are.
+//! They reuse the parent module's types for registrations and partitions, which are the same in all versions so far. A future version that
+//! needs different fields must define new types instead of changing those.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -83,12 +83,12 @@ impl From<Entry> for super::Entry {
     }
 }
 
-/// Facts in this version.
+/// Converts records from the newest format version to version 1.
 pub(crate) fn older(records: Vec<Newest>) -> Result<Vec<Record>, EncodeError> {
     records.into_iter().map(Record::try_from).collect()
 }
 
-/// Facts of this version in the newest one.
+/// Converts records from format version 1 to the newest version.
 pub(crate) fn newer(records: Vec<Record>) -> Vec<Newest> {
     records.into_iter().map(Newest::from).collect()
 }
