@@ -1,7 +1,7 @@
-//! What the controller can be asked for, what it answers, and every reason to refuse. Pure.
+//! The commands that the controller accepts, with their results and errors. Pure.
 //!
-//! Commands are intentions: they never enter the quorum's log. Errors carry the facts a reader needs;
-//! which error code of Kafka each one is stands in `broker/admin_error.rs`.
+//! Commands are never written to the quorum's log. Only the records that result from them are. Each error carries the details for its
+//! message, and `broker/admin_error.rs` maps it to a Kafka error code.
 
 mod checkups;
 mod directories;
@@ -54,11 +54,11 @@ pub use security::{AlterCredentials, AlterQuotas, CredentialChange, SecurityErro
 pub enum Command {
     /// Create topics.
     CreateTopics(CreateTopics),
-    /// Delete topics for good.
+    /// Delete topics permanently.
     DeleteTopics(DeleteTopics),
-    /// Delete topics, and keep them from this moment on for as long as the cluster's settings say.
+    /// Delete topics, but keep them restorable for the configured period, which starts at the given time.
     DeleteAndKeepTopics(DeleteTopics, WallMillis),
-    /// Restore or purge kept topics, or settle their transactions.
+    /// Restore or purge kept topics, or record the outcomes of their transactions.
     AlterKeptTopics(AlterKeptTopics),
     /// Add partitions to topics.
     CreatePartitions(CreatePartitions),
@@ -66,15 +66,15 @@ pub enum Command {
     AlterConfigs(AlterConfigs),
     /// Register a broker's process.
     RegisterBroker(RegisterBroker),
-    /// Fence a broker, let it in, or let it go.
+    /// Fence, unfence, shut down or unregister a broker.
     ChangeBroker(ChangeBroker),
-    /// Change who is in sync with a leader.
+    /// Change the ISRs of partitions.
     AlterPartition(AlterPartition),
-    /// Note in which directories a broker's replicas lie.
+    /// Record which directories hold a broker's replicas.
     AssignReplicas(AssignReplicas),
-    /// Note which of a broker's directories are full or cordoned.
+    /// Record which of a broker's directories are full or cordoned.
     ReportDirectories(ReportDirectories),
-    /// Hear that a broker lives.
+    /// Process a broker's heartbeat.
     Heartbeat(Heartbeat),
     /// Elect leaders.
     ElectLeaders(ElectLeaders),
@@ -100,22 +100,22 @@ pub enum Command {
     AlterCredentials(AlterCredentials),
     /// Set or remove client quotas.
     AlterQuotas(AlterQuotas),
-    /// Bring leaderships back to preferred replicas, and replicas off brokers that leave: the controller's own.
-    /// Replicas are spread evenly only once their sizes are known.
+    /// Elect preferred leaders, and move replicas off brokers that are being decommissioned. The controller issues this command itself. It
+    /// spreads replicas evenly only if the log sizes are given.
     Balance(Option<LogSizes>),
     /// Give a broker a block of producer ids.
     AllocateProducerIds {
         /// The broker.
         broker: BrokerId,
-        /// Its registration.
+        /// The broker's epoch.
         epoch: BrokerEpoch,
     },
-    /// Act on what the nodes have found out about one of them.
+    /// Act on the result of a node's checkup.
     Checkup(Checkup),
 }
 
 impl Command {
-    /// Whether it goes before the users' bulk work: the cluster's health hangs on it.
+    /// Whether the cluster's availability depends on this command, so that it takes priority over admin requests.
     pub const fn is_urgent(&self) -> bool {
         match self {
             Self::RegisterBroker(_)
@@ -149,180 +149,180 @@ impl Command {
     }
 }
 
-/// What became of a command, one result per item in the order of the command.
+/// The result of a command. A list holds one result for each item of the command, in the same order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// Of [`Command::CreateTopics`].
+    /// The result of [`Command::CreateTopics`].
     CreateTopics(Vec<Result<CreatedTopic, CreateTopicError>>),
-    /// Of [`Command::DeleteTopics`] and [`Command::DeleteAndKeepTopics`].
+    /// The result of [`Command::DeleteTopics`] and [`Command::DeleteAndKeepTopics`].
     DeleteTopics(Vec<Result<DeletedTopic, DeleteTopicError>>),
-    /// Of [`Command::AlterKeptTopics`].
+    /// The result of [`Command::AlterKeptTopics`].
     AlterKeptTopics(Result<(), KeptTopicError>),
-    /// Of [`Command::CreatePartitions`].
+    /// The result of [`Command::CreatePartitions`].
     CreatePartitions(Vec<Result<(), CreatePartitionsError>>),
-    /// Of [`Command::AlterConfigs`].
+    /// The result of [`Command::AlterConfigs`].
     AlterConfigs(Vec<Result<(), AlterConfigsError>>),
-    /// Of [`Command::RegisterBroker`].
+    /// The result of [`Command::RegisterBroker`].
     RegisterBroker(Result<BrokerEpoch, RegisterError>),
-    /// Of [`Command::ChangeBroker`].
+    /// The result of [`Command::ChangeBroker`].
     ChangeBroker(Result<(), ChangeBrokerError>),
-    /// Of [`Command::AlterPartition`].
+    /// The result of [`Command::AlterPartition`].
     AlterPartition(Result<AlteredPartitions, ChangeBrokerError>),
-    /// Of [`Command::AssignReplicas`].
+    /// The result of [`Command::AssignReplicas`].
     AssignReplicas(Result<AssignedReplicas, ChangeBrokerError>),
-    /// Of [`Command::ReportDirectories`].
+    /// The result of [`Command::ReportDirectories`].
     ReportDirectories(Result<(), ChangeBrokerError>),
-    /// Of [`Command::Heartbeat`].
+    /// The result of [`Command::Heartbeat`].
     Heartbeat(Result<HeartbeatAnswer, ChangeBrokerError>),
-    /// Of [`Command::ElectLeaders`].
+    /// The result of [`Command::ElectLeaders`].
     ElectLeaders(Vec<TopicElections>),
-    /// Of [`Command::RecoverPartitions`]. The image shows which partitions got a leader.
+    /// The result of [`Command::RecoverPartitions`]. The image shows which partitions got a leader.
     RecoverPartitions,
-    /// Of [`Command::ElectReplica`]: the new leader epoch.
+    /// The result of [`Command::ElectReplica`]: the new leader epoch.
     ElectReplica(Result<LeaderEpoch, ElectReplicaError>),
-    /// Of [`Command::AlterReassignments`].
+    /// The result of [`Command::AlterReassignments`].
     AlterReassignments(Vec<Result<(), ReassignError>>),
-    /// Of [`Command::UpdateFeatures`].
+    /// The result of [`Command::UpdateFeatures`].
     UpdateFeatures(Result<(), FeatureError>),
-    /// Of [`Command::AlterNodes`]: the id that was reserved, if one was asked for.
+    /// The result of [`Command::AlterNodes`], with the reserved node id if the command requested one.
     AlterNodes(Result<Option<BrokerId>, NodeError>),
-    /// Of [`Command::UpdateMirror`].
+    /// The result of [`Command::UpdateMirror`].
     UpdateMirror(Result<(), MirrorError>),
-    /// Of [`Command::UpdateRemote`].
+    /// The result of [`Command::UpdateRemote`].
     UpdateRemote(Result<(), RemoteError>),
-    /// Of [`Command::CreateAcls`].
+    /// The result of [`Command::CreateAcls`].
     CreateAcls(Result<(), SecurityError>),
-    /// Of [`Command::DeleteAcls`]: what each filter matched.
+    /// The result of [`Command::DeleteAcls`]: the ACLs that each filter matched.
     DeleteAcls(Vec<Vec<Acl>>),
-    /// Of [`Command::AlterCredentials`].
+    /// The result of [`Command::AlterCredentials`].
     AlterCredentials(Vec<Result<(), SecurityError>>),
-    /// Of [`Command::AlterQuotas`].
+    /// The result of [`Command::AlterQuotas`].
     AlterQuotas(Result<(), SecurityError>),
-    /// Of [`Command::Balance`].
+    /// The result of [`Command::Balance`].
     Balance,
-    /// Of [`Command::AllocateProducerIds`].
+    /// The result of [`Command::AllocateProducerIds`].
     AllocateProducerIds(Result<ProducerIdBlock, AllocateError>),
-    /// Of [`Command::Checkup`].
+    /// The result of [`Command::Checkup`].
     Checkup,
 }
 
 /// Topics to create.
 #[derive(Clone, Debug, Default)]
 pub struct CreateTopics {
-    /// In the order of the request.
+    /// The topics, in the order of the request.
     pub topics: Vec<NewTopic>,
-    /// Decide, and write nothing.
+    /// Whether to validate the request without changing anything.
     pub validate_only: bool,
 }
 
 /// A topic to create.
 #[derive(Clone, Debug, Default)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// -1 is the default.
+    /// The number of partitions, or -1 for the default.
     pub partitions: i32,
-    /// -1 is the default.
+    /// The replication factor, or -1 for the default.
     pub replication_factor: i16,
     /// Replicas by partition, if the client chose them.
     pub assignments: Vec<Assignment>,
-    /// Overrides; `None` is a null value.
+    /// The config overrides. `None` stands for a null value in the request.
     pub configs: Vec<(String, Option<String>)>,
 }
 
-/// The replicas of one partition, as a client names them.
+/// A client's manual replica assignment for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
     /// The partition.
     pub partition: i32,
-    /// Its replicas.
+    /// The broker ids of the replicas.
     pub brokers: Vec<i32>,
 }
 
-/// A topic that was created, or would have been.
+/// A topic that was created, or that would have been created without `validate_only`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatedTopic {
-    /// Its id.
+    /// The topic's id.
     pub id: TopicId,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: i32,
-    /// How many replicas each has.
+    /// The number of replicas of each partition.
     pub replication_factor: i16,
-    /// Its overrides.
+    /// The topic's config overrides.
     pub overrides: Overrides,
 }
 
 /// Why a topic was not created.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CreateTopicError {
-    /// The request names it twice.
+    /// The request names the topic more than once.
     #[error("Duplicate topic name.")]
     Duplicate,
-    /// The name of the quorum's own log.
+    /// The name is reserved for the quorum's log.
     #[error("Creation of internal topic __cluster_metadata is prohibited.")]
     Reserved,
-    /// The name isn't one.
+    /// The name is invalid.
     #[error("Topic name is invalid: {0}")]
     Name(NameError),
-    /// A topic is called so.
+    /// A topic with this name already exists.
     #[error("Topic '{name}' already exists.")]
     Exists {
-        /// Its name.
+        /// The topic's name.
         name: String,
     },
-    /// A name that differs only in '.' and '_'.
+    /// The name differs from an existing topic's name only in '.' and '_'.
     #[error("Topic '{name}' collides with existing topic: {existing}")]
     Collision {
-        /// The name wanted.
+        /// The requested name.
         name: String,
-        /// The name in the way.
+        /// The name of the existing topic.
         existing: String,
     },
-    /// Configs without a value.
+    /// Some configs have a null value.
     #[error("Null value not supported for topic configs: {}", keys.join(","))]
     NullConfig {
         /// The keys.
         keys: Vec<String>,
     },
-    /// A config isn't legal.
+    /// A config is invalid.
     #[error(transparent)]
     Config(#[from] TopicConfigError),
-    /// Replicas were chosen and a number was given, too.
+    /// The request has both a manual assignment and a partition count or replication factor.
     #[error("A manual partition assignment was specified, but {what} was not set to -1.")]
     NumberWithAssignment {
-        /// Which number.
+        /// The name of the field that should have been -1.
         what: &'static str,
     },
-    /// The chosen replicas can't be.
+    /// The manual replica assignment is invalid.
     #[error(transparent)]
     Assignment(#[from] AssignmentError),
-    /// The number of partitions isn't legal.
+    /// The number of partitions is invalid.
     #[error("Number of partitions was set to an invalid non-positive value.")]
     Partitions,
     /// The replicas can't be placed.
     #[error(transparent)]
     Placement(#[from] PlacementError),
-    /// More facts than one operation may make.
+    /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
 }
 
-/// What is wrong with a topic's name.
+/// Why a topic name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing.
+    /// The name is empty.
     #[error("the empty string is not allowed")]
     Empty,
-    /// "." or "..".
+    /// The name is "." or "..".
     #[error("'.' or '..' is not allowed")]
     Dots,
-    /// More than 249 characters.
+    /// The name has more than 249 characters.
     #[error("the length of '{name}' is longer than the max allowed length 249")]
     Length {
         /// The name.
         name: String,
     },
-    /// Something else than letters, digits, '.', '_' and '-'.
+    /// The name contains a character other than ASCII letters, digits, '.', '_' and '-'.
     #[error(
         "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
     )]
@@ -332,7 +332,7 @@ pub enum NameError {
     },
 }
 
-/// Why chosen replicas can't be.
+/// Why a manual replica assignment is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AssignmentError {
     /// A partition is named twice.
@@ -341,7 +341,7 @@ pub enum AssignmentError {
         /// The partition.
         partition: i32,
     },
-    /// The partitions are not 0, 1, 2, ...
+    /// The partitions are not numbered consecutively from 0.
     #[error("partitions should be a consecutive 0-based integer sequence")]
     Gap,
     /// A partition without replicas.
@@ -353,7 +353,7 @@ pub enum AssignmentError {
         /// The broker.
         broker: i32,
     },
-    /// Nobody registered by that number.
+    /// No broker with this id is registered.
     #[error(
         "The manual partition assignment includes broker {broker}, but no such broker is registered."
     )]
@@ -361,13 +361,13 @@ pub enum AssignmentError {
         /// The broker.
         broker: i32,
     },
-    /// The broker is on its way out of the cluster.
+    /// The broker is being decommissioned.
     #[error("Broker {broker} is being decommissioned, and accepts no new replicas.")]
     Leaving {
         /// The broker.
         broker: i32,
     },
-    /// The broker has no directory for a new replica.
+    /// All of the broker's directories are cordoned.
     #[error(
         "Broker {broker} takes no new replicas, because all its log directories are cordoned: \
          choose another broker, or change its cordoned.log.dirs."
@@ -382,9 +382,9 @@ pub enum AssignmentError {
          not consistent with previous partitions, which have {expected} replica(s)."
     )]
     ReplicationFactor {
-        /// Of this partition.
+        /// The number of replicas of this partition.
         found: usize,
-        /// Of the others.
+        /// The number of replicas of the other partitions.
         expected: usize,
     },
     /// No replica is active.
@@ -395,7 +395,7 @@ pub enum AssignmentError {
         /// The partition.
         partition: i32,
     },
-    /// As many assignments as partitions to add are needed.
+    /// The number of assignments differs from the number of partitions to add.
     #[error(
         "Attempted to add {added} additional partition(s), but only {assigned} assignment(s) were specified."
     )]
@@ -410,36 +410,36 @@ pub enum AssignmentError {
 /// Why replicas can't be placed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
-    /// Zero, or negative and not -1.
+    /// The replication factor is neither positive nor -1.
     #[error("Replication factor must be larger than 0, or -1 to use the default value.")]
     NotPositive,
     /// Every broker is fenced.
     #[error("All brokers are currently fenced.")]
     NobodyActive,
-    /// Too few brokers are left without the cordoned ones.
+    /// Too few brokers remain once the cordoned ones are excluded.
     #[error(
         "The target replication factor of {wanted} cannot be reached because {cordoned} broker(s) \
          have all their log directories cordoned: add a broker, or change cordoned.log.dirs."
     )]
     Cordoned {
-        /// Replicas wanted.
+        /// The requested replication factor.
         wanted: usize,
-        /// Brokers that take no new replicas.
+        /// The number of brokers whose directories are all cordoned.
         cordoned: usize,
     },
-    /// More replicas than brokers.
+    /// The replication factor exceeds the number of brokers.
     #[error(
         "The target replication factor of {wanted} cannot be reached because only {registered} broker(s) are registered."
     )]
     TooFewBrokers {
-        /// Replicas wanted.
+        /// The requested replication factor.
         wanted: usize,
-        /// Brokers that could hold one.
+        /// The number of brokers that could hold a replica.
         registered: usize,
     },
 }
 
-/// An operation that makes too many facts to be atomic.
+/// The operation would produce more metadata records than one operation is allowed to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "The operation would create more than {max} metadata records, which is the limit of one operation; split it."
@@ -452,11 +452,11 @@ pub struct OperationTooLarge {
 /// Topics to delete.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteTopics {
-    /// In the order of the request.
+    /// The topics, in the order of the request.
     pub topics: Vec<TopicRef>,
 }
 
-/// A topic as a client names it.
+/// A client's reference to a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicRef {
     /// By name.
@@ -468,9 +468,9 @@ pub enum TopicRef {
 /// A topic that was deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
-    /// Its id.
+    /// The topic's id.
     pub id: TopicId,
-    /// Its name.
+    /// The topic's name.
     pub name: String,
 }
 
@@ -480,13 +480,13 @@ pub enum DeleteTopicError {
     /// `delete.topic.enable` is false.
     #[error("Topic deletion is disabled.")]
     Disabled,
-    /// The request names it twice, by name or by id.
+    /// The request names the topic more than once, by name or by id.
     #[error("Duplicate topic name or topic id.")]
     Duplicate,
-    /// Nothing is called so.
+    /// No topic has this name.
     #[error("This server does not host this topic-partition.")]
     UnknownName,
-    /// Nothing has that id.
+    /// No topic has this id.
     #[error("This server does not host this topic ID.")]
     UnknownId,
     /// The topic's `delete.protection` is true.
@@ -499,9 +499,9 @@ pub enum DeleteTopicError {
 /// Partitions to add.
 #[derive(Clone, Debug, Default)]
 pub struct CreatePartitions {
-    /// In the order of the request.
+    /// The topics, in the order of the request.
     pub topics: Vec<MorePartitions>,
-    /// Decide, and write nothing.
+    /// Whether to validate the request without changing anything.
     pub validate_only: bool,
 }
 
@@ -510,7 +510,7 @@ pub struct CreatePartitions {
 pub struct MorePartitions {
     /// The topic.
     pub topic: String,
-    /// How many partitions it shall have.
+    /// The requested total number of partitions.
     pub total: i32,
     /// Replicas of each new partition, if the client chose them.
     pub assignments: Option<Vec<Vec<i32>>>,
@@ -522,31 +522,31 @@ pub enum CreatePartitionsError {
     /// The request names the topic twice.
     #[error("Duplicate topic name.")]
     Duplicate,
-    /// Nothing is called so.
+    /// No topic has this name.
     #[error("This server does not host this topic-partition.")]
     UnknownTopic,
-    /// It has that many.
+    /// The topic already has the requested number of partitions.
     #[error("Topic already has {current} partition(s).")]
     Unchanged {
-        /// How many it has.
+        /// The current number of partitions.
         current: usize,
     },
-    /// It has more.
+    /// The topic already has more partitions than requested.
     #[error(
         "The topic {topic} currently has {current} partition(s); {total} would not be an increase."
     )]
     Fewer {
         /// The topic.
         topic: String,
-        /// How many it has.
+        /// The current number of partitions.
         current: usize,
-        /// How many were asked for.
+        /// The requested number of partitions.
         total: i32,
     },
-    /// The number follows a mirror's source.
+    /// The topic is mirrored, so the source determines its number of partitions.
     #[error(transparent)]
     Mirrored(#[from] Mirrored),
-    /// What is in which of its partitions follows from their number.
+    /// The topic is internal, and its partition count determines where each key is stored.
     #[error(
         "The number of partitions of {topic} can't be changed, because coordinators use it to locate their stored state."
     )]
@@ -554,13 +554,13 @@ pub enum CreatePartitionsError {
         /// The topic.
         topic: String,
     },
-    /// The chosen replicas can't be.
+    /// The manual replica assignment is invalid.
     #[error(transparent)]
     Assignment(#[from] AssignmentError),
     /// The replicas can't be placed.
     #[error(transparent)]
     Placement(#[from] PlacementError),
-    /// More facts than one operation may make.
+    /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
     /// The topic would have more partitions than one operation can restore.
@@ -574,42 +574,42 @@ pub enum CreatePartitionsError {
 /// Dynamic configs to change.
 #[derive(Clone, Debug, Default)]
 pub struct AlterConfigs {
-    /// In the order of the request.
+    /// The resources, in the order of the request.
     pub resources: Vec<AlterResource>,
-    /// Decide, and write nothing.
+    /// Whether to validate the request without changing anything.
     pub validate_only: bool,
 }
 
 /// The changes of one resource.
 #[derive(Clone, Debug)]
 pub struct AlterResource {
-    /// What is configured.
+    /// The resource to configure.
     pub resource: NamedResource,
     /// The changes.
     pub change: ConfigChange,
 }
 
-/// The number of the loggers of a broker among the types of resources.
+/// Kafka's code for the config resource type `BROKER_LOGGER`.
 pub const LOGGERS: i8 = 8;
 
-/// A resource as a client names it.
+/// A config resource as specified in a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NamedResource {
     /// A topic.
     Topic(String),
-    /// One broker, or all brokers by the empty name.
+    /// One broker, or all brokers if the name is empty.
     Broker(String),
     /// A consumer group, whether it exists or not.
     Group(String),
     /// A subscription to clients' metrics, whether it exists or not.
     ClientMetrics(String),
-    /// The loggers of one broker, which sees to them itself.
+    /// The loggers of one broker. That broker handles such changes itself, without the controller.
     Loggers(String),
-    /// Something that has no dynamic configs here.
+    /// A resource type for which ottla has no dynamic configs.
     Other {
-        /// Its type's number.
+        /// The code of the resource type.
         kind: i8,
-        /// Its name.
+        /// The resource's name.
         name: String,
     },
 }
@@ -617,22 +617,22 @@ pub enum NamedResource {
 /// How a resource's configs change.
 #[derive(Clone, Debug)]
 pub enum ConfigChange {
-    /// Key by key.
+    /// Changes only the listed keys.
     Incremental(Vec<(String, ConfigOp)>),
-    /// The given ones are all there are; a null value is refused.
+    /// Replaces all of the resource's configs. Null values are rejected.
     Replace(Vec<(String, Option<String>)>),
 }
 
-/// What happens to one key.
+/// An incremental change to one config key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigOp {
-    /// It gets this value.
+    /// Sets the value.
     Set(Option<String>),
-    /// It falls back to the default.
+    /// Removes the override, so that the default applies.
     Delete,
-    /// A list gets these items.
+    /// Adds these items to a list value.
     Append(Option<String>),
-    /// A list loses these items.
+    /// Removes these items from a list value.
     Subtract(Option<String>),
 }
 
@@ -657,10 +657,10 @@ pub enum AlterConfigsError {
     /// No such topic.
     #[error("The topic '{topic}' does not exist.")]
     UnknownTopic {
-        /// Its name.
+        /// The topic's name.
         topic: String,
     },
-    /// The topic's name isn't one.
+    /// The topic's name is invalid.
     #[error("Topic name is invalid: {0}")]
     Name(NameError),
     /// The broker's name isn't a number.
@@ -675,13 +675,13 @@ pub enum AlterConfigsError {
         /// The broker.
         broker: BrokerId,
     },
-    /// Nothing of this type can be configured.
+    /// Resources of this type cannot be configured.
     #[error("Resources of type {kind} have no configs that can be altered here.")]
     UnsupportedResource {
-        /// The type's number.
+        /// The code of the resource type.
         kind: i8,
     },
-    /// Items can be added to and taken from lists only.
+    /// The request appends to or subtracts from a config that is not a list.
     #[error("Can't {op} to key {key} because its type is not LIST.")]
     NotAList {
         /// The operation.
@@ -689,7 +689,7 @@ pub enum AlterConfigsError {
         /// The key.
         key: String,
     },
-    /// A topic config isn't legal.
+    /// A topic config is invalid.
     #[error(transparent)]
     Topic(#[from] TopicConfigError),
     /// A broker config has an unknown name.
@@ -707,7 +707,7 @@ pub enum AlterConfigsError {
         /// The key.
         key: String,
     },
-    /// A broker config of Kafka that changes nothing here.
+    /// The broker config exists in Kafka, but has no effect in ottla.
     #[error(
         "Cannot update these configs dynamically: {key}. ottla does not use it, so nothing would change."
     )]
@@ -715,29 +715,29 @@ pub enum AlterConfigsError {
         /// The key.
         key: String,
     },
-    /// Values that are legal one by one and not together.
+    /// The values are valid individually, but conflict with each other.
     #[error("{0}")]
     Conflict(String),
     /// A group without a name.
     #[error("Default group resources are not allowed.")]
     GroupName,
-    /// A group's config isn't legal.
+    /// A group config is invalid.
     #[error(transparent)]
     Group(#[from] GroupConfigError),
-    /// A subscription to clients' metrics isn't legal.
+    /// A client metrics subscription is invalid.
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
-    /// The cluster's level does not know what is configured.
+    /// The config needs a higher feature level.
     #[error("{}", LevelTooLow::new(what, *needed).at(*level))]
     Level {
-        /// What needs it.
+        /// The name of the required feature.
         what: &'static str,
-        /// The level that has them.
+        /// The required feature level.
         needed: u16,
-        /// The cluster's.
+        /// The cluster's feature level.
         level: u16,
     },
-    /// Replicas of one partition must agree on it.
+    /// The config must be the same on all brokers, so it cannot be set for a single one.
     #[error(
         "Broker-level {key} cannot be altered: set it for the whole cluster, or for a topic if topics have this setting."
     )]
@@ -745,13 +745,13 @@ pub enum AlterConfigsError {
         /// The key.
         key: String,
     },
-    /// It is about one broker.
+    /// The config can only be set for a single broker.
     #[error("{key} can only be set for single brokers: specify a broker id.")]
     OnlyPerBroker {
         /// The key.
         key: String,
     },
-    /// A broker can't leave, because its replicas have nowhere to go.
+    /// The broker cannot be decommissioned, because too few other brokers can take its replicas.
     #[error(
         "{partition} has {factor} replicas, and only {there} brokers could hold one: start more brokers, or lower the \
          replication factor with `ottla topic alter --replication-factor`."
@@ -759,12 +759,12 @@ pub enum AlterConfigsError {
     NoRoom {
         /// The partition.
         partition: String,
-        /// Its replicas.
+        /// The partition's replication factor.
         factor: usize,
-        /// Brokers that stay, and have one or could take one.
+        /// The number of remaining brokers that hold or could take a replica.
         there: usize,
     },
-    /// Nobody would be left to lead partitions.
+    /// No broker would be left to lead partitions.
     #[error(
         "No other broker is available to lead partitions. Start or recommission another broker first."
     )]
@@ -774,10 +774,10 @@ pub enum AlterConfigsError {
         "No other node can be the controller. Start a node with the role `controller`, or give one a vote with `ottla quorum add`."
     )]
     NoControllerLeft,
-    /// The setting follows a mirror's source.
+    /// The topic is mirrored, and the source determines this setting.
     #[error(transparent)]
     Mirrored(#[from] Mirrored),
-    /// A value isn't legal.
+    /// A value is invalid.
     #[error(transparent)]
     Value(#[from] ValueError),
     /// A value is longer than Kafka's limit.
@@ -788,43 +788,43 @@ pub enum AlterConfigsError {
         /// The limit.
         max: usize,
     },
-    /// More facts than one operation may make.
+    /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
-    /// The cluster is read-only, and the setting is not one that stays local.
+    /// The cluster is read-only, and only cluster-specific topic settings can be changed.
     #[error(transparent)]
     ReadOnlyCluster(ottla_metadata::mirror::ReadOnly),
 }
 
-/// A broker's process that wants to be registered.
+/// A broker's request to register.
 #[derive(Clone, Debug)]
 pub struct RegisterBroker {
     /// The broker.
     pub broker: BrokerId,
-    /// The process.
+    /// Identifies this run of the broker's process.
     pub incarnation: Incarnation,
-    /// The epoch that its clean stop left behind: the proof that nothing acknowledged was lost.
+    /// The broker epoch saved at the last clean shutdown. If it matches the last registration, the broker lost no acknowledged records.
     pub previous_epoch: Option<BrokerEpoch>,
     /// Addresses by listener name.
     pub endpoints: Vec<EndpointRecord>,
-    /// The failure domain.
+    /// The broker's rack.
     pub rack: Option<String>,
     /// Data directories that are online.
     pub directories: Vec<DirectoryId>,
-    /// Levels of `ottla.version` it works with.
+    /// The levels of `ottla.version` that the broker supports.
     pub feature: FeatureRange,
 }
 
 /// Why a broker was not registered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterError {
-    /// Another process has the id and lives.
+    /// Another running process is registered with this broker id.
     #[error("Another broker is registered with id {broker}.")]
     Duplicate {
         /// The id.
         broker: BrokerId,
     },
-    /// No directory, a reserved one, or one twice.
+    /// The list of directories is empty, or contains a reserved or duplicate id.
     #[error("The directories of the registration are empty, reserved or repeated.")]
     Directories,
     /// A directory belongs to another broker.
@@ -835,20 +835,20 @@ pub enum RegisterError {
         /// The directory.
         directory: DirectoryId,
     },
-    /// The cluster's level is beyond the broker.
+    /// The broker does not support the cluster's feature level.
     #[error(
         "The cluster is at ottla.version {level}, but the broker supports only {min} to {max}. \
          Install the release that the other nodes run."
     )]
     Feature {
-        /// The cluster's.
+        /// The cluster's feature level.
         level: u16,
-        /// The broker's lowest.
+        /// The lowest level that the broker supports.
         min: u16,
-        /// The broker's highest.
+        /// The highest level that the broker supports.
         max: u16,
     },
-    /// Somebody has taken the broker out of the cluster.
+    /// The broker was decommissioned.
     #[error(
         "Broker {broker} was decommissioned: run `ottla broker recommission {broker}` to let it rejoin."
     )]
@@ -856,7 +856,7 @@ pub enum RegisterError {
         /// The broker.
         broker: BrokerId,
     },
-    /// The counter of registrations is used up.
+    /// The counter for broker epochs is exhausted.
     #[error("No broker epoch is left.")]
     NoEpochLeft,
 }
@@ -866,42 +866,42 @@ pub enum RegisterError {
 pub struct ChangeBroker {
     /// The broker.
     pub broker: BrokerId,
-    /// The registration that is meant.
+    /// The epoch of the registration to change.
     pub epoch: BrokerEpoch,
-    /// What it becomes.
+    /// The broker's new state.
     pub to: BrokerState,
 }
 
-/// What a broker becomes.
+/// The target state of a `ChangeBroker` command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerState {
-    /// It leads nothing and is in no ISR.
+    /// The broker leads no partition and is in no ISR.
     Fenced,
-    /// It may lead and be in ISRs.
+    /// The broker may lead partitions and join ISRs.
     Unfenced,
-    /// It hands its leaderships over and stops.
+    /// The broker is in controlled shutdown, and hands over its leaderships.
     ShuttingDown,
-    /// Its registration is gone.
+    /// The broker's registration is removed.
     Unregistered,
 }
 
 /// Why a broker's state was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeBrokerError {
-    /// Nobody is registered by that id.
+    /// No broker with this id is registered.
     #[error("Broker {broker} is not registered.")]
     NotRegistered {
         /// The id.
         broker: BrokerId,
     },
-    /// Another registration is the current one.
+    /// The request's broker epoch is not that of the current registration.
     #[error("Broker {broker} has the epoch {current}, not {given}.")]
     StaleEpoch {
         /// The broker.
         broker: BrokerId,
-        /// Its epoch.
+        /// The epoch of the current registration.
         current: BrokerEpoch,
-        /// The epoch given.
+        /// The epoch in the request.
         given: BrokerEpoch,
     },
 }
@@ -911,23 +911,23 @@ pub enum ChangeBrokerError {
 pub struct ProducerIdBlock {
     /// The first id.
     pub first: i64,
-    /// How many.
+    /// The number of ids.
     pub count: i32,
 }
 
-/// Why no producer ids were given.
+/// Why no producer ids were allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AllocateError {
     /// The broker's registration isn't the current one.
     #[error(transparent)]
     Broker(#[from] ChangeBrokerError),
-    /// All 2^63 were given out.
+    /// All 2^63 producer ids have been allocated.
     #[error("No producer id is left.")]
     NoneLeft,
 }
 
 impl AlterConfigs {
-    /// Whether configs of brokers are among them.
+    /// Whether the request changes any broker configs.
     pub fn is_about_brokers(&self) -> bool {
         let is_broker = |one: &AlterResource| matches!(one.resource, NamedResource::Broker(_));
         self.resources.iter().any(is_broker)
@@ -935,7 +935,7 @@ impl AlterConfigs {
 }
 
 impl NewTopic {
-    /// With the cluster's defaults.
+    /// A topic with the cluster's default partition count, replication factor and configs.
     pub fn with_defaults(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -957,7 +957,7 @@ impl CreateTopics {
     }
 }
 
-/// Counts how often each item is there, to refuse what a request names twice.
+/// Counts the occurrences of each item, so that duplicates in a request can be rejected.
 pub(super) fn occurrences<'a, T: Ord + 'a>(
     items: impl Iterator<Item = &'a T>,
 ) -> BTreeMap<&'a T, usize> {

@@ -1,8 +1,10 @@
-//! Commands become facts: pure functions of the image, the command and drawn randomness.
+//! Turns commands into metadata records, using pure functions of the image, the command and a random number generator.
 //!
-//! - A decision's facts apply to the image it was decided on; `driver` checks it, tests rely on it.
-//! - A user's operation is atomic and makes at most [`Settings::operation_records_max`] facts. What
-//!   the cluster itself must do (fencing) is cut into steps instead: see [`Decision::is_last`].
+//! *Deciding* a command means validating it and computing its records and its outcome. The driver then commits the records.
+//!
+//! - A decision's records always apply to the image on which it was based. The driver checks this, and tests rely on it.
+//! - Admin operations such as creating topics are rejected if they exceed [`Settings::operation_records_max`] records.
+//! - Work that cannot be rejected, such as fencing a broker, is split into *steps* instead. See [`Decision::is_last`].
 
 mod brokers;
 mod checkups;
@@ -51,9 +53,9 @@ pub use kept::expired as expired_deletions;
 pub use spread::{check_leaving, spreads_replicas};
 pub use topics::check_name;
 
-/// What one user operation may make at most. It bounds the memory that a request can claim, and admits a topic of 100 000 partitions.
+/// The maximum number of records of one admin operation. It bounds a request's memory use, but allows a topic with 100 000 partitions.
 pub const OPERATION_RECORDS_MAX: usize = 1 << 17;
-/// What one step of an unlimited operation makes at most.
+/// The number of records at which a multi-step operation ends its current step.
 pub(crate) const STEP_RECORDS_MAX: usize = 4_096;
 
 /// The node's own settings that decisions depend on.
@@ -63,31 +65,31 @@ pub struct Settings {
     pub partitions_default: i32,
     /// `default.replication.factor`; `None` is min(3, brokers).
     pub replication_factor_default: Option<i16>,
-    /// Nodes that the quorum was to begin with. They count as brokers before they have registered: the first of three that
-    /// is up would otherwise make topics with one replica for good, those of the consumer groups too.
+    /// The number of nodes in the initial quorum. They count towards the default replication factor even before they register. Otherwise
+    /// the first node to start would create topics with a single replica, including `__consumer_offsets`.
     pub founder_count: usize,
     /// `delete.topic.enable`.
     pub delete_topics: bool,
-    /// Facts that one user operation may make.
+    /// The maximum number of records of one admin operation.
     pub operation_records_max: usize,
     /// `broker.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `inter.broker.listener.name`: where brokers, this one too, reach each other.
+    /// `inter.broker.listener.name`: the listener on which brokers connect to each other.
     pub inter_broker_listener: String,
     /// `auto.leader.rebalance.enable`.
     pub rebalances_leaders: bool,
     /// `leader.imbalance.check.interval.seconds`.
     pub balance_interval: Duration,
-    /// What the configs of a consumer group are checked against.
+    /// The bounds of a consumer group's settings.
     pub consumer_groups: ConsumerGroupConfig,
     /// The bounds of a share group's settings.
     pub share_groups: ShareGroupConfig,
-    /// What was given at start: the lowest layer of topic configs.
+    /// The node's static configuration, which is the lowest layer of the topic configs.
     pub fixed: StaticConfig,
 }
 
 impl Settings {
-    /// The settings of a node.
+    /// Extracts the controller's settings from the node's configuration.
     pub fn new(config: &NodeConfig) -> Self {
         Self {
             partitions_default: config.broker.partitions_default,
@@ -105,8 +107,8 @@ impl Settings {
         }
     }
 
-    /// The layers of a topic's configuration as the controller sees them: dynamic values of single brokers aside. Decisions look up
-    /// single keys, because resolving all of them costs many times more than changing a partition.
+    /// The layers of a topic's configuration, without the dynamic configs of individual brokers. Callers look up single keys, because
+    /// resolving the whole configuration costs far more than changing a partition.
     fn layers<'a>(&'a self, image: &'a MetadataImage, topic: &TopicImage) -> Layers<'a> {
         Layers {
             topic: image.topic_overrides(topic.id()),
@@ -124,7 +126,7 @@ impl Settings {
         let (count, _) = self
             .layers(image, topic)
             .topic_value(topic_keys::FLUSH_MESSAGES);
-        // A broker of a release without this level acknowledges before the sync, whatever the count is.
+        // Releases that predate this feature level acknowledge before the sync, even with `flush.messages=1`.
         let flushes_each = count.as_deref() == Some("1") && image.supports(Feature::WriteAheadLog);
         flushes_each || self.is_set(image, topic, topic_keys::FLUSH_ON_ACK)
     }
@@ -138,15 +140,15 @@ impl Settings {
     }
 }
 
-/// Facts, and the answer once they are applied.
+/// The result of deciding a command.
 #[derive(Clone, Debug)]
 pub struct Decision<T> {
-    /// The facts.
+    /// The records to commit.
     pub records: Vec<Record>,
-    /// The answer.
+    /// The response to send once the records are applied.
     pub outcome: T,
-    /// Whether this is all. If not, the same command is decided again once these facts are applied,
-    /// and only the last outcome counts.
+    /// Whether this is the command's last step. If not, the driver applies these records and decides the same command again. Only the last
+    /// step's outcome is returned to the caller.
     pub is_last: bool,
 }
 
@@ -168,7 +170,7 @@ impl<T> Decision<T> {
     }
 }
 
-/// Decides one command over an image, and over what was heard of brokers.
+/// Computes the records and the outcome of one command from the image and the brokers' sessions.
 pub fn decide(
     settings: &Settings,
     image: &MetadataImage,
@@ -261,7 +263,7 @@ pub fn decide(
     }
 }
 
-/// The facts that come before all others in a new cluster.
+/// The records that a new cluster writes before all others. The list is empty once any entry has been applied.
 pub fn first_records(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     if image.version() > ImageVersion::default() {
         return Vec::new();

@@ -1,14 +1,14 @@
-//! Runs the controller on the quorum's thread: one group of commands in flight.
+//! The controller's main loop, which runs on the quorum's thread.
 //!
-//! - A group is decided over the applied image plus its own facts and proposed as one entry, at most
-//!   [`GROUP_SIZE_MAX`] of it; a single command that is larger takes several. The next group is drained when this
-//!   one was applied, was rejected, or the leadership ended: that wait is what fills the next group.
-//! - A change of the brokers that takes several groups is finished before any other command is decided.
-//! - It decides only after a barrier in its own term, so the applied image has every earlier commit.
-//! - Between groups it looks after the brokers' sessions: whoever was silent for too long is fenced, one at
-//!   a time, by a command in the same path as all others.
-//! - Every command is answered exactly once: with its outcome after its facts were applied, or with
-//!   the reason why there is none. A lost leadership is "outcome unknown", never success.
+//! The driver takes a *group* of queued commands, decides them in order, and proposes their records as one entry of at most
+//! [`GROUP_SIZE_MAX`] bytes. A single larger command can span several entries. Each command sees the applied image plus the earlier records
+//! of its group. Only one group is in flight at a time, and the commands that arrive meanwhile form the next group.
+//!
+//! - A broker change that takes several steps is finished before any other command is decided.
+//! - The driver decides nothing until it has passed a barrier in its own term, so its image contains every earlier commit.
+//! - Between groups, it fences the brokers whose sessions have expired. It does so one at a time, using ordinary commands.
+//! - Every command is answered exactly once, either with its outcome after its records were applied, or with an error. If the leadership
+//!   ends while an entry is in flight, the answer is "outcome unknown", never success.
 
 mod consequences;
 mod entries;
@@ -43,11 +43,11 @@ use group::{DecidedGroup, Group};
 use large::{aside, is_large};
 use watch::Watch;
 
-/// Bytes of facts in one entry, as estimated before they are encoded.
+/// The size limit for the records of one group, in bytes as estimated before encoding.
 pub const GROUP_SIZE_MAX: usize = 1 << 20;
-/// Bytes of one entry without [`Feature::LargeEntries`]. A release that lacks it gives up on an append after one heartbeat interval.
+/// The size limit of an entry without [`Feature::LargeEntries`]. In older releases, an append times out after one heartbeat interval.
 pub(crate) const EARLY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
-/// How often a group is decided anew because the image moved on under it.
+/// The maximum number of attempts to commit a group whose entry is rejected as stale.
 const ATTEMPTS_MAX: usize = 3;
 const ACTIVATION_PAUSE: Duration = Duration::from_millis(10);
 
@@ -60,31 +60,31 @@ pub struct Driver<Q, P> {
     publisher: Publisher,
     requests: Requests,
     watch: Watch<P>,
-    /// Taken from the queues and not in a group yet, in order.
+    /// The requests that were taken from the queues but are not yet in a group, in processing order.
     waiting: VecDeque<Request>,
-    /// An urgent command that has made some of its steps. Until the last step of a fence its broker can be elected, so two fences
-    /// that took turns could hand the same partitions back and forth for ever.
+    /// An urgent command with steps remaining, which runs before all others. A broker can be elected until the last step of its fencing, so
+    /// two interleaved fencings could move the same partitions back and forth forever.
     unfinished: Option<Request>,
-    /// The term in which the barrier was passed, and no doubt has come since.
+    /// The term in which this node passed its barrier. It is cleared after an error that may mean a lost leadership.
     active_term: Option<u64>,
-    /// The term in which brokers were given their sessions.
+    /// The term in which the brokers' sessions were last initialised.
     watched_term: Option<u64>,
-    /// No session ends before this moment. Heartbeats only extend sessions, so they need not look at those of other brokers.
+    /// No session expires before this time. Heartbeats only extend sessions, so they do not need to recompute it.
     expire_at: MonoMillis,
-    /// The image that the sessions last followed.
+    /// The version of the image with which the sessions were last updated.
     observed: Option<ImageVersion>,
-    /// When leaderships are looked at next.
+    /// The time of the next balancing check.
     balance_at: MonoMillis,
-    /// The image and the sizes over which a balance was last decided. Over the same ones, another would find nothing to do.
+    /// The image version and log sizes of the last balancing. The driver skips balancing until one of them changes.
     balanced: Option<(ImageVersion, Option<LogSizes>)>,
-    /// Why replicas can't leave their brokers, as it was said last.
+    /// The last logged reason why replicas cannot be moved off brokers that are being decommissioned.
     obstacle: Option<String>,
     counters: Arc<Counters>,
     sizes: Receiver<Option<LogSizes>>,
 }
 
 impl<Q: Quorum, P: Prober> Driver<Q, P> {
-    /// A controller that has not begun.
+    /// Creates a controller, which does nothing until `run` is called.
     pub fn new(
         node: BrokerId,
         settings: Settings,
@@ -115,21 +115,21 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Takes the sizes of logs from there.
+    /// Sets the channel from which the controller reads log sizes for balancing.
     #[must_use]
     pub fn with_sizes(mut self, sizes: Receiver<Option<LogSizes>>) -> Self {
         self.sizes = sizes;
         self
     }
 
-    /// Counts what it decides there.
+    /// Sets the counters in which the controller reports elections, ISR changes and fenced brokers.
     #[must_use]
     pub fn counting(mut self, counters: Arc<Counters>) -> Self {
         self.counters = counters;
         self
     }
 
-    /// Works until every handle is gone or the quorum has stopped.
+    /// Processes commands until all handles are dropped or the quorum stops.
     pub async fn run(mut self) {
         while self.wait_for_work().await {
             if let Some(request) = self.unfinished.take() {
@@ -140,7 +140,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 if error == ControllerError::Stopping {
                     return;
                 }
-                // Whatever keeps a leader from beginning won't be gone in the same moment.
+                // Pause before the retry, because the cause of the failure is unlikely to disappear immediately.
                 tokio::time::sleep(ACTIVATION_PAUSE).await;
                 continue;
             }
@@ -156,8 +156,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Makes sure that this node leads, has applied every earlier commit, and that the cluster's
-    /// feature level is there before any other fact.
+    /// Ensures that this node leads the quorum and has applied every earlier commit. In a new cluster, it also writes the initial configs.
     async fn activate(&mut self) -> Result<(), ControllerError> {
         let leader = self.quorum.leader();
         if leader.node != Some(self.node) {
@@ -174,7 +173,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let records = first_records(&self.settings, &image);
         self.propose(&image, records).await?;
         self.active_term = Some(leader.term);
-        // A term has one leader, so who was heard of before a doubt was heard of by this one.
+        // Reactivation in the same term keeps the sessions, because no other controller can have received heartbeats in that term.
         if self.watched_term.replace(leader.term) != Some(leader.term) {
             self.watch_over_brokers();
         }
@@ -193,7 +192,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// One group, from the queue to its answers.
+    /// Decides, commits and answers one group of commands.
     async fn work(&mut self) {
         for _ in 0..ATTEMPTS_MAX {
             let image = self.publisher.image();
@@ -205,15 +204,15 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             let taken: Vec<Request> = self.waiting.drain(..count).collect();
             match result {
                 Ok(Applied::Done(_)) => return self.conclude(&image, taken, group).await,
-                // Somebody else's entry came first: decide again over what it made.
+                // Another entry was applied first, so decide the commands again on the new image.
                 Ok(Applied::Stale) => self.put_back(taken),
                 Ok(Applied::Invalid) => return refuse(taken, ControllerError::Internal),
                 Err(ControllerError::TooLarge { .. }) if taken.len() > 1 => {
-                    // Together they are too large: one by one, each is judged by itself.
+                    // The group is too large, but each command may fit on its own.
                     return self.work_singly(taken).await;
                 }
                 Err(error) => {
-                    // Sessions go on if only these commands failed.
+                    // A full disk or an oversized entry fails only these commands. Any other error may mean a lost leadership.
                     let is_disk_full = error == ControllerError::DiskFull;
                     let is_too_large = matches!(error, ControllerError::TooLarge { .. });
                     if !is_disk_full && !is_too_large {
@@ -226,7 +225,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.refuse_all(ControllerError::NotController { leader: None });
     }
 
-    /// Commands whose group was too large, each as a group of its own.
+    /// Processes the commands of an oversized group one at a time.
     async fn work_singly(&mut self, requests: Vec<Request>) {
         let mut requests = requests.into_iter();
         while self.unfinished.is_none()
@@ -245,7 +244,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.put_back(requests.collect());
     }
 
-    /// Decides as many of the first requests as fit into a group, and returns all requests with it.
+    /// Decides requests from the front of the queue until the group is full. Returns the group and the unchanged queue.
     async fn decide(
         &self,
         image: &Arc<MetadataImage>,
@@ -268,7 +267,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         .await
     }
 
-    /// Logs and answers the commands of a group that was decided over `image` and is applied.
+    /// Logs and answers the commands of a group whose records have been applied. `image` is the image from before the group.
     async fn conclude(
         &mut self,
         image: &Arc<MetadataImage>,
@@ -291,7 +290,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Makes a group's facts part of the image. After that, its commands may be answered.
+    /// Commits a group's records and waits until they are applied. Only then may its commands be answered.
     async fn settle(
         &self,
         image: &MetadataImage,
@@ -311,7 +310,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     ) -> Result<Applied, ControllerError> {
         let parts = entries::cut(records);
         let max = self.entry_size_max(image.feature_level());
-        // Nothing is begun that can't be ended.
+        // Check all sizes first, so that an oversized entry cannot leave the operation half done.
         if parts.len() > 1
             && let Some(part) = parts.iter().find(|part| part.size > max)
         {
@@ -325,7 +324,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 .await;
             match applied {
                 Ok(Applied::Done(version)) => reached = version,
-                // Nothing has happened yet.
+                // No earlier entry of this operation was applied, so this result holds for the whole operation.
                 applied if reached == image.version() => return applied,
                 _ => return Err(ControllerError::OutcomeUnknown),
             }
@@ -373,7 +372,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                     // Fails if the caller no longer waits.
                     let _ = request.answer.send(outcome);
                 }
-                // Only the last command of a group can be a step.
+                // Only the last command of a group can have further steps.
                 group::Decided::Step if request.command.is_urgent() => {
                     self.unfinished = Some(request);
                 }

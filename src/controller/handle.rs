@@ -1,4 +1,4 @@
-//! How the rest of the node asks the controller.
+//! The handle through which the rest of the node sends commands to the controller.
 
 use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_metadata::{BrokerEpoch, BrokerId};
@@ -18,7 +18,7 @@ use crate::command::{
 };
 use crate::{Command, Outcome};
 
-/// Commands that may wait at once, of each kind. A full queue holds back the connections that ask.
+/// The capacity of each of the controller's queues. A full command queue applies backpressure to the connections that send commands.
 pub(super) const QUEUE_MAX: usize = 1_024;
 
 /// Why a command has no outcome.
@@ -27,20 +27,20 @@ pub enum ControllerError {
     /// This node isn't the controller, and the command was not carried out.
     #[error("this node is not the controller")]
     NotController {
-        /// Who is, if known.
+        /// The current controller, if known.
         leader: Option<BrokerId>,
     },
-    /// The leadership ended first: the command may be carried out later, or never.
+    /// The leadership ended before the result was known, so the command may or may not take effect.
     #[error("the controller changed before the outcome was known")]
     OutcomeUnknown,
-    /// The command makes more bytes than an entry of the quorum's log may have.
+    /// The command's records exceed the size limit for an entry of the quorum's log.
     #[error(
         "the operation needs {size} bytes of metadata in one entry, and the limit is {max}: {}split the operation, for \
          example by creating the topic with fewer partitions and then adding the rest",
         upgrade_advice(*max)
     )]
     TooLarge {
-        /// Its bytes.
+        /// The entry's size in bytes.
         size: usize,
         /// The limit.
         max: usize,
@@ -48,7 +48,7 @@ pub enum ControllerError {
     /// The disk of the quorum's log is full; nothing was carried out.
     #[error("the disk of the metadata log is full")]
     DiskFull,
-    /// The facts decided don't fit the image: a bug. Nothing was carried out.
+    /// The command's records could not be applied to the image, which indicates a bug. Nothing was changed.
     #[error(
         "the controller made a decision that does not apply to the metadata: please report this as a bug"
     )]
@@ -66,7 +66,7 @@ fn upgrade_advice(entry_size_max: usize) -> &'static str {
     }
 }
 
-/// A command on its way.
+/// A queued command, with the channel for its answer.
 #[derive(Debug)]
 pub struct Request {
     pub(super) command: Command,
@@ -80,7 +80,7 @@ impl AsRef<Command> for Request {
 }
 
 impl Request {
-    /// A command of the driver's own: nobody waits for its outcome.
+    /// Wraps a command that the driver issues itself. Its outcome is discarded.
     pub(super) fn own(command: Command) -> Self {
         let (answer, _) = oneshot::channel();
         Self { command, answer }
@@ -102,7 +102,7 @@ pub struct Requests {
     pub(super) bulk: mpsc::Receiver<Request>,
 }
 
-/// Asks the controller. Clones share its queues.
+/// Sends commands to the controller. All clones share the same queues.
 #[derive(Clone, Debug)]
 pub struct ControllerHandle {
     suspects: mpsc::Sender<Suspect>,
@@ -129,18 +129,18 @@ pub fn queues() -> (ControllerHandle, Requests) {
 }
 
 impl ControllerHandle {
-    /// Tells that a broker's process may be gone, for its connection is. Waits for nothing: a hint that
-    /// finds the queue full is dropped, and the broker's session decides.
+    /// Reports that a broker's connection has closed, so its process may have died. This never blocks. If the queue is full, the report is
+    /// dropped, and the session timeout detects a dead broker instead.
     pub fn suspect(&self, broker: BrokerId, epoch: BrokerEpoch) {
         let _ = self.suspects.try_send(Suspect { broker, epoch });
     }
 
-    /// Submits a command and waits for its outcome, which this node's image shows by then.
+    /// Submits a command and waits for its outcome. When this returns, the node's image already reflects the command.
     ///
     /// # Errors
-    /// There is no outcome: see each variant for whether the command may still be carried out.
+    /// Fails if the command has no outcome. The error's variant tells whether the command may still take effect.
     pub async fn submit(&self, command: Command) -> Result<Outcome, ControllerError> {
-        // Fencing, registration and ISR changes go before the users' bulk work.
+        // Fencing, registrations and ISR changes take priority over admin requests.
         let queue = if command.is_urgent() {
             &self.urgent
         } else {
@@ -152,21 +152,21 @@ impl ControllerHandle {
             .send(request)
             .await
             .map_err(|_| ControllerError::Stopping)?;
-        // The driver answers every request it took, unless the whole node ends.
+        // The driver answers every request that it has dequeued, unless the node is shutting down.
         outcome
             .await
             .unwrap_or(Err(ControllerError::OutcomeUnknown))
     }
 }
 
-/// A method per command, so that callers don't match on outcomes of other commands.
+/// Defines a typed method for one command, so that callers need not match on `Outcome`.
 macro_rules! typed {
     ($(#[$doc:meta])* $method:ident, $variant:ident($command:ty) -> $outcome:ty) => {
         impl ControllerHandle {
             $(#[$doc])*
             ///
             /// # Errors
-            /// As [`ControllerHandle::submit`].
+            /// See [`ControllerHandle::submit`].
             pub async fn $method(&self, command: $command) -> Result<$outcome, ControllerError> {
                 match self.submit(Command::$variant(command)).await? {
                     Outcome::$variant(outcome) => Ok(outcome),
@@ -198,7 +198,7 @@ typed! {
     delete_topics, DeleteTopics(DeleteTopics) -> Vec<Result<DeletedTopic, DeleteTopicError>>
 }
 typed! {
-    /// Restores or purges kept topics, or settles their transactions.
+    /// Restores or purges kept topics, or records the outcomes of their transactions.
     alter_kept_topics, AlterKeptTopics(AlterKeptTopics) -> Result<(), KeptTopicError>
 }
 typed! {
@@ -243,36 +243,36 @@ typed! {
     alter_quotas, AlterQuotas(AlterQuotas) -> Result<(), SecurityError>
 }
 typed! {
-    /// Registers a broker's process: it is fenced until [`ControllerHandle::change_broker`].
+    /// Registers a broker's process. A new process stays fenced until a heartbeat or [`ControllerHandle::change_broker`] unfences it.
     register_broker, RegisterBroker(RegisterBroker) -> Result<BrokerEpoch, RegisterError>
 }
 typed! {
-    /// Fences a broker, lets it in, or lets it go.
+    /// Fences, unfences, shuts down or unregisters a broker.
     change_broker, ChangeBroker(ChangeBroker) -> Result<(), ChangeBrokerError>
 }
 typed! {
-    /// Changes who is in sync with a leader.
+    /// Changes the ISRs of partitions.
     alter_partition, AlterPartition(AlterPartition)
         -> Result<AlteredPartitions, ChangeBrokerError>
 }
 typed! {
-    /// Notes in which directories a broker's replicas lie.
+    /// Records which directories hold a broker's replicas.
     assign_replicas, AssignReplicas(AssignReplicas) -> Result<AssignedReplicas, ChangeBrokerError>
 }
 typed! {
-    /// Notes which of a broker's directories are full or cordoned.
+    /// Records which of a broker's directories are full or cordoned.
     report_directories, ReportDirectories(ReportDirectories) -> Result<(), ChangeBrokerError>
 }
 typed! {
-    /// Tells that a broker lives, and what it wants.
+    /// Submits a broker's heartbeat.
     heartbeat, Heartbeat(Heartbeat) -> Result<HeartbeatAnswer, ChangeBrokerError>
 }
 
 impl ControllerHandle {
-    /// Deletes topics, and keeps them from `now` on for as long as the cluster's settings say.
+    /// Deletes topics, but keeps them restorable for the configured period, which starts at `now`.
     ///
     /// # Errors
-    /// As [`ControllerHandle::submit`].
+    /// See [`ControllerHandle::submit`].
     pub async fn delete_and_keep_topics(
         &self,
         command: DeleteTopics,
@@ -287,10 +287,10 @@ impl ControllerHandle {
         }
     }
 
-    /// A block of producer ids for a broker.
+    /// Allocates a block of producer ids for a broker.
     ///
     /// # Errors
-    /// As [`ControllerHandle::submit`].
+    /// See [`ControllerHandle::submit`].
     pub async fn allocate_producer_ids(
         &self,
         broker: BrokerId,

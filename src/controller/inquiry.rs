@@ -1,7 +1,7 @@
 //! Tracks the partitions that have no leader, and collects their replicas' reports for an unclean recovery. Pure.
 //!
-//! The inquiry is pure: its caller sends the questions, passes on the answers and submits the command. It scans the first image once.
-//! After that its work depends only on the changes and on the number of partitions without a leader.
+//! The caller sends the requests to the brokers, passes in their reports, and submits the resulting command. Only the first image is
+//! scanned in full. After that, the cost depends only on the changes and on the number of leaderless partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,14 +20,15 @@ use crate::decide::recovery::{Policy, available, current, winner};
 /// A partition, by its topic and index.
 pub type PartitionKey = (TopicId, PartitionIndex);
 
-/// The most partitions in one question or command. An election makes up to two records.
+/// The maximum number of partitions in one request or command. Each election produces up to two records.
 const PARTITIONS_MAX: usize = STEP_RECORDS_MAX / 2;
 
 /// The partitions that may need an unclean recovery.
 #[derive(Debug, Default)]
 pub struct Inquiry {
     image: Option<Arc<MetadataImage>>,
-    /// The partitions for which an operator has asked for an unclean election. `None` covers all partitions, under their settings.
+    /// The partitions for which an operator has requested an unclean election. With `None`, the inquiry covers all partitions and follows
+    /// their topics' settings.
     chosen: Option<BTreeSet<PartitionKey>>,
     leaderless: BTreeMap<PartitionKey, Leaderless>,
 }
@@ -60,7 +61,7 @@ impl Inquiry {
         self.leaderless.len()
     }
 
-    /// Takes in the latest image.
+    /// Updates the set of leaderless partitions from the latest image.
     pub fn follow(&mut self, settings: &Settings, image: &Arc<MetadataImage>) {
         if !image.supports(Feature::Repair) {
             self.image = None;
@@ -117,8 +118,8 @@ impl Inquiry {
         self.leaderless.insert(key, entry);
     }
 
-    /// The partitions that each broker has yet to describe. `round` counts the calls, so that all partitions get a turn even if
-    /// more of them stay unanswered than fit into one question.
+    /// The partitions for which each broker's report is still missing. The caller increments `round` with each call, which rotates through
+    /// the partitions if they do not all fit into one request.
     pub fn questions(&self, round: usize) -> BTreeMap<BrokerId, Vec<PartitionKey>> {
         let mut questions: BTreeMap<BrokerId, Vec<PartitionKey>> = BTreeMap::new();
         let Some(image) = &self.image else {
@@ -146,7 +147,7 @@ impl Inquiry {
         questions
     }
 
-    /// Takes in a replica's report. One of another leader epoch or registration is dropped, and the question remains.
+    /// Stores a replica's report. A report whose leader epoch or broker epoch is not current is dropped, and will be requested again.
     pub fn hear(&mut self, now: MonoMillis, key: PartitionKey, report: LogReport) {
         let (Some(image), Some(one)) = (&self.image, self.leaderless.get_mut(&key)) else {
             return;

@@ -1,11 +1,10 @@
-//! The controller: turns commands into facts on the quorum's leader.
+//! The controller, which runs on the quorum's leader and turns commands into metadata records.
 //!
-//! - [`decide`] is pure: an image, a command and drawn randomness go in, facts and an outcome come
-//!   out. Nothing is decided twice from different knowledge: a group of commands is decided over the
-//!   applied image plus the group's own facts, and the entry names that image's version.
-//! - [`driver`] has one group in flight. An outcome leaves after its facts were applied, or never:
-//!   when the leadership ends first, the answer is "unknown", which is retriable and no success.
-//! - [`machine`] applies entries on every node, in the order of the log, and publishes the image.
+//! - [`decide`] is pure. It takes an image, a command and a random number generator, and returns records and an outcome.
+//! - [`driver`] decides commands in groups, and proposes one group at a time. Each entry carries the version of the image on which it is
+//!   based, so an entry based on outdated metadata is rejected. The driver returns an outcome only after the records were applied. If the
+//!   leadership ends first, it returns a retriable "outcome unknown" error.
+//! - [`machine`] applies the entries on every node in log order, and publishes the image.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

@@ -1,8 +1,8 @@
-//! The state machine of the quorum: entries in, images out. The same on every node.
+//! The quorum's state machine, which runs on every node. It applies committed entries and publishes the resulting images.
 //!
-//! - M1: what it does depends on the entries only.
-//! - An entry of an unknown format, or one that is corrupt although the log vouched for it, stops the
-//!   node: going on without it would be another history (decision 0021).
+//! - M1: the images depend only on the entries.
+//! - An entry that has an unknown format, or is corrupt despite passing the log's checks, stops the node. Skipping it would make this
+//!   node's metadata diverge (decision 0021).
 
 use std::error::Error;
 use std::sync::Arc;
@@ -15,35 +15,35 @@ use ottla_raft::{LogIndex, StateMachine};
 use ottla_telemetry::steps;
 use tokio::sync::watch;
 
-/// Why a node can't go on.
+/// An error that forces the node to stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MachineError {
     /// An entry can't be read.
     #[error("entry {index} of the metadata log: {source}")]
     Entry {
-        /// Where it stands.
+        /// The entry's index in the log.
         index: LogIndex,
-        /// Why.
+        /// Why the entry cannot be decoded.
         source: DecodeError,
     },
-    /// An entry asks for a newer build.
+    /// An entry requires a newer release.
     #[error("entry {index} of the metadata log: {reason}")]
     Upgrade {
-        /// Where it stands.
+        /// The entry's index in the log.
         index: LogIndex,
-        /// What it asks for.
+        /// The error that names the unsupported feature level.
         reason: RecordError,
     },
 }
 
-/// What an entry came to, as its proposer learns it.
+/// The result of applying an entry, which is returned to its proposer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// The image is at this version now.
+    /// The entry was applied, and the image now has this version.
     Done(ImageVersion),
-    /// The entry was decided on another version; nothing changed.
+    /// The entry was rejected, because it was based on a different image version.
     Stale,
-    /// A fact didn't fit; nothing changed.
+    /// The entry was rejected, because it contains an invalid record.
     Invalid,
 }
 
@@ -73,7 +73,7 @@ impl Applied {
     }
 }
 
-/// Called once, when the node can't go on: it must end the process.
+/// The callback for a fatal error. It is called once and must terminate the process.
 pub type OnFatal = Box<dyn Fn(&MachineError) + Send>;
 
 /// The state machine.
@@ -96,7 +96,7 @@ impl std::fmt::Debug for MetadataMachine {
 }
 
 impl MetadataMachine {
-    /// An empty one that publishes what it applies.
+    /// Creates a state machine with an empty image. It publishes each new image through `publisher`.
     pub fn new(publisher: Publisher, on_fatal: OnFatal) -> Self {
         Self {
             image: Arc::default(),
@@ -108,13 +108,13 @@ impl MetadataMachine {
         }
     }
 
-    /// The last entry or snapshot that lowered the feature level, once there is one. What stands before it may have a form that an older
-    /// build does not read: only a snapshot that covers it lets one open the log.
+    /// Watches the index of the last entry or snapshot that lowered the feature level. Earlier entries may use a newer format, so an older
+    /// release can open the log only after a snapshot covers this index.
     pub fn lowered(&self) -> watch::Receiver<Option<LogIndex>> {
         self.lowered.subscribe()
     }
 
-    /// Changes after each snapshot that was restored, and after each entry that stores or removes a mirror, even a rejected one.
+    /// Notifies after each restored snapshot, and after each entry that stores or removes a mirror, even if the entry was rejected.
     pub fn mirror_writes(&self) -> watch::Receiver<()> {
         self.mirror_writes.subscribe()
     }
@@ -123,7 +123,7 @@ impl MetadataMachine {
         let is_lowered = image.feature_level() < self.image.feature_level();
         self.image = Arc::new(image);
         self.publisher.publish(self.image.clone());
-        // Whoever wakes up for this must already see the lower level.
+        // Notify only after publishing, so that the receivers already see the lower level.
         if is_lowered {
             self.lowered.send_replace(Some(index));
         }
@@ -176,9 +176,9 @@ impl StateMachine for MetadataMachine {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        // This image lacks entries that the log counts as applied: saving it would lose them for good.
+        // A stopped machine's image lacks entries that Raft counts as applied, so a snapshot of it would lose them permanently.
         assert!(!self.is_stopped, "a stopped state machine has no snapshot");
-        // Beyond 4 GiB there is no image, and an empty snapshot is refused by whoever restores it.
+        // An image above 4 GiB cannot be encoded. The snapshot is then empty, and `restore` rejects it.
         snapshot::encode(&self.image).unwrap_or_default()
     }
 
@@ -233,7 +233,7 @@ mod tests {
         .unwrap()
     }
 
-    /// Q1 and M1: a machine restored from another's snapshot goes on as that one does.
+    /// Q1 and M1: a state machine that is restored from a snapshot behaves exactly like the one that wrote it.
     #[test]
     fn a_snapshot_carries_the_whole_state() {
         let (mut first, publisher, _) = machine();
@@ -262,7 +262,7 @@ mod tests {
         assert_eq!(first.snapshot(), second.snapshot());
     }
 
-    /// A node that was down during a downgrade never said that an older release may have its data.
+    /// Regression: a node that was down during a downgrade never reported that an older release could open its data.
     #[test]
     fn a_snapshot_can_lower_the_level() {
         let at_level = |level| {

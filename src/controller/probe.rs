@@ -1,11 +1,12 @@
-//! How the controller finds out whether a broker's process is gone: it has somebody connect to its address.
+//! The interface for probes, which check whether a broker's process has died by connecting to its address.
 //!
-//! Only a proof counts: silence, a failed look-up and an open port prove nothing, and the broker's session decides.
+//! Only a refused connection counts as proof. After a timeout, a failed DNS lookup or a successful connection, the controller still relies
+//! on the session timeout.
 
 use ottla_metadata::record::EndpointRecord;
 
-/// Knocks at addresses.
+/// Probes the addresses of brokers.
 pub trait Prober {
-    /// Whether the address refuses connections, as that of a dead process does.
+    /// Whether the address refuses connections, which shows that no process is listening there.
     fn is_gone(&self, endpoint: &EndpointRecord) -> impl Future<Output = bool> + Send + 'static;
 }

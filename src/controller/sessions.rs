@@ -1,13 +1,14 @@
-//! Which brokers were heard of lately: what the controller knows and no image has. Pure.
+//! Tracks the brokers' sessions, which exist only in the controller's memory. Pure.
 //!
-//! - It begins anew with each leadership: every registered broker gets a whole session, so a change of
-//!   controllers fences nobody by itself.
-//! - A broker that falls silent keeps its session for the whole timeout from that moment, however old its last heartbeat was.
-//! - A session belongs to a registration. What is heard of an older one changes nothing.
-//! - Only an unfenced broker has a session that can end. They end one at a time, the longest silent
-//!   first, so that each fencing is decided over what the one before has left.
-//! - A broker that was fenced because its address refused connections, and whose heartbeats still come, is
-//!   not fenced for that reason again for a session: it lives, and something between it and us refuses.
+//! Each heartbeat renews its broker's session. When a session expires, the controller fences the broker.
+//!
+//! - A new controller starts a full session for every registered broker, so a controller failover alone fences no broker.
+//! - If the checkups report a broker as silent, its timeout counts from the start of the silence instead of from its last heartbeat.
+//! - A session belongs to one registration. Commands with an older broker epoch do not renew it.
+//! - Only the sessions of unfenced brokers expire. They expire one at a time, oldest first, so that each fencing sees the result of the
+//!   previous one.
+//! - If a broker sends a heartbeat after a probe has fenced it, probes cannot fence it again for one session timeout. The broker is
+//!   evidently alive, and something else in the network is refusing the connections.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,12 +20,12 @@ use ottla_storage::time::MonoMillis;
 use crate::Command;
 use crate::command::{Checkup, Heartbeat, RegisterBroker};
 
-/// A fence that did not come about is tried again after this long.
+/// The delay before the controller retries a fencing that did not take effect.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// How long a broker has been silent, at least, when the checkups report it.
+/// The minimum time for which a broker has been silent when the checkups report it.
 const SILENT_FOR: Duration = Duration::from_secs(1);
 
-/// The sessions of one leadership.
+/// The brokers' sessions during one term of the controller.
 #[derive(Clone, Debug, Default)]
 pub struct Sessions {
     timeout: Duration,
@@ -34,25 +35,26 @@ pub struct Sessions {
 #[derive(Clone, Copy, Debug)]
 struct Session {
     epoch: BrokerEpoch,
-    /// When it ends unless something is heard.
+    /// When the session expires unless it is renewed.
     deadline: MonoMillis,
-    /// The image that the broker works by, as far as it has said.
+    /// The image version that the broker last reported as applied.
     applied: ImageVersion,
-    /// The image in which it was first seen to be stopping and to lead nothing any more: leaderships go in several steps.
+    /// The first observed image version in which the broker was shutting down and led no partition. This can be later than the start of the
+    /// shutdown, because leaderships move in several steps.
     stopping_since: Option<ImageVersion>,
     probe: ProbeFence,
-    /// Whether the checkups have reported it as silent since its last command.
+    /// Whether the checkups have reported the broker as silent since its last command.
     is_silent: bool,
 }
 
-/// What fencing by probe has to do with a broker.
+/// Whether a refused probe may fence a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ProbeFence {
-    /// Nothing yet.
+    /// No probe has fenced the broker yet.
     Possible,
-    /// It was done, and nothing was heard since.
+    /// A probe has triggered the fencing, and the broker has sent no heartbeat since.
     Done,
-    /// It was wrong: the broker was heard of afterwards.
+    /// The broker sent a heartbeat after a probe had fenced it, so probes may not fence it until this time.
     BarredUntil(MonoMillis),
 }
 
@@ -68,14 +70,14 @@ impl Session {
         }
     }
 
-    /// Whether its process is known to be gone.
+    /// Whether the broker's process is known to have died.
     fn is_over(&self) -> bool {
         self.probe == ProbeFence::Done || self.deadline == MonoMillis::ZERO
     }
 }
 
 impl Sessions {
-    /// No session yet.
+    /// Creates an empty set of sessions with the given session timeout.
     pub const fn new(timeout: Duration) -> Self {
         Self {
             timeout,
@@ -83,13 +85,13 @@ impl Sessions {
         }
     }
 
-    /// Begins anew: nobody has been silent.
+    /// Discards all sessions and starts a full one for every registered broker.
     pub fn activate(&mut self, now: MonoMillis, image: &MetadataImage) {
         self.by_broker.clear();
         self.observe(now, image);
     }
 
-    /// Follows the image: registrations that are new get a whole session, others end.
+    /// Starts a full session for each new registration in the image, and drops the sessions of registrations that no longer exist.
     pub fn observe(&mut self, now: MonoMillis, image: &MetadataImage) {
         let brokers = image.brokers();
         self.by_broker.retain(|id, session| {
@@ -109,11 +111,11 @@ impl Sessions {
         }
     }
 
-    /// Whoever sends a command is alive, however long it has waited.
+    /// Updates the session of the broker that a command concerns. A renewal counts from `now`, however long the command was queued.
     pub fn hear(&mut self, now: MonoMillis, command: &Command) {
         match command {
             Command::Heartbeat(heartbeat) => self.touch(now, heartbeat),
-            // It may stand before the heartbeats of its broker, on the same connection.
+            // These requests also renew the session, because they can delay heartbeats on the same connection.
             Command::AlterPartition(change) => {
                 self.renew(now, change.broker, change.epoch);
             }
@@ -141,8 +143,8 @@ impl Sessions {
         }
     }
 
-    /// A broker sends no heartbeat while it waits for an answer. If the controller has kept a command waiting for most of a session,
-    /// its sender therefore gets half a session more.
+    /// Ensures that the sender of a command has at least half a session left. A broker sends no heartbeat while it waits for a response, so
+    /// a slow controller could otherwise cause its session to expire.
     pub(crate) fn excuse(&mut self, now: MonoMillis, command: &Command) {
         let (broker, epoch) = match command {
             Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),
@@ -152,7 +154,7 @@ impl Sessions {
             _ => return,
         };
         let least = now.saturating_add(self.timeout / 2);
-        // A process that is known to be gone has no excuse.
+        // Do not extend the session of a process that is known to have died.
         if let Some(session) = self.find_mut(broker, epoch)
             && !session.is_over()
         {
@@ -160,7 +162,7 @@ impl Sessions {
         }
     }
 
-    /// A heartbeat also says which image its broker works by.
+    /// Renews the broker's session, and records the image version that the broker has applied.
     pub fn touch(&mut self, now: MonoMillis, heartbeat: &Heartbeat) {
         let Some(session) = self.renew(now, heartbeat.broker, heartbeat.epoch) else {
             return;
@@ -184,8 +186,7 @@ impl Sessions {
         Some(session)
     }
 
-    /// The unfenced broker whose session ended first, if one did. It is named again only after a pause,
-    /// should it still be unfenced then.
+    /// Returns the unfenced broker whose session expired first, if any. If it stays unfenced, it is returned again after `RETRY_PAUSE`.
     pub fn take_expired(
         &mut self,
         now: MonoMillis,
@@ -200,12 +201,12 @@ impl Sessions {
         Some((id, session.epoch))
     }
 
-    /// When a registration's session ends if nothing is heard of it.
+    /// When the registration's session expires unless it is renewed.
     pub fn deadline(&self, broker: BrokerId, epoch: BrokerEpoch) -> Option<MonoMillis> {
         self.find(broker, epoch).map(|session| session.deadline)
     }
 
-    /// When the next session ends.
+    /// The earliest time at which the session of an unfenced broker expires.
     pub fn next_deadline(&self, image: &MetadataImage) -> Option<MonoMillis> {
         self.first_to_end(image).map(|(_, deadline)| deadline)
     }
@@ -219,13 +220,13 @@ impl Sessions {
         ends.min_by_key(|(id, deadline)| (*deadline, *id))
     }
 
-    /// Whether a broker's process has to be taken for alive: unfenced and heard of lately.
+    /// Whether the broker must be presumed alive, because it is unfenced and its session has not expired.
     pub fn is_valid(&self, now: MonoMillis, broker: &BrokerImage) -> bool {
         let session = self.find(broker.id, broker.epoch);
         !broker.is_fenced && session.is_some_and(|session| session.deadline > now)
     }
 
-    /// The registration that has to be probed before another process takes its place.
+    /// Returns the live registration that conflicts with `command`, if any. It must be probed before the new process may replace it.
     pub fn rival<'a>(
         &self,
         now: MonoMillis,
@@ -233,7 +234,7 @@ impl Sessions {
         command: &RegisterBroker,
     ) -> Option<&'a BrokerImage> {
         let old = image.brokers().find(command.broker)?;
-        // A disk has one process: its lock has shown that the old one is gone.
+        // Only one process can lock a data directory, so a shared directory proves that the old process has exited.
         let is_same_disk = old
             .directories
             .iter()
@@ -242,7 +243,7 @@ impl Sessions {
         (is_rival && self.is_valid(now, old)).then_some(old)
     }
 
-    /// The registration, if a probe that nothing answers may fence it.
+    /// Returns the broker's registration if a refused probe would be allowed to fence it.
     pub fn suspect<'a>(
         &self,
         now: MonoMillis,
@@ -261,15 +262,15 @@ impl Sessions {
         is_suspect.then_some(found)
     }
 
-    /// A broker's process is known to be gone, and another one wants its place.
+    /// Ends the session of a process that is known to have died, so that a new process can register.
     pub fn end(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(session) = self.find_mut(broker, epoch) {
             session.deadline = MonoMillis::ZERO;
         }
     }
 
-    /// A broker is being fenced because nothing answers at its address. Its session is over with that, so a fence
-    /// that did not come about is tried again.
+    /// Records that the broker is being fenced because it refused a probe. Its session then expires after `RETRY_PAUSE`, which retries the
+    /// fencing if it did not take effect.
     pub fn fenced_by_probe(&mut self, now: MonoMillis, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(session) = self.find_mut(broker, epoch) {
             session.probe = ProbeFence::Done;
@@ -277,14 +278,13 @@ impl Sessions {
         }
     }
 
-    /// Whether a broker was fenced, or is about to be, because nothing answers at its address.
+    /// Whether the broker was fenced, or is about to be, because its address refused a probe.
     pub fn is_gone(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
         let session = self.find(broker, epoch);
         session.is_some_and(|session| session.probe == ProbeFence::Done)
     }
 
-    /// Whether every active broker works by an image that shows this one stopping, so that nobody
-    /// needs it any more.
+    /// Whether every active broker has applied an image in which `broker` is shutting down and leads no partition. It can then exit safely.
     pub fn is_departure_known(&self, image: &MetadataImage, broker: &BrokerImage) -> bool {
         let session = self.find(broker.id, broker.epoch);
         let Some(since) = session.and_then(|session| session.stopping_since) else {

@@ -1,4 +1,4 @@
-//! A quorum of one that is a state machine in memory, for tests of the driver and of handlers.
+//! An in-memory quorum with a single node, for tests of the driver and of request handlers.
 
 #![allow(
     clippy::unwrap_used,
@@ -27,30 +27,30 @@ use crate::driver::{Driver, Leader, Quorum, QuorumError};
 use crate::machine::MachineError;
 use crate::{ControllerHandle, MetadataMachine, Prober, Settings, queues};
 
-/// No test is so slow that a broker is silent for a session without meaning it.
+/// A timeout so long that no session expires by accident in a slow test.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_hours(1);
 
-/// The quorum and what a test does to it.
+/// The state of the fake quorum, with fields through which a test injects faults.
 pub struct Fake {
     machine: RefCell<MetadataMachine>,
     pub leader: watch::Sender<Leader>,
     pub entries: RefCell<Vec<Entry>>,
     pub fail_next: Cell<Option<QuorumError>>,
-    /// Fails, and still carries it out.
+    /// Whether the entry that `fail_next` fails is applied nevertheless.
     pub is_applied_anyway: Cell<bool>,
-    /// Somebody else's entry, applied before the next one.
+    /// An entry to apply just before the next proposal, which makes that proposal stale.
     pub intruder: RefCell<Option<Vec<u8>>>,
     pub entry_size_max: Cell<usize>,
-    /// The leader reaches nobody, and does not know it yet.
+    /// Simulates a leader that is cut off from the other nodes but has not noticed yet.
     pub is_isolated: Cell<bool>,
-    /// How long the next entry takes.
+    /// The delay of the next proposal.
     pub delay_next: Cell<Duration>,
     /// How many barriers the driver has asked for.
     pub barriers: Cell<usize>,
     pub counters: Arc<Counters>,
 }
 
-/// The driver's view of it.
+/// Implements `Quorum` on top of `Fake`.
 #[derive(Clone)]
 struct FakeQuorum {
     fake: Rc<Fake>,
@@ -118,12 +118,12 @@ impl Quorum for FakeQuorum {
     }
 }
 
-/// A street in which somebody opens every door, until a test says otherwise.
+/// A fake prober. Every address accepts connections until a test sets `are_shut`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Doors {
     pub(crate) are_shut: Arc<AtomicBool>,
     pub(crate) knocks: Arc<AtomicUsize>,
-    /// Where somebody knocked last.
+    /// The address that was probed last.
     pub(crate) last: Arc<Mutex<Option<EndpointRecord>>>,
 }
 
@@ -135,12 +135,12 @@ impl Prober for Doors {
     }
 }
 
-/// A controller on node 1, which leads in term 1; inside a `LocalSet`. It ends with its handles.
+/// Spawns a controller on node 1, which leads in term 1. Must be called inside a `LocalSet`. The task exits when all handles are dropped.
 pub fn spawn(
     publisher: Publisher,
     settings: Settings,
 ) -> (ControllerHandle, Rc<Fake>, JoinHandle<()>) {
-    // Nobody sends heartbeats here.
+    // These tests send no heartbeats, so sessions must not expire.
     let session_timeout = SESSION_TIMEOUT;
     let settings = Settings {
         session_timeout,
@@ -149,7 +149,7 @@ pub fn spawn(
     spawn_among(publisher, settings, Doors::default())
 }
 
-/// The same, with neighbours.
+/// Like `spawn`, but uses the given prober and keeps the session timeout of `settings`.
 pub(crate) fn spawn_among(
     publisher: Publisher,
     settings: Settings,
@@ -183,7 +183,7 @@ pub(crate) fn spawn_among(
     (controller, fake, tokio::task::spawn_local(driver.run()))
 }
 
-/// Registers a broker and lets it in.
+/// Registers and unfences a broker.
 pub async fn join(controller: &ControllerHandle, registration: RegisterBroker) -> BrokerEpoch {
     let broker = registration.broker;
     let epoch = controller.register_broker(registration).await;

@@ -1,15 +1,15 @@
-//! What the nodes' checks of each other have shown (decision 0044).
+//! The results of the health checks that nodes run on each other (decision 0044).
 
 use ottla_metadata::image::Ailment;
 use ottla_metadata::{BrokerEpoch, BrokerId, Overrides};
 
-/// A result of the checkups. The image shows what the controller has made of it.
+/// A result of the checkups. The command returns nothing, so its effect is visible only in the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Checkup {
-    /// No node has heard this broker for about a second.
+    /// No node has received a response from this broker for about a second.
     Silent(BrokerId, BrokerEpoch),
-    /// The broker is sick, or with `None` has been well for long enough.
+    /// The broker is unhealthy for the given reason. `None` means that it has been healthy long enough to end its sidelining.
     Health(BrokerId, BrokerEpoch, Option<Ailment>),
     /// The node has declared these settings.
     Settings(BrokerId, Overrides),

@@ -1,4 +1,4 @@
-//! What brokers say of the directories that their replicas lie in.
+//! The commands with which brokers report the state of their directories and the locations of their replicas.
 
 use ottla_metadata::image::DirectoryStates;
 use ottla_metadata::{BrokerEpoch, BrokerId, TopicId};
@@ -9,51 +9,51 @@ use ottla_storage::ids::DirectoryId;
 pub struct ReportDirectories {
     /// The broker.
     pub broker: BrokerId,
-    /// Its registration.
+    /// The broker's epoch.
     pub epoch: BrokerEpoch,
-    /// Replaces its previous report.
+    /// The directory states, which replace the broker's previous report.
     pub states: DirectoryStates,
 }
 
-/// A broker says where some of its replicas lie.
+/// A broker reports which directories hold some of its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignReplicas {
     /// The broker.
     pub broker: BrokerId,
-    /// Its registration.
+    /// The broker's epoch.
     pub epoch: BrokerEpoch,
-    /// Partitions, each judged by itself.
+    /// The partitions in each directory. Each partition succeeds or fails independently.
     pub directories: ByDirectory<i32>,
 }
 
 /// Partitions by directory, then by topic.
 pub type ByDirectory<T> = Vec<(DirectoryId, Vec<(TopicId, Vec<T>)>)>;
 
-/// What became of each partition, in the order of the command.
+/// The result for each partition, in the order of the command.
 pub type AssignedReplicas = ByDirectory<AssignedReplica>;
 
-/// A partition, and whether the metadata now have its directory.
+/// A partition's index, and whether its directory was recorded.
 pub type AssignedReplica = (i32, Result<(), AssignReplicaError>);
 
-/// Why the directory of a replica was not noted.
+/// Why the directory of a replica was not recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AssignReplicaError {
-    /// Nothing has the topic's id.
+    /// No topic has this id.
     #[error("no topic has this id")]
     UnknownTopic,
     /// The topic has no such partition.
     #[error("the topic has no such partition")]
     UnknownPartition,
-    /// The sender holds none of its replicas.
+    /// The sender has no replica of the partition.
     #[error("the sender has no replica of the partition")]
     NotReplica,
-    /// A replica that lies somewhere can't be said to lie nowhere yet.
+    /// The directory id is a reserved value that a broker may not report, such as `DIRECTORY_UNASSIGNED`.
     #[error("the id names no directory")]
     NotADirectory,
     /// The request names the partition twice.
     #[error("the request names the partition twice")]
     Duplicate,
-    /// The request changes more partitions than one entry takes; this one was left out.
+    /// This partition was skipped, because the request changes too many partitions for one entry.
     #[error("the request changes too many partitions at once")]
     NotAttempted,
 }

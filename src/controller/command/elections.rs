@@ -1,55 +1,55 @@
-//! Elections that somebody asks for.
+//! The command for leader elections that a client requests.
 
 use super::OperationTooLarge;
 
-/// Which replica shall lead.
+/// The type of a requested leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionKind {
-    /// The first of the replicas, if it is in sync.
+    /// Elects the first replica, if it is in sync.
     Preferred,
-    /// The most complete one that is there, for a partition that nobody leads. Records that only absent replicas have are lost.
+    /// Elects the most complete available replica of a leaderless partition. Records that only unavailable replicas have are lost.
     Unclean,
 }
 
 /// Elections to hold.
 #[derive(Clone, Debug)]
 pub struct ElectLeaders {
-    /// Which.
+    /// The type of election.
     pub kind: ElectionKind,
-    /// Of these partitions, by topic; `None` is all.
+    /// The partitions by topic, or `None` for all partitions.
     pub partitions: Option<Vec<(String, Vec<i32>)>>,
 }
 
-/// One topic's elections, each partition once.
+/// The election results for one topic. Each partition appears at most once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicElections {
     /// The topic.
     pub topic: String,
-    /// What became of each partition. Of all partitions, those that need no election are left out.
+    /// The result for each partition. If the request covered all partitions, those that needed no election are omitted.
     pub partitions: Vec<(i32, Result<(), ElectionError>)>,
 }
 
-/// Why nobody was elected.
+/// Why no leader was elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ElectionError {
     /// There is no such topic or partition.
     #[error("there is no such partition")]
     UnknownPartition,
-    /// The preferred replica leads already, or somebody leads and an unclean election was asked for.
+    /// The preferred replica already leads, or an unclean election was requested for a partition that has a leader.
     #[error("the partition needs no election")]
     NotNeeded,
-    /// The preferred replica is not in sync, or its broker is fenced or stops.
+    /// The preferred replica is not in sync, or its broker is fenced or shutting down.
     #[error("the preferred replica is not in sync, or its broker is unavailable")]
     PreferredNotAvailable,
-    /// No replica's broker is there.
+    /// None of the replicas is available.
     #[error("the brokers of all replicas are unavailable")]
     NobodyAvailable,
-    /// The election compares the replicas' logs, and they have not been described yet.
+    /// The election has to compare the replicas' logs, but the replicas have not reported them yet.
     #[error(
         "the replicas have not described their logs yet, perhaps because they are still recovering them: try again"
     )]
     NotAnswered,
-    /// More facts than one operation may make.
+    /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
     /// The leader has been asked for a handover, and has not granted it in time.

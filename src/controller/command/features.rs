@@ -1,14 +1,14 @@
-//! The levels of features: which format versions and facts the whole cluster understands.
+//! The command that changes the feature level, which determines the formats and records that the cluster may use.
 
 use ottla_metadata::BrokerId;
 use ottla_metadata::image::FeatureRange;
 
-/// Levels to set, all or none.
+/// A request to set feature levels. Either all updates succeed or none does.
 #[derive(Clone, Debug, Default)]
 pub struct UpdateFeatures {
-    /// In the order of the request.
+    /// The updates, in the order of the request.
     pub updates: Vec<FeatureUpdate>,
-    /// Decide, and write nothing.
+    /// Whether to validate the request without changing anything.
     pub validate_only: bool,
 }
 
@@ -17,24 +17,24 @@ pub struct UpdateFeatures {
 pub struct FeatureUpdate {
     /// The feature's name.
     pub feature: String,
-    /// The level as the client names it; 0 is none.
+    /// The requested level. In Kafka's protocol, 0 asks to disable the feature.
     pub level: i16,
-    /// Which way it may go.
+    /// The permitted direction of the change.
     pub change: FeatureChange,
 }
 
-/// Which way a level may go.
+/// The permitted direction of a feature level change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeatureChange {
-    /// Up.
+    /// Raises the level.
     Upgrade,
-    /// Down, if nothing is lost with it.
+    /// Lowers the level, unless that would lose data or settings.
     SafeDowngrade,
-    /// Down, and what the lower level has no form for is deleted.
+    /// Lowers the level, and deletes the metadata that the lower level cannot represent.
     UnsafeDowngrade,
 }
 
-/// Why a level was not set. The frame of the text is Kafka's.
+/// Why a level was not set. The first sentence of the message is the same as in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Invalid update version {level} for feature {feature}. {kind}")]
 pub struct FeatureError {
@@ -52,18 +52,18 @@ pub enum FeatureErrorKind {
     /// No such feature.
     #[error("ottla has no such feature: use ottla.version to set the cluster's feature level.")]
     Unknown,
-    /// The level is beyond the controller's build.
+    /// The controller's release does not support the level.
     #[error("The controller only supports versions {}-{}.", range.min, range.max)]
     NotKnown {
-        /// What it works with.
+        /// The levels that the controller supports.
         range: FeatureRange,
     },
-    /// The level is beyond another node's build.
+    /// Another node's release does not support the level.
     #[error("Broker {broker} only supports versions {}-{}: install the newer release there first.", range.min, range.max)]
     NotSupported {
         /// The node.
         broker: BrokerId,
-        /// What it works with.
+        /// The levels that the node supports.
         range: FeatureRange,
     },
     /// The feature was named twice.
@@ -77,7 +77,7 @@ pub enum FeatureErrorKind {
     /// A downgrade names a higher level than the current one.
     #[error("Can't downgrade to a newer version.")]
     Higher,
-    /// The lower level has no form for something that is there.
+    /// The downgrade would delete the configs of consumer groups.
     #[error(
         "The configs of {count} consumer groups would be deleted: remove them first, or ask for an unsafe downgrade."
     )]
@@ -85,36 +85,36 @@ pub enum FeatureErrorKind {
         /// How many groups have configs.
         count: usize,
     },
-    /// The same for users, ACLs and quotas.
+    /// The downgrade would delete users, ACLs and quotas.
     #[error(
         "Users, ACLs and quotas would be deleted, and every client would have full access: remove them first, or ask for \
          an unsafe downgrade."
     )]
     LosesSecurity,
-    /// The same for the settings of share groups.
+    /// The downgrade would delete the settings of share groups.
     #[error(
         "Share groups would stop working, and their settings would be deleted: remove the groups \
          and their settings first, or ask for an unsafe downgrade."
     )]
     LosesShareGroups,
-    /// The same for subscriptions to clients' metrics.
+    /// The downgrade would delete client metrics subscriptions.
     #[error(
         "{count} subscriptions to clients' metrics would be deleted: remove them first, or ask for an unsafe downgrade."
     )]
     LosesSubscriptions {
-        /// How many there are.
+        /// The number of subscriptions.
         count: usize,
     },
-    /// The same for deleted topics that are kept.
+    /// The downgrade would lose deleted topics that are kept or still being restored.
     #[error(
         "{count} deleted topics are kept or still being restored, and would be lost: restore or \
          purge them first, or ask for an unsafe downgrade."
     )]
     LosesKeptTopics {
-        /// How many there are.
+        /// The number of affected topics.
         count: usize,
     },
-    /// A release that works at the lower level would not reach this node, or would give it a vote.
+    /// A node has a `NodeRecord`. An older release would fail to reach that node, or would wrongly make it a voter.
     #[error(
         "Node {node} has joined, has only one role or was removed from the voters, which an older \
          release does not support: decommission it, or start it with both roles and --peers and \
@@ -124,31 +124,31 @@ pub enum FeatureErrorKind {
         /// The first such node.
         node: BrokerId,
     },
-    /// A release that works at the lower level does not know incarnations.
+    /// The quorum was recovered, and an older release could not tell the recovered cluster from the old one.
     #[error(
         "The quorum was recovered, restored or imported from Kafka, and an older release would not refuse nodes that have other metadata."
     )]
     Recovered,
-    /// Transactions were used, and a release that works at the lower level takes their records for plain ones.
+    /// Transactions were used, and an older release would treat transactional records as ordinary ones.
     #[error(
         "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe \
          downgrade if that is acceptable."
     )]
     LosesTransactions,
-    /// A release that works at the lower level would give them replicas, or let them in again.
+    /// Some brokers are drained or decommissioned. An older release would assign replicas to them or let them rejoin.
     #[error(
         "{count} brokers are drained or decommissioned: run `ottla broker recommission` for them first."
     )]
     Limited {
-        /// How many brokers.
+        /// The number of drained or decommissioned brokers.
         count: usize,
     },
-    /// The lower level has no mirrors.
+    /// The cluster has a mirror or a mirrored topic, which the lower level does not support.
     #[error(
         "The cluster has a mirror or a mirrored topic: remove it with `ottla mirror delete` or `ottla topic delete` first."
     )]
     HasMirrors,
-    /// The lower level knows no object store.
+    /// The cluster uses an object store, which the lower level does not support.
     #[error(
         "The cluster has a tiered topic or a backup: switch tiered storage and backups off, and let the backups expire first."
     )]
@@ -159,15 +159,15 @@ pub enum FeatureErrorKind {
         /// The first such broker.
         broker: BrokerId,
     },
-    /// A release that works at the lower level would not know how to go on with moves of partitions.
+    /// Reassignments are in progress, and an older release could not complete them.
     #[error(
         "{count} partitions are being reassigned: wait for the moves to finish, or run `ottla reassign cancel`."
     )]
     Moving {
-        /// How many partitions.
+        /// The number of partitions that are being reassigned.
         count: usize,
     },
-    /// Below the level of checkups, each node would delete by its own value.
+    /// The nodes disagree on a setting that deletes data. At the lower level, each node would use its own value.
     #[error(
         "The nodes differ in {setting}, and the one that keeps the least would delete data: give \
          them the same value first, or ask for an unsafe downgrade."
@@ -176,13 +176,13 @@ pub enum FeatureErrorKind {
         /// The first such setting.
         setting: &'static str,
     },
-    /// Older releases would ignore what protects these topics.
+    /// A topic is being restored, is excluded from backups, or is behind its object store. Older releases would ignore these states.
     #[error(
         "A topic is being restored from a backup, has backup.exclude set, or is behind its object \
          store: finish the restore, remove the setting, and check `ottla remote status`."
     )]
     NeedsStamps,
-    /// Older releases would apply their own retention to the topic's uploaded records.
+    /// A mirrored topic is tiered, and older releases would apply their own retention to its uploaded records.
     #[error("A mirrored topic uses tiered storage: promote it, or delete and purge it.")]
     TiersMirroredTopic,
     /// Older releases could not read the mirror's credentials.
@@ -190,7 +190,7 @@ pub enum FeatureErrorKind {
         "A mirror logs in with OAUTHBEARER or a reference to a secret: give it other credentials, or delete it."
     )]
     HasMirrorLogin,
-    /// Older releases would reject every change to the settings of such a group.
+    /// A share group has a retry delay or an assignment mode, so older releases would reject every change to its settings.
     #[error(
         "Share groups would lose their retry delays and assignment modes: unset \
          share.retry.delay.ms, share.retry.delay.max.ms and share.assignment.mode first, or ask \
@@ -203,17 +203,17 @@ pub enum FeatureErrorKind {
          an unsafe downgrade, which keeps the schemas in _schemas."
     )]
     LosesRegistry,
-    /// Older releases would not complete the handover.
+    /// A handover is in progress, and older releases would not complete it.
     #[error(
         "A partition is changing its leader: try again in a moment, and run `ottla cluster health` if this continues."
     )]
     HandingOver,
-    /// Older releases would let clients write.
+    /// The cluster is read-only, but older releases would let clients write.
     #[error(
         "The cluster is a standby or was made read-only: promote or delete the standby, or run `ottla cluster writable`."
     )]
     ReadOnly,
-    /// Older releases would neither thaw the topic nor find a backup in an earlier prefix.
+    /// A topic is being restored from a backup. Older releases could neither unfreeze it nor find a backup under an earlier prefix.
     #[error(
         "A topic is being restored from a backup, which an older release may be unable to finish: wait until \
          `ottla backup status` no longer lists it, or delete the topic."

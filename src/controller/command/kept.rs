@@ -1,4 +1,4 @@
-//! Changes of deleted topics that are kept.
+//! The commands for deleted topics that are kept so that they can be restored.
 
 use ottla_metadata::TopicId;
 use ottla_metadata::record::DeferredMarker;
@@ -9,16 +9,16 @@ use super::{CreateTopicError, OperationTooLarge};
 /// One change of the kept topics.
 #[derive(Clone, Debug)]
 pub enum AlterKeptTopics {
-    /// Bring a kept topic back.
+    /// Restore a kept topic.
     Restore {
         /// The topic.
         id: TopicId,
-        /// Its name from now on.
+        /// The name under which the topic is restored.
         name: String,
     },
-    /// Remove a kept topic for good, at this moment.
+    /// Permanently remove a kept topic. The second field is the current time.
     Purge(TopicId, WallMillis),
-    /// Purge the topics whose time has passed at this moment.
+    /// Purge the kept topics that have expired by the given time.
     Expire(WallMillis),
     /// Record the outcome of a transaction that includes a deleted topic.
     DeferMarker {

@@ -1,4 +1,4 @@
-//! The command with which brokers keep the records of mirrors.
+//! The command with which brokers update the metadata of mirrors.
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::MirrorChange;
@@ -10,19 +10,19 @@ pub struct UpdateMirror {
     pub change: Box<MirrorChange>,
 }
 
-/// Why nothing of a change was made.
+/// Why a mirror change was rejected. No part of it was applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
     #[error("{}", Feature::Mirrors.refusal())]
     Level,
-    /// The broker has decided on a state that is no longer current.
+    /// The broker based the change on metadata that have since changed.
     #[error("the mirror has changed in the meantime: try again")]
     Outdated,
     #[error("topic {topic}: {reason}")]
     Topic { topic: String, reason: String },
 }
 
-/// A client wants to change what this mirror keeps equal to its source.
+/// The error for a client's attempt to change a property that a mirror copies from its source. It holds the mirror's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Mirrored(pub String);
 

@@ -1,4 +1,4 @@
-//! The commands with which the quorum's leader keeps the records of nodes.
+//! The commands with which the quorum's leader updates the nodes' roles and voting status.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use ottla_metadata::node::{NodeRecord, Seat};
 /// A change of the records of nodes.
 #[derive(Clone, Debug)]
 pub enum AlterNodes {
-    /// Gives a new cluster its feature level if all its first nodes are there. These are the first nodes that do not register as
-    /// brokers, each with its highest level.
+    /// Sets a new cluster's feature level, if all of its initial nodes have started. The map holds the initial controller-only nodes, each
+    /// with the highest level that it supports.
     Begin(BTreeMap<BrokerId, u16>),
-    /// Stores what a node says about itself. Its seat stays as it is.
+    /// Stores a node's description of itself, but leaves its `seat` unchanged.
     Describe(BrokerId, NodeRecord),
-    /// Stores the same under an unused id that is higher than this one.
+    /// Stores a new node's description under an unused id that is higher than the given one.
     Reserve(BrokerId, NodeRecord),
-    /// Sets the seats of nodes.
+    /// Sets the voting status of nodes.
     Seats(Vec<(BrokerId, Seat)>),
     /// Removes the record of a node.
     Forget(BrokerId),
@@ -31,12 +31,12 @@ pub enum NodeError {
     /// The feature level is too low.
     #[error("{}", Feature::Nodes.refusal())]
     Level,
-    /// The node does not know the cluster's level.
+    /// The node does not support the cluster's feature level.
     #[error(
         "the cluster is at feature level {0}, which this node's release does not support: install the release that the other nodes run"
     )]
     Feature(u16),
-    /// A broker wants to be only a controller.
+    /// A broker that still has replicas tried to become a controller-only node.
     #[error(
         "node {0} still has replicas, so it cannot be only a controller: start it with both roles, \
          move them away with `ottla reassign plan`, and purge the deleted topics that it keeps"

@@ -1,4 +1,4 @@
-//! Partitions that move to other brokers.
+//! The command that reassigns partitions to other brokers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,30 +8,30 @@ use ottla_metadata::{PartitionIndex, TopicId};
 
 use super::{AssignmentError, OperationTooLarge};
 
-/// Bytes of the largest replica of each partition, as the brokers told them lately.
+/// The size in bytes of each partition's largest replica, as recently reported by the brokers.
 pub type LogSizes = Arc<BTreeMap<(TopicId, PartitionIndex), u64>>;
 
-/// Moves to begin, to change or to cancel: each partition by itself.
+/// Reassignments to start, change or cancel. Each partition succeeds or fails independently.
 #[derive(Clone, Debug, Default)]
 pub struct AlterReassignments {
-    /// In the order of the request.
+    /// The reassignments, in the order of the request.
     pub partitions: Vec<Reassignment>,
-    /// Whether a partition may get more or fewer replicas than it has.
+    /// Whether a reassignment may change a partition's replication factor.
     pub allows_other_factor: bool,
 }
 
-/// Where one partition shall be.
+/// The target assignment of one partition.
 #[derive(Clone, Debug)]
 pub struct Reassignment {
     /// The topic's name.
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// Its replicas, the preferred leader first; `None` cancels the move that is going on.
+    /// The target replicas, with the preferred leader first. `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<i32>>,
 }
 
-/// Why a partition does not move.
+/// Why a reassignment was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReassignError {
     /// There is no such topic or partition.
@@ -42,7 +42,7 @@ pub enum ReassignError {
         /// The partition.
         partition: i32,
     },
-    /// The request names it twice.
+    /// The request names the partition more than once.
     #[error("The request names {topic}-{partition} more than once.")]
     Duplicate {
         /// The topic's name.
@@ -50,21 +50,21 @@ pub enum ReassignError {
         /// The partition.
         partition: i32,
     },
-    /// A move was to be cancelled, and there is none.
+    /// There is no reassignment to cancel.
     #[error("No partition reassignment is in progress.")]
     NotReassigning,
-    /// The brokers can't be its replicas.
+    /// The target replicas are invalid.
     #[error(transparent)]
     Assignment(#[from] AssignmentError),
-    /// The request forbids another number of replicas.
+    /// The reassignment would change the replication factor, which the request does not allow.
     #[error("The replication factor is changed from {from} to {to}")]
     OtherFactor {
-        /// Replicas that it has, or will have after the move that is going on.
+        /// The current replication factor, or the target factor of the reassignment in progress.
         from: usize,
-        /// Replicas that were asked for.
+        /// The requested replication factor.
         to: usize,
     },
-    /// None of the former replicas has all records any more.
+    /// Cancelling could lose records, because none of the original replicas is known to have all of them.
     #[error(
         "The move of {topic}-{partition} cannot be cancelled: none of its former replicas is in sync, so records would be \
          lost. Wait for the move to finish, and then move the partition back."
@@ -75,15 +75,15 @@ pub enum ReassignError {
         /// The partition.
         partition: i32,
     },
-    /// An older release in the cluster would not know how to go on with the move.
+    /// The feature level is too low, so the cluster may contain a release that cannot complete a reassignment.
     #[error("{}", LevelTooLow::new(Feature::Reassignments.name(), *since).at(*level))]
     Level {
-        /// The cluster's.
+        /// The cluster's feature level.
         level: u16,
-        /// The lowest that will do.
+        /// The required feature level.
         since: u16,
     },
-    /// More facts than one operation may make.
+    /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
 }

@@ -13,15 +13,15 @@ use ottla_storage::ids::LeaderEpoch;
 pub struct LogReport {
     /// The broker that answered.
     pub broker: BrokerId,
-    /// The registration of the process that answered. A later process may have lost records.
+    /// The broker's epoch when it answered. A restart invalidates the report, because the broker may have lost records.
     pub broker_epoch: BrokerEpoch,
-    /// The leader epoch that the replica knew when it answered. Its log can change in any other one.
+    /// The leader epoch that the replica knew when it answered. A new epoch invalidates the report, because the log can then change.
     pub leader_epoch: LeaderEpoch,
     /// The last leader epoch in the log.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Where the latest epochs in the log begin.
+    /// The start offsets of the latest leader epochs in the log.
     pub epochs: Vec<EpochEntry>,
-    /// How far the replica knows its log to be committed.
+    /// The high watermark as known to the replica.
     pub high_watermark: Offset,
     /// The log end offset.
     pub log_end: Offset,
@@ -47,7 +47,7 @@ pub struct PartitionLogs {
 /// Partitions whose replicas have described their logs.
 #[derive(Clone, Debug)]
 pub struct RecoverPartitions {
-    /// Each partition at most once.
+    /// The reports for each partition. A partition appears at most once.
     pub partitions: Vec<PartitionLogs>,
     /// Whether an operator has asked for unclean elections of these partitions.
     pub is_chosen: bool,
@@ -62,7 +62,7 @@ pub struct ElectReplica {
     pub partition: i32,
     /// The broker whose replica is to lead.
     pub replica: i32,
-    /// The leader epoch in which the operator compared the replicas, if the choice is only valid for that one.
+    /// The leader epoch in which the operator compared the replicas. If it is set, the election fails in any other epoch.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 

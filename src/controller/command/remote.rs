@@ -2,12 +2,12 @@
 
 use ottla_metadata::feature::Feature;
 
-/// Why nothing was recorded.
+/// Why a `RemoteChange` was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemoteError {
     #[error("{}", Feature::Remote.refusal())]
     Level,
-    /// The broker can decide again on a newer image.
+    /// The change is based on outdated metadata. The broker can retry with a newer image.
     #[error(
         "the partition's leader, its remote log or the store's generation has changed meanwhile"
     )]

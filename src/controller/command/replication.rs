@@ -1,87 +1,87 @@
-//! What brokers ask for themselves: that they live, and who is in sync with the partitions they lead.
+//! The commands that brokers send for replication: heartbeats and ISR changes.
 
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, PartitionEpoch, RecoveryState, TopicId};
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 
-/// A broker says that it lives, and what it wants.
+/// A broker's heartbeat, which renews its session and can request a change of its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The broker.
     pub broker: BrokerId,
-    /// Its registration.
+    /// The broker's epoch.
     pub epoch: BrokerEpoch,
-    /// The version of the image that its replicas work by.
+    /// The image version that the broker has applied to its replicas.
     pub applied: ImageVersion,
-    /// It can't serve (yet).
+    /// Whether the broker asks to be fenced, or to stay fenced, because it cannot serve requests.
     pub wants_fence: bool,
-    /// It wants to stop.
+    /// Whether the broker requests a controlled shutdown.
     pub wants_shut_down: bool,
-    /// Directories that failed since it started.
+    /// The directories that have failed since the broker started.
     pub offline_directories: Vec<DirectoryId>,
 }
 
-/// What the controller says to a heartbeat.
+/// The controller's response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAnswer {
-    /// Whether the broker works by an image that has its own registration.
+    /// Whether the broker has applied an image that contains its own registration.
     pub is_caught_up: bool,
-    /// Whether it may neither lead nor be in sync.
+    /// Whether the broker is fenced, so that it may neither lead nor join an ISR.
     pub is_fenced: bool,
-    /// Whether nothing holds it any more.
+    /// Whether the controlled shutdown is complete, so that the broker may exit.
     pub should_shut_down: bool,
 }
 
-/// A leader wants to change who is in sync with it.
+/// A leader's request to change the ISRs of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartition {
     /// The leader.
     pub broker: BrokerId,
-    /// Its registration.
+    /// The broker's epoch.
     pub epoch: BrokerEpoch,
-    /// By topic. Each partition is judged by itself.
+    /// The changes by topic. Each partition succeeds or fails independently.
     pub topics: Vec<(TopicId, Vec<AlterPartitionOne>)>,
 }
 
-/// The change of one partition, in the numbers of the wire: they come from another node.
+/// The requested change to one partition. The fields are raw values from another node and have not been validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartitionOne {
     /// The partition.
     pub partition: i32,
-    /// The epoch of the leader that asks.
+    /// The leader epoch known to the sender.
     pub leader_epoch: i32,
-    /// The partition epoch that the leader knows: if the partition has changed since, it is refused.
+    /// The partition epoch known to the sender. The request is rejected if the partition has changed since.
     pub partition_epoch: i32,
-    /// Who shall be in sync: broker and broker epoch, -1 if unknown.
+    /// The proposed ISR, as pairs of broker id and broker epoch. An unknown epoch is -1.
     pub isr: Vec<(i32, i64)>,
-    /// 0 recovered, 1 recovering.
+    /// The leader recovery state: 0 for recovered, 1 for recovering.
     pub recovery_state: i8,
 }
 
-/// A partition as the controller has it now.
+/// A partition's state after an ISR change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlteredPartition {
-    /// Who leads.
+    /// The leader, if the partition has one.
     pub leader: Option<BrokerId>,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Who is in sync.
+    /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
     /// Whether the leader may lack records.
     pub recovery_state: RecoveryState,
-    /// The partition epoch, which the next change has to name.
+    /// The partition epoch, which the leader must send with its next change.
     pub partition_epoch: PartitionEpoch,
 }
 
-/// What became of each partition, by topic, in the order of the command.
+/// The result for each partition, grouped by topic, in the order of the command.
 pub type AlteredPartitions = Vec<(
     TopicId,
     Vec<(i32, Result<AlteredPartition, AlterPartitionError>)>,
 )>;
 
-/// Why a partition was not changed, in the order in which it is found out.
+/// Why an ISR change returned an error for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlterPartitionError {
-    /// Nothing has the topic's id.
+    /// No topic has this id.
     #[error("no topic has this id")]
     UnknownTopic,
     /// The topic has no such partition.
@@ -92,31 +92,31 @@ pub enum AlterPartitionError {
         "the request has a newer epoch than this controller knows, so another controller may have been elected"
     )]
     NotController,
-    /// The sender's leader epoch is over.
+    /// The sender's leader epoch is outdated.
     #[error("the partition is in leader epoch {current}")]
     FencedLeaderEpoch {
-        /// The current one.
+        /// The current leader epoch.
         current: LeaderEpoch,
     },
-    /// Only the leader changes the ISR.
+    /// The sender is not the partition's leader.
     #[error("the sender does not lead the partition")]
     NotLeader,
-    /// The partition has changed since.
+    /// The sender's partition epoch is outdated.
     #[error("the partition is at epoch {current}")]
     InvalidUpdateVersion {
-        /// The current one.
+        /// The current partition epoch.
         current: PartitionEpoch,
     },
-    /// Not a set of replicas.
+    /// The proposed ISR contains a duplicate, or a broker that is not a replica.
     #[error("the ISR is not a set of the partition's replicas")]
     NotReplicas,
-    /// A leader is in sync with itself.
+    /// The proposed ISR does not contain the leader.
     #[error("the ISR lacks the leader")]
     WithoutLeader,
-    /// No such state, or one that does not go with the ISR or with what the partition was.
+    /// The recovery state is unknown, or conflicts with the proposed ISR or the partition's current state.
     #[error("the partition can't have this recovery state")]
     RecoveryState,
-    /// A member is not registered, fenced, stopping, another process by now, or its directory is offline.
+    /// A proposed member is unregistered, fenced, shutting down, restarted or sidelined, or its directory is offline or full.
     #[error("broker {broker} is not eligible to join the ISR")]
     IneligibleReplica {
         /// The first such member.
@@ -125,10 +125,10 @@ pub enum AlterPartitionError {
     /// The request names the partition twice.
     #[error("the request names the partition twice")]
     Duplicate,
-    /// The request changes more partitions than one entry takes; this one was left out.
+    /// This partition was skipped, because the request changes too many partitions for one entry.
     #[error("the request changes too many partitions at once")]
     NotAttempted,
-    /// It was changed, and now the sender does not lead it any more.
+    /// The change was applied, and as a result the sender no longer leads the partition.
     #[error("the change ended the sender's leadership")]
     NewLeaderElected,
 }

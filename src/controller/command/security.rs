@@ -1,4 +1,4 @@
-//! Changes of users, ACLs and quotas. What can be checked without the metadata was checked by the request's handler.
+//! The commands that change users, ACLs and quotas. The request handlers have already done all checks that need no metadata.
 
 use ottla_metadata::credential::{Credential, ScramHash};
 use ottla_metadata::feature::Feature;
@@ -8,9 +8,9 @@ use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
 #[derive(Clone, Debug, Default)]
 pub struct AlterCredentials {
     pub changes: Vec<CredentialChange>,
-    /// They are those of the first administrator: nothing changes if the cluster has a user already, or has had such an administrator.
+    /// Whether the changes create the first administrator. They are then ignored if the cluster has a user or ever had that administrator.
     pub is_first_administrator: bool,
-    /// They are those of the users that a node's environment names. A cluster takes them once, and keeps the credentials that it has.
+    /// Whether the changes create the initial users from a node's environment. This happens only once, and never overwrites a user.
     pub are_first_users: bool,
 }
 
@@ -19,7 +19,7 @@ pub struct AlterCredentials {
 pub struct CredentialChange {
     pub user: String,
     pub hash: ScramHash,
-    /// `None` deletes it.
+    /// The new credential, or `None` to delete it.
     pub credential: Option<Credential>,
 }
 
@@ -28,7 +28,7 @@ pub struct CredentialChange {
 pub struct AlterQuotas {
     /// A value of `None` removes the quota.
     pub changes: Vec<(QuotaEntity, QuotaKey, Option<QuotaValue>)>,
-    /// Decide, and write nothing.
+    /// Whether to validate the request without changing anything.
     pub validate_only: bool,
 }
 

@@ -1,11 +1,11 @@
-//! Brokers come, are fenced, are let in, shut down and go; their partitions follow.
+//! Registers, fences, unfences, shuts down and unregisters brokers, and updates their partitions accordingly.
 //!
-//! - Broker epochs come from the counter in the image. The same process keeps its epoch and state when
-//!   it registers again (KAFKA-16952); another process of the same broker gets a new epoch, fenced,
-//!   and its partitions are taken from the old one in the same or earlier entries (KAFKA-18106).
-//! - The proof of a clean stop holds for the directories that came back: a replica of a missing one is out of ISR and ELR.
-//! - Changes of many partitions are cut into steps: partitions first, the broker's own fact last, so
-//!   that no entry shows a fenced broker that still leads. Only unfencing begins with the broker.
+//! - Broker epochs come from a counter in the image. A process that registers again keeps its epoch and state (KAFKA-16952).
+//! - A restarted broker gets a new epoch and starts fenced. Its old process loses its leaderships and ISR memberships in the same entry or
+//!   an earlier one (KAFKA-18106).
+//! - A clean shutdown counts only for the directories that are still present. A replica in a missing directory leaves the ISR and the ELR.
+//! - A change to many partitions takes several steps. The broker's own record comes last, so that no image shows a fenced leader. Only
+//!   unfencing and controlled shutdown write the broker's record first.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::command::{BrokerState, ChangeBroker, ChangeBrokerError, RegisterBroke
 use crate::decide::partitions::{Candidates, PartitionUpdate};
 use crate::decide::{Decision, STEP_RECORDS_MAX, Settings, features};
 
-/// The current registration of a broker.
+/// Returns the broker's registration, provided that its epoch is `given`.
 pub(super) fn registration(
     image: &MetadataImage,
     broker: BrokerId,
@@ -39,7 +39,7 @@ pub(super) fn registration(
     }
 }
 
-/// Registers a process.
+/// Registers a new process of a broker, or updates the registration of the current one.
 pub(super) fn register(
     settings: &Settings,
     image: &MetadataImage,
@@ -55,7 +55,7 @@ pub(super) fn register(
             endpoints: command.endpoints.clone(),
             rack: command.rack.clone(),
             feature: command.feature,
-            // The directories stay: one that has failed comes back with another process only.
+            // Keep the directories, because a failed directory can only come back online after a restart.
             ..BrokerImage::clone(old)
         };
         let record = Record::BrokerRegistration(amended.to_record());
@@ -72,7 +72,7 @@ pub(super) fn register(
             id: command.broker,
             epoch,
             incarnation: command.incarnation,
-            // Of the entry that is being decided.
+            // The image will have this version once the current entry is applied.
             registered_at: image.version().next(),
             endpoints: command.endpoints.clone(),
             rack: command.rack.clone(),
@@ -92,10 +92,10 @@ pub(super) fn register(
     }
 }
 
-/// How the process before left a replica, seen from the one that registers now.
+/// Determines whether a restarted broker's replica of `partition` may have lost records.
 ///
-/// The epoch that a clean stop left behind proves that the page cache was lost with nothing in it, in the directories that
-/// are still there. What lay in another one is gone, and an empty replica may take its place.
+/// The epoch saved at a clean shutdown proves that all records were flushed, but only for the directories that are still present. A replica
+/// in a missing directory is gone, and the broker may replace it with an empty one.
 fn restart(
     old: Option<&Arc<BrokerImage>>,
     command: &RegisterBroker,
@@ -114,7 +114,7 @@ fn restart(
         return Departure::Lost;
     }
     let is_proved = command.previous_epoch == Some(old.epoch);
-    // The metadata do not say in which of the broker's directories such a replica lies.
+    // The metadata do not record which directory holds an unassigned or damaged replica.
     let is_unplaced = matches!(location, Location::Unassigned | Location::Damaged);
     if is_proved && ((is_unplaced && has_all) || is_there(&directory)) {
         Departure::Clean
@@ -196,7 +196,7 @@ pub(super) fn change(
     }
 }
 
-/// Fences a broker; that ends its controlled shutdown, too.
+/// Fences a broker, which also ends its controlled shutdown. Returns the records, and whether this is the last step.
 pub(super) fn fence(
     settings: &Settings,
     image: &MetadataImage,
@@ -213,7 +213,7 @@ pub(super) fn fence(
     (records, is_last)
 }
 
-/// Lets a broker in, then elects for the partitions that nobody leads or that a damaged replica leads in its place.
+/// Unfences a broker, and holds elections for its partitions that have no leader or a damaged one.
 pub(super) fn unfence(
     settings: &Settings,
     image: &MetadataImage,
@@ -227,7 +227,7 @@ pub(super) fn unfence(
         }));
     }
     let candidates = Candidates::new(image).with_entering(broker.id);
-    // Every heartbeat comes here, so the partitions are walked only if one of them waits.
+    // This runs for every heartbeat, so scan the partitions only if one of them is waiting for this broker.
     let is_last = image.topics().load(broker.id).awaited == 0
         || update_partitions(
             settings,
@@ -240,7 +240,7 @@ pub(super) fn unfence(
     (records, is_last)
 }
 
-/// Has a broker hand over what it leads.
+/// Starts or continues a controlled shutdown, which moves the broker's leaderships to other replicas.
 pub(super) fn shut_down(
     settings: &Settings,
     image: &MetadataImage,
@@ -274,7 +274,7 @@ fn unregister(
     (records, is_last)
 }
 
-/// A change of the registration.
+/// Builds a record that changes the broker's registration. `set` fills in the changed fields.
 pub(super) fn changed(broker: &BrokerImage, set: impl FnOnce(&mut BrokerChange)) -> Record {
     let mut change = BrokerChange {
         broker: broker.id.get(),
@@ -290,17 +290,18 @@ pub(super) fn changed(broker: &BrokerImage, set: impl FnOnce(&mut BrokerChange))
 /// How a broker leaves one of its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Departure {
-    /// With everything acknowledged on its disk or in its memory: it stays eligible.
+    /// The replica has every acknowledged record, so it can stay eligible to lead.
     Clean,
-    /// Perhaps without: it is out of ISR and ELR.
+    /// The replica may have lost acknowledged records, so it leaves both the ISR and the ELR.
     Unclean,
-    /// With a data directory from before its last run, so its log proves nothing to an unclean recovery.
+    /// The broker started from an older copy of its data, so an unclean recovery must not assume that its log is complete.
     Restored,
-    /// Perhaps without, and nobody knows any more where the replica lies, if it does.
+    /// Like `Unclean`, but it is also unknown which directory holds the replica, if any.
     Lost,
 }
 
-/// A fenced or stopping broker repeats this with every heartbeat, so it walks the partitions only while the broker is in an ISR.
+/// Removes a broker from its ISRs without marking it as unclean. This runs for every heartbeat of a fenced or stopping broker, so it scans
+/// the partitions only while the broker is still in an ISR.
 fn depart_cleanly(
     settings: &Settings,
     image: &MetadataImage,
@@ -320,7 +321,7 @@ fn depart_cleanly(
     (records, is_last)
 }
 
-/// Takes a broker out of ISRs and leaderships; returns whether nothing is left to take.
+/// Removes a broker from its ISRs and leaderships. Returns the records, and whether this is the last step.
 fn depart(
     settings: &Settings,
     image: &MetadataImage,
@@ -363,8 +364,8 @@ fn depart(
     (records, is_last)
 }
 
-/// Adds the changes of all partitions that `is_concerned` picks, up to one step; returns whether that
-/// was all. A change that changes nothing costs nothing.
+/// Applies `update` to each partition that `is_concerned` selects, and appends the resulting records. Returns false if the step filled up
+/// before all partitions were done. Partitions that do not change produce no record.
 pub(super) fn update_partitions(
     settings: &Settings,
     image: &MetadataImage,
@@ -374,7 +375,7 @@ pub(super) fn update_partitions(
     update: impl Fn(&mut PartitionUpdate<'_>),
 ) -> bool {
     for topic in image.topics().iter() {
-        // Resolving a config costs more than looking at many partitions: only when needed.
+        // Resolve the topic's config lazily, because that costs more than scanning many partitions.
         let config = OnceCell::new();
         for (index, partition) in topic.partitions().filter(|(_, each)| is_concerned(each)) {
             let (min_insync, is_unclean_allowed) = *config.get_or_init(|| {

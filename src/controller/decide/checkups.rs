@@ -1,4 +1,4 @@
-//! Takes a silent follower out of the ISRs, sidelines a sick broker, and records the nodes' settings (decision 0044).
+//! Removes unresponsive followers from ISRs, sidelines unhealthy brokers, and records the nodes' settings (decision 0044).
 //!
 //! The sidelining is recorded in the first step, so that no leader adds the broker to an ISR again between two steps.
 
@@ -40,7 +40,8 @@ pub(super) fn attend(
     }
 }
 
-/// A silent broker keeps its leaderships until its session ends, because it may still be acknowledging records that only it has.
+/// Removes an unresponsive follower from the ISRs that are above their minimum. The broker keeps its leaderships until its session expires,
+/// because it may still be acknowledging records that no other replica has.
 fn stop_waiting_for(
     settings: &Settings,
     image: &MetadataImage,
@@ -58,7 +59,7 @@ fn stop_waiting_for(
     (records, is_last)
 }
 
-/// Returns `None` if too many brokers are sidelined already.
+/// Sidelines a broker, or ends its sidelining if `ailment` is `None`. Returns `None` if too many brokers are already sidelined.
 fn sideline(
     settings: &Settings,
     image: &MetadataImage,
@@ -70,7 +71,7 @@ fn sideline(
         let others = image.brokers().iter().filter(|other| other.id != id);
         let (sick, well): (Vec<_>, Vec<_>) =
             others.partition(|other| image.ailment(other.id).is_some());
-        // With two brokers no ISR shrinks, so only the leaderships move.
+        // One of two brokers may also be sidelined. That only moves leaderships, because an ISR keeps at least two members.
         let is_minority = sick.len() + 1 < well.len() || (sick.is_empty() && !well.is_empty());
         if ailment.is_some() && !is_minority {
             return None;

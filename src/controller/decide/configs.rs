@@ -1,9 +1,9 @@
-//! Changing dynamic configs: each resource stands or falls by itself.
+//! Validates and changes dynamic configs. Each resource in a request succeeds or fails independently.
 //!
-//! - What becomes a fact is canonical text that went through the registry.
-//! - A value that is the current one makes no fact; a change of what elections depend on makes the
-//!   changes of the partitions concerned, in steps if they are many, and the value stands in the last one: a minimum that
-//!   was lowered lets leaders go on without replicas that must not be eligible any more by then.
+//! - Values are validated and normalised before they are stored. An unchanged value produces no record.
+//! - Changing a setting that affects elections also updates the affected partitions, in several steps if necessary.
+//! - The new value is written in the last step. A lower `min.insync.replicas` lets leaders commit without the replicas in the ELR, so those
+//!   replicas must have left the ELR by then.
 
 use std::sync::Arc;
 
@@ -45,7 +45,6 @@ const DEFAULT_CLEANUP_POLICY: &str = broker_keys::LOG_CLEANUP_POLICY.name;
 const MIN_INSYNC_REPLICAS: &str = topic_keys::MIN_INSYNC_REPLICAS.key.name;
 const UNCLEAN_ELECTION: &str = topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.key.name;
 
-/// Changes configs.
 pub(super) fn alter(
     settings: &Settings,
     image: &MetadataImage,
@@ -73,7 +72,7 @@ pub(super) fn alter(
     }
     if records.iter().any(changes_elections) {
         let mut after = image.clone();
-        // What was just decided applies; the driver checks the whole once more.
+        // These records were just validated, and the driver checks again that the whole decision applies.
         let _ = after.apply_records(&records);
         let (changes, is_all) = elect_anew(settings, &after);
         if !is_all {
@@ -92,7 +91,8 @@ fn changes_elections(record: &Record) -> bool {
     matches!(record, Record::Config { key, .. } if key == MIN_INSYNC_REPLICAS || key == UNCLEAN_ELECTION)
 }
 
-/// ELRs follow the new minimum, and leaderless partitions may have found a leader; whether these are all.
+/// Updates the ELRs and retries the elections of leaderless partitions after a config change. Returns the records, and whether this is the
+/// last step.
 fn elect_anew(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool) {
     let candidates = Candidates::new(image);
     let mut changes = Vec::new();
@@ -112,7 +112,7 @@ fn elect_anew(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool)
     (changes, is_all)
 }
 
-/// The facts of one resource, after those of the earlier ones.
+/// Returns the records for one resource. `earlier` holds the records for the preceding resources of the request.
 fn alter_one(
     settings: &Settings,
     (image, earlier): (&MetadataImage, &[Record]),
@@ -128,7 +128,7 @@ fn alter_one(
         ConfigChange::Replace(values) => {
             check_repeated_keys(values.iter().map(|(key, _)| key))?;
             let mut new: Overrides = values.iter().map(replaced).collect::<Result<_, _>>()?;
-            // Kafka's tools do not know these keys, and ottla has set them without being asked.
+            // Keep these keys unless the request sets them. ottla sets them automatically, and Kafka's tools do not know them.
             for key in [
                 DELETED_TOPIC_RETENTION,
                 registry::ENABLE,
@@ -163,7 +163,7 @@ fn alter_one(
             check_topic_values(settings, after.as_ref().unwrap_or(image), name, &old, &new)?
         }
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
-            // They are no settings, and nobody can change them.
+            // These keys hold internal state that clients must not change.
             for key in [CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS] {
                 new.extend(old.get(key).map(|value| (key.to_owned(), value.clone())));
             }
@@ -307,7 +307,7 @@ fn require(image: &MetadataImage, feature: Feature) -> Result<(), AlterConfigsEr
     })
 }
 
-/// Whether the cluster can do without what a broker is not to have any more.
+/// Checks that enough leaders, voters and replica hosts remain after a broker is drained or decommissioned.
 fn check_assignments(
     (image, earlier): (&MetadataImage, &[Record]),
     facts: &[Record],
@@ -373,7 +373,7 @@ fn resolve(
             let broker = name.parse().ok().and_then(BrokerId::from_wire);
             let broker =
                 broker.ok_or_else(|| AlterConfigsError::BrokerName { name: name.clone() })?;
-            // One that was decommissioned has configs, and no registration. A separate controller has only its record.
+            // A decommissioned broker has configs but no registration. A controller-only node has only a node record.
             let is_known = image.brokers().find(broker).is_some()
                 || image.broker_overrides(broker).is_some()
                 || image.node(broker).is_some();
@@ -446,8 +446,7 @@ fn incremental(
     Ok(new)
 }
 
-/// The list that items are added to or taken from: the override, or what holds without one. `None`
-/// if the key is no list.
+/// The current value of a list config, which is the override or else the inherited value. Returns `None` if `key` is not a list.
 fn current_list(
     settings: &Settings,
     image: &MetadataImage,
@@ -472,7 +471,7 @@ fn current_list(
             let entry = broker_keys::find(key)?;
             (entry.kind, layers.broker_value(&entry).0)
         }
-        // A group has no lists, and Kafka does not append to those of a subscription.
+        // Groups have no list configs, and Kafka does not support appending to the configs of a subscription.
         ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => return None,
     };
     (kind == Kind::List).then(|| {
@@ -482,7 +481,7 @@ fn current_list(
     })
 }
 
-/// The canonical form of the overrides that replace the `old` ones of the topic `name`.
+/// Validates the `new` overrides that replace the `old` ones of the topic `name`, and returns them in normalised form.
 pub(super) fn check_topic_values(
     settings: &Settings,
     image: &MetadataImage,
@@ -545,7 +544,7 @@ fn check_broker_values(
     let is_one_broker = matches!(resource, ConfigResource::Broker(_));
     let mut checked = Overrides::new();
     for (name, value) in new {
-        // What stands there already was legal when it was set.
+        // An unchanged value was already validated when it was set.
         if old.get(name) == Some(value) {
             checked.insert(name.clone(), value.clone());
             continue;
@@ -554,7 +553,7 @@ fn check_broker_values(
             if !is_one_broker {
                 return Err(AlterConfigsError::OnlyPerBroker { key: name.clone() });
             }
-            // The broker itself has checked the store, because only it has the files.
+            // The broker has already validated the TLS store, because only that broker can read the files.
             checked.insert(name.clone(), value.clone());
             continue;
         }
@@ -590,7 +589,8 @@ fn check_broker_values(
     Ok(checked)
 }
 
-/// Refuses what no broker could put into effect. The layers below are this node's: those of others are not known here.
+/// Rejects broker configs that conflict with each other. The check uses this node's static configuration, because the controller does not
+/// know that of other nodes.
 fn check_together(
     settings: &Settings,
     image: &MetadataImage,

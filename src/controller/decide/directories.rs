@@ -1,10 +1,10 @@
-//! A broker says in which of its directories its replicas lie.
+//! Records which directories hold a broker's replicas, as reported by that broker.
 //!
-//! - Each partition is judged by itself; what the metadata say already is no fact, so a broker may ask again.
-//! - A replica in a directory that is not online is out of the ISR by the same fact, and leads no more. A damaged one is the
-//!   exception: it stays if no intact replica can lead.
-//! - A replica whose known directory is gone, and that is not in sync, is another replica: what the old one was eligible for the
-//!   new one is not. If that directory is still online, the log has moved with all its records.
+//! - Each partition succeeds or fails independently. An unchanged directory produces no record, so a broker can safely retry.
+//! - A replica that is reported in an offline directory loses its ISR membership and its leadership in the same record. A damaged replica
+//!   is the exception: it stays if no intact replica can lead.
+//! - An out-of-sync replica whose previous directory is offline counts as a new copy, and does not inherit the old copy's eligibility to
+//!   lead. If the previous directory is still online, the log has merely moved and has all its records.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::decide::brokers::registration;
 use crate::decide::partitions::PartitionUpdate;
 use crate::decide::{Decision, STEP_RECORDS_MAX, Settings};
 
-/// Notes the directories that a broker names.
+/// Records the directory that the broker reports for each replica.
 pub(super) fn assign(
     settings: &Settings,
     image: &MetadataImage,
@@ -50,7 +50,7 @@ pub(super) fn assign(
     Decision::last(assignment.records, Ok(outcome))
 }
 
-/// One request under decision.
+/// The working state for one `AssignReplicas` request.
 struct Assignment<'a> {
     settings: &'a Settings,
     image: &'a MetadataImage,
@@ -66,7 +66,7 @@ impl Assignment<'_> {
         id: TopicId,
         partition: i32,
     ) -> Result<(), AssignReplicaError> {
-        // Decided over one image, two changes of a partition would both be its next one.
+        // Two changes to one partition would both be based on the same image, and would get the same partition epoch.
         if !self.seen.insert((id, partition)) {
             return Err(AssignReplicaError::Duplicate);
         }
@@ -100,7 +100,7 @@ impl Assignment<'_> {
         let (from, to) = (Location::of(known), Location::of(directory));
         let was_elsewhere =
             from == Location::Directory && known != directory && !self.broker.is_online(known);
-        // A lost replica may be found again where it was.
+        // A replica that is reported as lost is not a new copy, because it may reappear in its old directory.
         if was_elsewhere && to != Location::Lost && !partition.isr.contains(&id) {
             update.replace(id);
         }
@@ -114,7 +114,7 @@ impl Assignment<'_> {
     }
 }
 
-/// Whether a broker names this id in place of a directory to report that something is wrong with a replica.
+/// Whether the id is one of the reserved values with which a broker reports a lost or damaged replica.
 fn is_trouble(directory: DirectoryId) -> bool {
     matches!(Location::of(directory), Location::Lost | Location::Damaged)
 }

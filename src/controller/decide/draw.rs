@@ -1,9 +1,9 @@
-//! Randomness as an argument: a generator that the driver seeds and decisions draw from.
+//! The random number generator that the driver seeds and passes to decisions, so that they are deterministic.
 //!
-//! Equal seeds give equal draws on every build; what was drawn becomes facts, so replicas of the log
-//! never draw. It is xoshiro256**, which is not for secrets.
+//! A seed produces the same sequence in every build. Random choices are stored in records, so applying the log needs no randomness. The
+//! algorithm is xoshiro256**, which is not suitable for secrets.
 
-/// The generator.
+/// A seeded pseudo-random number generator.
 #[derive(Clone, Debug)]
 pub struct Draw {
     state: [u64; 4],
@@ -37,17 +37,17 @@ impl Draw {
         (u128::from(self.bits()) << 64) | u128::from(self.bits())
     }
 
-    /// A position in a list of `len` items; 0 for an empty one.
+    /// A random index into a list of `len` items, or 0 if the list is empty.
     pub fn position(&mut self, len: usize) -> usize {
         let len = len as u64;
-        // The bias of the remainder is below 2^-40 for lists that fit in memory.
+        // The modulo bias is at most `len` / 2^64, which is negligible.
         self.bits()
             .checked_rem(len)
             .and_then(|at| usize::try_from(at).ok())
             .unwrap_or(0)
     }
 
-    /// Brings the items into a random order.
+    /// Puts the items in a random order.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.position(last + 1));

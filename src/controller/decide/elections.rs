@@ -1,10 +1,11 @@
-//! Elections that somebody asks for, and those that bring leaderships back to where they belong.
+//! Holds the leader elections that clients request, and periodically moves leaderships back to the preferred replicas.
 //!
-//! - The preferred replica of a partition is the first one: placement spreads these evenly, and every failure takes
-//!   leaderships away from them.
-//! - A preferred election only begins a handover, so the caller waits for the result.
-//! - An unclean election that is asked for is held even where the topic allows none: an operator has decided. From feature
-//!   level 7 on it needs the replicas' answers, so the caller asks for them and `recovery` holds it.
+//! A partition's preferred replica is its first one. Placement spreads the preferred replicas evenly, but each broker failure moves
+//! leaderships away from them.
+//!
+//! - A preferred election only starts a handover, so the caller has to wait for the new leader.
+//! - An operator can request an unclean election even if the topic's setting forbids it. From feature level 7 on, the caller has to collect
+//!   the replicas' log reports, and `recovery` holds the election.
 
 use std::collections::BTreeSet;
 
@@ -47,8 +48,8 @@ pub(super) fn elect(
     Decision::last(elections.records, outcome)
 }
 
-/// Moves replicas where they should be, brings leaderships back to preferred replicas that are in sync, if that is
-/// wanted, and looks once more for leaders of partitions that have none.
+/// Runs the periodic balancing. It first starts any reassignments that are due. It then elects preferred leaders if that is enabled, moves
+/// leaderships off drained brokers, and retries the elections of leaderless partitions.
 pub(super) fn balance(
     settings: &Settings,
     image: &MetadataImage,
@@ -59,7 +60,7 @@ pub(super) fn balance(
         records = super::growth::begin(settings, image);
     }
     if !records.is_empty() {
-        // Who leads is decided over the replicas that are there then.
+        // Elect leaders in a later step, once the new assignments have been applied.
         return Decision {
             records,
             outcome: (),
@@ -99,12 +100,12 @@ struct Elections<'a> {
     image: &'a MetadataImage,
     kind: ElectionKind,
     records: Vec<Record>,
-    /// The partitions that have changed.
+    /// The number of partitions changed so far.
     count: usize,
 }
 
 impl Elections<'_> {
-    /// Those that need an election, if any does.
+    /// Holds elections for all partitions of the topic that need one. Returns `None` if none does.
     fn of_all(&mut self, topic: &TopicImage) -> Option<TopicElections> {
         let partitions = topic.partitions().filter_map(|(index, partition)| {
             let result = self.elect(topic, index, partition);
@@ -117,7 +118,7 @@ impl Elections<'_> {
 
     fn of_some(&mut self, name: &str, partitions: &[i32]) -> TopicElections {
         let topic = self.image.topics().by_name(name);
-        // Named twice is meant once.
+        // Ignore duplicate partitions.
         let partitions: BTreeSet<i32> = partitions.iter().copied().collect();
         let partitions = partitions.into_iter().map(|index| {
             let found = topic

@@ -1,8 +1,8 @@
-//! The level that the cluster works at: the format versions and facts that every node understands.
+//! Sets the cluster's feature level, which limits it to the formats and records that every node understands.
 //!
-//! - A new cluster has none until all of its first nodes have registered; it then takes the highest that all of them know.
-//!   Until then everything is written in the oldest form.
-//! - Later only an operator changes it. It never passes what a registered broker works with, alive or not.
+//! - A new cluster has no level until all of its initial nodes have registered, and writes the oldest format until then. It then takes the
+//!   highest level that all of those nodes support.
+//! - After that, only an operator changes the level. Every registered broker must support the new level, even if it is down.
 
 mod downgrade;
 
@@ -19,8 +19,8 @@ use crate::command::{
 };
 use crate::decide::{Decision, Settings};
 
-/// The level that a new cluster begins with, once the registered brokers and these nodes are all of its first nodes. Each comes with
-/// the highest level that it knows.
+/// Returns the record that sets a new cluster's feature level, once all initial nodes are either registered or listed in `nodes`. `nodes`
+/// maps each node to the highest level that it supports.
 pub(super) fn first_level(
     settings: &Settings,
     image: &MetadataImage,
@@ -36,8 +36,8 @@ pub(super) fn first_level(
     is_complete.then(|| level_of(nodes.into_values().fold(FEATURE_MAX, u16::min)))
 }
 
-/// If `records` raise the level, turns off the features that a new cluster has by default and that the operator has not asked for.
-/// Operators rely on a deletion to free the disks, and an upgrade must not open a new way to write.
+/// If `records` raise the feature level, disables the newly available features that are on by default, unless the operator has configured
+/// them. After an upgrade, deleting a topic must still free disk space, and clients must not gain a new way to write.
 pub(super) fn turn_off_at_upgrade(
     settings: &Settings,
     image: &MetadataImage,
@@ -52,7 +52,7 @@ pub(super) fn turn_off_at_upgrade(
             Record::FeatureLevel { name, level } => name == FEATURE && feature.exists_at(*level),
             _ => false,
         };
-        // One node's `false` or `off` does not reach the other nodes.
+        // A static `false` or `off` affects only this node, so the cluster-wide value is still needed.
         let is_on = |value: &str| !["false", "off"].contains(&value);
         let is_chosen = settings.fixed.text(key).is_some_and(is_on)
             || image
@@ -69,7 +69,7 @@ pub(super) fn turn_off_at_upgrade(
     }
 }
 
-/// Sets levels, all or none.
+/// Sets feature levels. Either all updates succeed or none does.
 pub fn update(
     image: &MetadataImage,
     command: &UpdateFeatures,

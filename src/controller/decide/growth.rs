@@ -1,6 +1,6 @@
 //! Adds replicas to the internal topics that were created before enough brokers had arrived.
 //!
-//! A topic grows only if nobody chose its replication factor, and only until an operator changes that factor.
+//! A topic gains replicas only if its replication factor was not set explicitly, and only until an operator changes that factor.
 
 use ottla_config::{agreement, broker_keys};
 use ottla_metadata::feature::Feature;
@@ -14,7 +14,7 @@ use crate::command::NewTopic;
 
 const FACTOR: usize = 3;
 
-/// The fact that lets a new topic with `factor` replicas grow, if it should.
+/// Returns the record that marks a new topic with `factor` replicas for automatic growth, if the topic qualifies.
 pub(super) fn mark(
     settings: &Settings,
     image: &MetadataImage,
@@ -36,7 +36,7 @@ pub(super) fn mark(
     })
 }
 
-/// The fact that ends the growth of a topic.
+/// The record that ends the growth of a topic.
 pub(super) fn end(topic: TopicId) -> Record {
     Condition::Growing {
         topic: topic.to_bytes(),
@@ -45,7 +45,7 @@ pub(super) fn end(topic: TopicId) -> Record {
     .into()
 }
 
-/// Begins the moves that give each short partition one more replica.
+/// Starts a reassignment that adds one replica to each partition of a growing topic that has too few.
 pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     let takes_replicas = |it: &&BrokerImage| {
         it.is_active()
@@ -73,7 +73,7 @@ pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
         };
         let wanted = wanted_factor(image, topic);
         for (turn, (index, partition)) in topic.partitions().enumerate() {
-            // A replica that is about to leave needs the free broker first.
+            // Skip partitions with a replica on a broker that is being decommissioned, because moving that replica has priority.
             let stays = |id: &BrokerId| image.assignments(*id) != Assignments::Nothing;
             if partition.replicas.len() >= wanted
                 || partition.is_reassigning()
@@ -100,7 +100,8 @@ pub(super) fn begin(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     records
 }
 
-/// The controller created the topic without knowing the settings of the other nodes, which may ask for fewer replicas.
+/// The replication factor to which the topic should grow. Other nodes may be configured for fewer replicas than the controller that created
+/// the topic, so this returns 0 until all active brokers have declared their settings.
 fn wanted_factor(image: &MetadataImage, topic: &TopicImage) -> usize {
     if image
         .brokers()

@@ -1,9 +1,8 @@
-//! What a heartbeat does to a broker: the table of its state and its wishes.
+//! Handles broker heartbeats. The broker's current state and the heartbeat's flags determine the broker's next state.
 //!
-//! - A heartbeat of another registration than the current one does nothing at all.
-//! - A directory that failed is taken away first, in a step of its own, so that all else is decided over
-//!   an image without it.
-//! - A broker that stops leads nothing when it is told to go, and every active broker knows that.
+//! - A heartbeat with an outdated broker epoch is rejected and has no effect.
+//! - Failed directories are removed first, in a separate step, so that the rest of the decision sees an image without them.
+//! - A controlled shutdown completes once the broker leads no partition, and every active broker has applied an image that shows this.
 
 use ottla_metadata::ids::{DIRECTORY_LOST, Location};
 use ottla_metadata::image::BrokerImage;
@@ -17,7 +16,7 @@ use crate::decide::brokers::{changed, fence, registration, shut_down, unfence, u
 use crate::decide::partitions::Candidates;
 use crate::decide::{Decision, Settings};
 
-/// Decides what becomes of the sender.
+/// Decides the next state of the broker that sent the heartbeat.
 pub(super) fn hear(
     settings: &Settings,
     image: &MetadataImage,
@@ -40,7 +39,7 @@ pub(super) fn hear(
     let next = next(image, broker, command, sessions);
     let (records, is_last) = match (state(broker), next) {
         (_, State::Fenced | State::ShutDown) => fence(settings, image, broker),
-        // Also finds leaders for what a controller that failed half-way has left without.
+        // This also elects leaders for partitions that a previous controller left leaderless when it failed between two steps.
         (_, State::Unfenced) => unfence(settings, image, broker),
         (_, State::ControlledShutdown) => shut_down(settings, image, broker),
     };
@@ -51,7 +50,7 @@ pub(super) fn hear(
     }
 }
 
-/// What a broker is, or shall be.
+/// A broker's current or next state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Fenced,
@@ -88,7 +87,7 @@ fn next(
         State::Unfenced if wants.wants_shut_down && leads() => State::ControlledShutdown,
         State::Unfenced if wants.wants_shut_down => State::ShutDown,
         State::Unfenced => State::Unfenced,
-        // A broker that cannot serve would not grant its handovers.
+        // A broker that cannot serve requests would never complete its handovers, so do not wait for them.
         State::ControlledShutdown if wants.wants_fence && leads() => State::ShutDown,
         State::ControlledShutdown if leads() => State::ControlledShutdown,
         State::ControlledShutdown if sessions.is_departure_known(image, broker) => State::ShutDown,
@@ -108,8 +107,8 @@ fn is_caught_up(broker: &BrokerImage, applied: ImageVersion) -> bool {
     applied >= broker.registered_at
 }
 
-/// Takes the broker out of the ISRs of what lies on failed directories, then takes these away from it. A replica of which
-/// the broker has not said yet where it lies may be on them: it is held for lost until the broker says that it is not.
+/// Removes the replicas in the failed directories from their ISRs, and then removes those directories from the registration. An unassigned
+/// replica may be in a failed directory, so it is marked as lost until the broker reports its location.
 fn take_offline(
     settings: &Settings,
     image: &MetadataImage,

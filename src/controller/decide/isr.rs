@@ -1,12 +1,11 @@
-//! A leader changes who is in sync with it: the checks in Kafka's order, the first failure wins.
+//! Handles a leader's request to change ISRs. The checks run in the same order as in Kafka, and the first failure is returned.
 //!
-//! - Each partition is judged by itself; what one is refused costs the others nothing.
-//! - The partition epoch guards against lost updates: a request that names the current one was made with all
-//!   earlier changes in view, and of two that name it one gets through.
-//! - What a partition is already is no fact: a leader that has lost the answer may ask again.
+//! - Each partition succeeds or fails independently.
+//! - The partition epoch prevents lost updates. A request must carry the current epoch, so only one of two concurrent changes succeeds.
+//! - A request that changes nothing produces no record, so a leader can safely retry after a lost response.
 //! - A leader that is asked for a handover grants it by proposing an ISR without itself.
-//! - Refusing an ineligible replica raises the partition epoch. The leader stops waiting for that replica when it is refused, so an
-//!   earlier copy of the same request that is still on its way must never be accepted (R4).
+//! - Rejecting an ineligible replica raises the partition epoch. After the rejection the leader stops waiting for that replica, so a
+//!   delayed copy of the same request must never be accepted (R4).
 
 use std::collections::BTreeSet;
 
@@ -24,7 +23,7 @@ use crate::decide::brokers::registration;
 use crate::decide::partitions::PartitionUpdate;
 use crate::decide::{Decision, STEP_RECORDS_MAX, Settings};
 
-/// Changes the ISRs that a leader names.
+/// Validates the ISRs that a leader proposes, and returns the records that set them.
 pub(super) fn alter(
     settings: &Settings,
     image: &MetadataImage,
@@ -51,7 +50,7 @@ pub(super) fn alter(
     Decision::last(alteration.records, Ok(outcome))
 }
 
-/// One request under decision.
+/// The working state for one `AlterPartition` request.
 struct Alteration<'a> {
     settings: &'a Settings,
     image: &'a MetadataImage,
@@ -66,7 +65,7 @@ impl Alteration<'_> {
         id: TopicId,
         wanted: &AlterPartitionOne,
     ) -> Result<AlteredPartition, AlterPartitionError> {
-        // Decided over one image, two changes of a partition would both be its next one.
+        // Two changes to one partition would both be based on the same image, and would get the same partition epoch.
         if !self.seen.insert((id, wanted.partition)) {
             return Err(AlterPartitionError::Duplicate);
         }
@@ -132,8 +131,8 @@ impl Alteration<'_> {
         Ok(())
     }
 
-    /// KIP-903: a member must still be the process that the leader has seen. The directory of one that joins must be online, or
-    /// it could not be elected later.
+    /// Checks that every proposed member may be in the ISR. Its broker must not have restarted since the leader saw it (KIP-903). A joining
+    /// replica's directory must be online, because the replica could not be elected otherwise.
     fn check_eligible(
         &self,
         topic: TopicId,
@@ -161,7 +160,7 @@ impl Alteration<'_> {
     }
 }
 
-/// The members, if they are a set of replicas that has the leader.
+/// Returns the proposed ISR, provided that it consists of distinct replicas and includes the leader.
 fn check_members(
     partition: &PartitionImage,
     leader: BrokerId,
@@ -170,7 +169,7 @@ fn check_members(
     let mut isr = Vec::new();
     for (id, _) in &wanted.isr {
         let member = BrokerId::from_wire(*id).filter(|member| partition.has_replica(*member));
-        // A set of replicas has no more members than there are replicas, so this ends soon.
+        // The linear search is cheap even for a huge request, because `isr` never grows beyond the number of replicas.
         let member = member.filter(|member| !isr.contains(member));
         isr.push(member.ok_or(AlterPartitionError::NotReplicas)?);
     }

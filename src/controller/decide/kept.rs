@@ -1,8 +1,8 @@
 //! Keeps, restores and purges deleted topics (decision 0032).
 //!
-//! - Nothing follows the brokers of a kept topic. A replica that was in the ISR or the ELR at the deletion is therefore eligible after
-//!   the restoration only if its process has run ever since. The others are last known members, whose logs `recovery` compares.
-//! - A restoration and the changes that take the old leaders away are one entry.
+//! - The ISR and the ELR of a kept topic are not updated when brokers restart. After a restore, a former member is therefore eligible to
+//!   lead only if its broker has run since the deletion. The others join the last known ELR, and `recovery` compares their logs.
+//! - The record that restores a topic is in the same entry as the changes that clear its old leaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,16 +23,17 @@ use crate::decide::partitions::PartitionUpdate;
 use crate::decide::topics::check_new_name;
 use crate::decide::{Decision, STEP_RECORDS_MAX, Settings};
 
-/// How much longer the deletion of a restored topic is remembered. It is four times the default of `transaction.max.timeout.ms`.
+/// How long after `kept_until` the deletion of a restored topic is remembered, so that open transactions can end. This is four times the
+/// default of `transaction.max.timeout.ms`.
 const TRANSACTIONS_END_WITHIN: Duration = Duration::from_hours(1);
 /// How long a purge is remembered. A broker that returns later sets the logs aside instead of removing them.
 const PURGE_REMEMBERED: Duration = Duration::from_hours(7 * 24);
-/// How many purges are remembered for that long while all brokers are running.
+/// The number of purges that are remembered for the full `PURGE_REMEMBERED` while all brokers are running.
 const PURGES_MAX: usize = 1000;
-/// The time in which the running brokers and their coordinators act on a purge. No purge is forgotten sooner.
+/// The minimum time for which a purge is remembered, so that the running brokers and their coordinators can act on it.
 const PURGE_SETTLES_WITHIN: Duration = Duration::from_mins(5);
 
-/// The fact that deletes a topic and keeps it, unless the topic is to go at once.
+/// Returns the record that deletes a topic but keeps it restorable, or `None` if the topic should be removed immediately.
 pub(super) fn keep(
     settings: &Settings,
     image: &MetadataImage,
@@ -81,7 +82,8 @@ pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = T
 
 /// The oldest purges, which are forgotten early so that the metadata do not grow with the rate at which topics are deleted.
 ///
-/// A broker that is down still needs all of them. The schema registry needs the purge of its topic, so that it gives out no id twice.
+/// Nothing is forgotten early while a broker is down, because it needs all purges when it returns. The purge of the schema registry's topic
+/// is exempt too, because the registry needs it to avoid reusing ids.
 fn surplus_purges(image: &MetadataImage, now: WallMillis) -> BTreeSet<TopicId> {
     let are_all_running = image.brokers().iter().all(|broker| broker.is_active());
     if !are_all_running {
@@ -143,7 +145,8 @@ pub(super) fn alter(
     }
 }
 
-/// Only a producer's first outcome counts. Its later transactions are in another topic of the same name.
+/// Returns the record that stores a transaction marker for a deleted topic. Only a producer's first marker after the deletion is stored,
+/// because its later transactions belong to a newer topic with the same name.
 fn defer(
     image: &MetadataImage,
     id: TopicId,
@@ -201,7 +204,7 @@ fn restore(
     if let Some(state) = image.mirrors().topic(id)
         && **kept.name() != *name
     {
-        // Under another name, the topic is no copy of the source's topic, and its stops would halt the whole mirror.
+        // A renamed topic is no longer a copy of the source's topic. Its stopped partitions must not halt the whole mirror.
         let mut renamed = (**state).clone();
         renamed.stops.clear();
         if renamed.is_read_only() && image.mirrors().is_standby(&renamed.mirror) {
@@ -212,7 +215,7 @@ fn restore(
         }
     }
     let mut restored = image.clone();
-    // Facts that don't apply would be a bug here; the driver checks the whole once more.
+    // An error here would be a bug, which the driver detects when it checks the whole decision.
     let _ = restored.apply_records(&records);
     if let Some(topic) = restored.topics().by_id(id) {
         let elections = topic.partitions().zip(kept.partitions());
@@ -255,7 +258,7 @@ fn without_leader(
         return None;
     }
     last_known_elr.retain(|id| !elr.contains(id));
-    // A move cannot go on without one of its brokers.
+    // Cancel any reassignment if one of the partition's brokers has left the cluster.
     let is_shrunk = replicas.len() < old.replicas.len();
     Some(PartitionChange {
         replicas: is_shrunk.then_some(replicas),

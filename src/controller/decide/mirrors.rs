@@ -1,6 +1,6 @@
-//! Turns a broker's decision about a mirror into facts (decision 0037).
+//! Validates a broker's change to a mirror and turns it into records (decision 0037).
 //!
-//! - A change applies only to the revision of the mirrors on which the broker has decided it.
+//! - A change is rejected if the mirrors' metadata have changed since the revision on which the broker based it.
 //! - X2: a mirrored partition's leader epoch is above every epoch of the source, and every change of a topic's phase raises it.
 
 use std::collections::BTreeSet;
@@ -46,7 +46,7 @@ pub(super) fn update(
     Decision::last(plan.records, outcome)
 }
 
-/// The facts that take ACLs away from the mirrors that copied them, because an operator has added or removed them here.
+/// Returns the records that stop mirrors from managing these ACLs, because an operator has created or deleted them locally.
 pub(super) fn release(image: &MetadataImage, acls: &BTreeSet<&Acl>) -> Vec<Record> {
     let mut records = Vec::new();
     for (name, mirror) in image.mirrors().iter() {
@@ -63,7 +63,7 @@ pub(super) fn release(image: &MetadataImage, acls: &BTreeSet<&Acl>) -> Vec<Recor
     records
 }
 
-/// The facts so far, and the image after them.
+/// The records collected for a mirror change so far, and an image with those records applied.
 struct Plan<'a> {
     settings: &'a Settings,
     name: &'a str,
@@ -99,7 +99,7 @@ impl Plan<'_> {
         if !has_mirror && needs_mirror(change) {
             return Err(MirrorError::Outdated);
         }
-        // A large change takes several entries, and a mirror must not count as promoted before its topics are.
+        // Topic states come first. A large change spans several entries, and a mirror must not appear promoted before its topics do.
         for (id, state) in &change.states {
             self.set_state(*id, state)?;
         }
@@ -131,7 +131,8 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// A cluster becomes a standby before it ends its read-only state, so clients can change it at no moment in between.
+    /// Adds the records for the mirror itself. The standby flag is set before the read-only flag is cleared, so that the cluster is never
+    /// writable in between.
     fn store_mirror(&mut self, change: &MirrorChange) {
         let name = self.name;
         let mut records = Vec::new();
@@ -162,7 +163,7 @@ impl Plan<'_> {
     }
 
     fn add(&mut self, records: Vec<Record>) {
-        // Facts that do not apply would be a bug here, and the driver checks the whole once more.
+        // An error here would be a bug, which the driver detects when it checks the whole decision.
         let _ = self.image.apply_records(&records);
         self.records.extend(records);
     }
@@ -259,7 +260,7 @@ impl Plan<'_> {
             (Some(state), None) => {
                 self.add(vec![Record::of_mirrored_topic(id, state)]);
                 let leader_epoch = self.begin_epoch(&topic, epoch)?;
-                // R9: this lets the followers set the committed records aside that the source never got.
+                // R9: recording an unclean election allows the followers to set aside committed records that the source never received.
                 let elections = topic
                     .partitions()
                     .map(|(index, _)| Record::UncleanElection {
@@ -338,7 +339,7 @@ impl Plan<'_> {
         Ok(())
     }
 
-    /// Begins one new leader epoch, of at least `least`, in all partitions of a topic.
+    /// Raises all partitions of a topic to the same new leader epoch, which is at least `least`.
     fn begin_epoch(&mut self, topic: &TopicImage, least: i32) -> Result<i32, MirrorError> {
         let raised = epochs::raise_topic(topic, least);
         let (leader_epoch, changes) = raised.map_err(|error| refused(topic.name(), error))?;
@@ -346,7 +347,7 @@ impl Plan<'_> {
         Ok(leader_epoch)
     }
 
-    /// Promoted topics keep their records, because those say where the source's producers end.
+    /// Removes the mirror. Promoted topics keep their `MirroredTopic`, because it separates the source's producers from local ones.
     fn remove(&mut self) -> Result<(), MirrorError> {
         let mut records = Vec::new();
         for (id, state) in self.image.mirrors().topics_of(self.name) {
@@ -370,7 +371,7 @@ impl Plan<'_> {
     }
 }
 
-/// The site, and the states of topics whose mirror is gone, change without a mirror.
+/// Whether the change requires the mirror to exist. Changes to the `Site` or to the states of orphaned topics do not.
 fn needs_mirror(change: &MirrorChange) -> bool {
     change.is_removal
         || !change.topics.is_empty()

@@ -1,4 +1,4 @@
-//! Keeps the records of nodes. A record that equals the default is not stored.
+//! Updates the nodes' roles and voting status. A `NodeRecord` that equals the default is not stored.
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::node::NodeRecord;
@@ -11,7 +11,7 @@ use crate::decide::{Decision, Settings, features};
 /// Assigned ids are higher than this, as in Kafka, so that they do not collide with the ids that people choose later.
 const CHOSEN_ID_MAX: i32 = 1000;
 
-/// The outcome is the id that was reserved, if one was asked for.
+/// Changes node records. The outcome holds the new node id if the command reserved one.
 pub(super) fn alter(
     settings: &Settings,
     image: &MetadataImage,
@@ -78,7 +78,7 @@ fn describe(
         {
             return Err(NodeError::HasReplicas(node));
         }
-        // It was a broker before, and would count as one that is down.
+        // Remove the registration of a former broker, which would otherwise appear as a broker that is down.
         records.extend(registration.map(|old| Record::BrokerRemoval {
             broker: node.get(),
             epoch: old.epoch.get(),

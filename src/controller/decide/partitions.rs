@@ -1,15 +1,18 @@
-//! One partition's change: who is in sync, who may lead, who leads, and which epochs that bumps.
+//! Computes a change to one partition: its new ISR, ELR, leader and epochs.
 //!
-//! - A change that changes nothing is no record; every other one bumps the partition epoch (M2).
-//! - The leader epoch rises if the leader changes, to nobody included, or if a replica was removed. It rises, too, when the
-//!   replicas that a move has added begin to count for `min.insync.replicas`: a leader that has not heard of it would commit
-//!   what fewer have.
-//! - The ELR holds who left the ISR below the minimum with everything acknowledged (KIP-966): as the
-//!   high watermark stands still there, it can lead without loss. ottla always works so.
-//! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, it is in neither.
-//! - A replica on a full disk yields to an in-sync replica with room, and leaves the ISR unless the minimum needs it (decision 0022).
-//! - A sidelined replica does the same, but leaves at least two members in the ISR (decision 0044).
-//! - A leader that still runs is replaced only with its consent: see [`handover`].
+//! A caller creates a `PartitionUpdate`, describes an event such as a broker leaving the ISR, and calls `build`. That method completes a
+//! reassignment if possible, updates the ELR, elects a leader and returns the records.
+//!
+//! - An update that changes nothing produces no record. Every other update raises the partition epoch (M2).
+//! - The leader epoch rises if the leader changes or is lost, or if a replica is removed. It also rises when added replicas start to count
+//!   for `min.insync.replicas`, because a leader that missed this change would commit records with too few copies.
+//! - The ELR holds the replicas that left the ISR cleanly while it was below its minimum (KIP-966). The high watermark does not advance in
+//!   that state, so they can lead without data loss. The ELR is always enabled in ottla.
+//! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, it is in neither set.
+//! - A replica on a full disk yields the leadership to an in-sync replica with free space. It also leaves the ISR, unless the ISR would
+//!   fall below its minimum (decision 0022).
+//! - A sidelined replica does the same, except that the ISR also keeps at least two members (decision 0044).
+//! - A running leader is replaced only with its consent: see [`handover`].
 //! - From feature level 7 on, `recovery` chooses the leader of a partition that has several replicas and no eligible one.
 
 mod handover;
@@ -32,20 +35,20 @@ use handover::Handover;
 
 pub(super) use handover::Facts;
 
-/// Who may lead at all: active brokers whose directory of the replica is online.
+/// Determines which replicas are able to lead. The broker must be active, and the replica's directory must be online.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidates<'a> {
     image: &'a MetadataImage,
-    /// Counts as active although the image says otherwise.
+    /// A broker that is being unfenced. It counts as active, although the image does not show that yet.
     entering: Option<BrokerId>,
-    /// Counts as inactive although the image says otherwise.
+    /// A broker that counts as inactive regardless of the image, for example because it is being fenced.
     leaving: Option<BrokerId>,
-    /// The same, but it goes on serving until it has handed its partitions over.
+    /// A broker in controlled shutdown. It counts as inactive, but keeps serving until it has handed over its partitions.
     stopping: Option<BrokerId>,
 }
 
 impl<'a> Candidates<'a> {
-    /// As the image says.
+    /// Takes the state of every broker from the image.
     pub(super) const fn new(image: &'a MetadataImage) -> Self {
         Self {
             image,
@@ -55,25 +58,25 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    /// With a broker that is being let in.
+    /// Treats a broker that is being unfenced as active.
     pub(super) const fn with_entering(mut self, broker: BrokerId) -> Self {
         self.entering = Some(broker);
         self
     }
 
-    /// Without a broker that is going.
+    /// Treats `broker` as inactive.
     pub(super) const fn with_leaving(mut self, broker: BrokerId) -> Self {
         self.leaving = Some(broker);
         self
     }
 
-    /// Without a broker that is beginning a controlled shutdown.
+    /// Treats `broker` as being in controlled shutdown.
     pub(super) const fn with_stopping(mut self, broker: BrokerId) -> Self {
         self.stopping = Some(broker);
         self
     }
 
-    /// Whether a broker is given leaderships that others could have.
+    /// Whether the broker should get leaderships. A drained, decommissioned, slow or unreachable broker leads only as a last resort.
     pub(super) fn is_wanted(self, broker: BrokerId) -> bool {
         self.image.assignments(broker) == Assignments::All
             && self
@@ -87,7 +90,7 @@ impl<'a> Candidates<'a> {
         found.is_some_and(|(registration, directory)| registration.is_online(directory))
     }
 
-    /// Whether a replica can lead if no better one can: its broker is active, and its log is online or only damaged.
+    /// Whether a replica can lead as a last resort. Its broker must be active, and its log must be online or merely damaged.
     pub(super) fn is_available(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
         self.is_acceptable(broker, directory)
             || (directory.map(Location::of) == Some(Location::Damaged)
@@ -107,7 +110,7 @@ impl<'a> Candidates<'a> {
     }
 }
 
-/// A change under way: what the partition shall be like, before ELR and election.
+/// A builder for a change to one partition. It holds the intended state, from which `build` derives the ELR and the leader.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionUpdate<'a> {
     old: &'a PartitionImage,
@@ -126,7 +129,7 @@ pub(super) struct PartitionUpdate<'a> {
     forgotten: Option<BrokerId>,
     /// The leader that an unclean recovery or an operator has chosen.
     appointed: Option<BrokerId>,
-    /// Replicas that lie elsewhere than the old state says.
+    /// The replicas that get a new directory in this change.
     moved: Vec<(BrokerId, DirectoryId)>,
     min_insync_replicas: MinInsyncReplicas,
     is_unclean_election_allowed: bool,
@@ -135,7 +138,7 @@ pub(super) struct PartitionUpdate<'a> {
 }
 
 impl<'a> PartitionUpdate<'a> {
-    /// Begins with the partition as it is, under the settings of its topic.
+    /// Starts an update from the partition's current state, using the settings of its topic.
     pub(super) fn of(
         settings: &Settings,
         image: &'a MetadataImage,
@@ -150,7 +153,7 @@ impl<'a> PartitionUpdate<'a> {
         )
     }
 
-    /// Begins with the partition as it is.
+    /// Starts an update from the partition's current state.
     pub(super) fn new(
         old: &'a PartitionImage,
         candidates: Candidates<'a>,
@@ -174,41 +177,41 @@ impl<'a> PartitionUpdate<'a> {
             moved: Vec::new(),
             min_insync_replicas,
             is_unclean_election_allowed,
-            // A handover that is under way may be for a preferred election.
+            // A pending handover may belong to a preferred election, which this update must not cancel.
             is_first_preferred: old.is_handing_over,
             handover: Handover::None,
         }
     }
 
-    /// Lets the first replica lead if it may, whoever leads now.
+    /// Elects the preferred replica if it is eligible, even if the partition has another leader.
     pub(super) const fn prefer_first(&mut self) {
         self.is_first_preferred = true;
     }
 
-    /// Lets the first of these brokers that is eligible lead a partition that has no leader.
+    /// Chooses the first eligible broker in `brokers` as the leader of a leaderless partition.
     pub(super) fn offer_to(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
         self.leader = brokers.find(|broker| self.is_valid(*broker));
     }
 
-    /// Takes a broker out of the ISR: it has everything acknowledged so far.
+    /// Removes a broker from the ISR. It has all records acknowledged so far, so it may enter the ELR.
     pub(super) fn leave_isr(&mut self, broker: BrokerId) {
         self.isr.retain(|member| *member != broker);
     }
 
-    /// Like [`Self::leave_isr`], unless the ISR would fall below its minimum. Writers would then get errors instead of waiting.
+    /// Like [`Self::leave_isr`], but does nothing if the ISR would fall below its minimum, which would make producers fail instead of wait.
     pub(super) fn leave_isr_if_spare(&mut self, broker: BrokerId) {
         if self.isr.len() > self.min_isr() {
             self.leave_isr(broker);
         }
     }
 
-    /// Takes a broker out of ISR and ELR: it may have lost acknowledged records.
+    /// Removes a broker from the ISR and the ELR, because it may have lost acknowledged records.
     pub(super) fn lose(&mut self, broker: BrokerId) {
         self.unclean.push(broker);
         self.leave_isr(broker);
     }
 
-    /// Takes away all that a replica had a claim to: another one has taken its place.
+    /// Removes a broker from the ISR, the ELR and the last known ELR, because its log was replaced by a different copy.
     pub(super) fn replace(&mut self, broker: BrokerId) {
         self.lose(broker);
         self.forgotten = Some(broker);
@@ -236,18 +239,18 @@ impl<'a> PartitionUpdate<'a> {
         self.candidates.can_describe_logs() && self.replicas.len() > 1
     }
 
-    /// Says in which directory a broker's replica lies.
+    /// Sets the directory that holds the broker's replica.
     pub(super) fn set_directory(&mut self, broker: BrokerId, directory: DirectoryId) {
         self.moved.push((broker, directory));
     }
 
-    /// Begins to move the partition to these brokers. The replicas before stay until the new ones are in sync.
+    /// Starts a reassignment to `target`. The old replicas stay until the new ones are in sync.
     pub(super) fn move_to(&mut self, target: &[BrokerId]) {
         let is_target = |id: &BrokerId| target.contains(id);
         let removing = self.replicas.iter().filter(|id| !is_target(id));
         let removing: Vec<_> = removing.copied().collect();
         self.replicas = [target, &removing].concat();
-        // One that a former target has brought is new, too, even if it goes again.
+        // A replica from an earlier, unfinished reassignment still counts as being added, even if the new target removes it.
         let adding = self.replicas.iter().filter(|id| !self.old.is_settled(**id));
         self.adding = adding.copied().collect();
         self.removing = removing;
@@ -258,7 +261,8 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Ends a move: the replicas that it brought go. Whether those that stay have everything, and one of them can lead.
+    /// Cancels a reassignment by removing the replicas that it added. Returns whether that is safe, which means that it costs the partition
+    /// neither acknowledged records nor its ability to have a leader.
     pub(super) fn move_back(&mut self) -> bool {
         if self.move_back_by_handover() {
             return true;
@@ -273,17 +277,17 @@ impl<'a> PartitionUpdate<'a> {
         }
         let has_heir = !self.isr.is_empty() || !self.elr.is_empty();
         let can_lead = self.first(Self::can_lead).is_some();
-        // A member that is down may come back without its latest records, so it cannot stand in for one that goes.
+        // An ISR or ELR member that is down may return without its latest records, so it cannot replace a member that is removed.
         let may_wait = self.old.leader.is_none() && !drops_member;
         has_heir && (has_intact(self) || !had_intact) && (can_lead || may_wait)
     }
 
-    /// The partition as it was.
+    /// The partition's state before this update.
     pub(super) const fn old(&self) -> &PartitionImage {
         self.old
     }
 
-    /// Who is in sync now. The same members in another order are no change.
+    /// Sets the ISR. A different order of the same members does not count as a change.
     pub(super) fn set_isr(&mut self, members: &[BrokerId]) {
         let is_same = members.len() == self.isr.len()
             && members.iter().all(|member| self.isr.contains(member));
@@ -292,12 +296,11 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Whether the leader may lack records.
     pub(super) const fn set_recovery_state(&mut self, state: RecoveryState) {
         self.recovery_state = state;
     }
 
-    /// The facts, if anything is different.
+    /// Completes the update and returns its records, or `None` if nothing has changed.
     pub(super) fn build(mut self, topic: TopicId, index: PartitionIndex) -> Option<Facts> {
         match self.appointed {
             Some(leader) if self.isr.contains(&leader) => self.leader = Some(leader),
@@ -313,7 +316,7 @@ impl<'a> PartitionUpdate<'a> {
         let counts_now = |id: &BrokerId| self.replicas.contains(id) && !self.adding.contains(id);
         let has_grown = old.adding_replicas.iter().any(counts_now);
         let epochs = if is_new_leader || lost_a_replica || has_grown {
-            // A partition that used up its epochs keeps its leader: it changes no more.
+            // A partition whose epochs are exhausted can no longer change, so it keeps its leader.
             old.change_in_next_epoch(topic, index)?
         } else {
             old.change(topic, index)?
@@ -346,7 +349,7 @@ impl<'a> PartitionUpdate<'a> {
         (is_different || handover.is_some()).then_some(Facts { change, handover })
     }
 
-    /// Draws the consequences of the change for the ISR, the ELR, a move and the leader.
+    /// Derives the final ISR, ELR and leader, and completes a reassignment if possible.
     fn settle(&mut self, topic: TopicId) {
         self.eject_damaged();
         self.complete_reassignment();
@@ -358,7 +361,7 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// The directories, if a replica lies elsewhere now.
+    /// The directories of all replicas, or `None` if no replica has a new directory.
     fn moved_directories(&self) -> Option<Vec<[u8; 16]>> {
         let is_news = |(broker, directory): &(BrokerId, DirectoryId)| {
             self.replicas.contains(broker) && self.old.directory_of(*broker) != Some(*directory)
@@ -421,14 +424,16 @@ impl<'a> PartitionUpdate<'a> {
             .is_full(broker, self.directory_of(broker))
     }
 
-    /// Whether a replica with room can lead.
+    /// Whether any replica with free disk space can lead.
     fn has_room(&self) -> bool {
         let mut replicas = self.replicas.iter();
         replicas.any(|id| self.is_valid(*id) && !self.is_full(*id))
     }
 
-    /// Takes full replicas out of the ISR, the leader last, so that commits do not wait for them. Going below the minimum would
-    /// help no writer, and would freeze the high watermark of a new leader short of records that are already committed.
+    /// Removes replicas on full disks from the ISR, so that commits do not wait for them. The leader is removed last.
+    ///
+    /// The ISR never shrinks below its minimum. That would not help producers, and a new leader's high watermark could get stuck below
+    /// records that are already committed.
     fn eject_full(&mut self) {
         while self.isr.len() > self.min_isr() {
             let full = self.isr.iter().copied().filter(|id| self.is_full(*id));
@@ -459,8 +464,8 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// A coordinator still appends on a full disk, but a follower does not. If the ISR cannot do without the full leader of an
-    /// internal topic, another leader could therefore commit nothing.
+    /// Whether the leader of an internal topic keeps leading although its disk is full. A coordinator can still append on a full disk, but
+    /// a follower cannot. If the ISR needs this replica, another leader could therefore commit nothing.
     fn keeps_full_coordinator(&self, topic: TopicId) -> bool {
         let stays = |id: BrokerId| {
             self.is_full(id)
@@ -473,8 +478,8 @@ impl<'a> PartitionUpdate<'a> {
             && topics.by_id(topic).is_some_and(|it| is_internal(it.name()))
     }
 
-    /// All target replicas must be in sync, not only the joining ones (KAFKA-15665). They must also be intact, because a replica
-    /// that the move removes may hold the only copy of a damaged range.
+    /// Completes a reassignment once all target replicas are in sync, not only the added ones (KAFKA-15665). They must also be intact,
+    /// because a replica that is being removed may hold the only good copy of a damaged range.
     fn complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
@@ -487,8 +492,8 @@ impl<'a> PartitionUpdate<'a> {
                 .collect()
         };
         let (target, target_isr) = (keep(&self.replicas), keep(&self.isr));
-        // A full or sidelined replica that stays cannot catch up, and two moves that are to free two disks would wait for each other.
-        // The move ends without it if that leaves no fewer replicas in sync than there were before.
+        // A full or sidelined replica that stays in the assignment cannot catch up. Waiting for it could deadlock two reassignments that
+        // each free the other's disk. The reassignment completes without it, provided that the ISR is no smaller than before.
         let before = self.isr.iter().filter(|id| !self.adding.contains(id));
         let minimum = self.min_insync_replicas.of(target.len()).min(target.len());
         let has_enough = target_isr.len() >= before.count().max(minimum);
@@ -508,13 +513,15 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// The minimum of in-sync replicas for those that count now; a leader is told of them in the same change.
+    /// The effective `min.insync.replicas`, not counting replicas that are still being added. The leader learns the new replica count from
+    /// this same change.
     fn min_isr(&self) -> usize {
         let settled = self.replicas.len() - self.adding.len();
         self.min_insync_replicas.of(settled).min(settled)
     }
 
-    /// Replicas that leave an ISR below the minimum stay eligible to lead (KIP-966); once it has the minimum again they don't.
+    /// Updates the ELR (KIP-966). While the ISR is below its minimum, replicas that leave it cleanly join the ELR. Once the ISR reaches the
+    /// minimum again, the ELR is cleared.
     fn settle_elr(&mut self) {
         if self.isr.len() >= self.min_isr() {
             self.elr.clear();
@@ -539,8 +546,8 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Keeps every replica that left the ISR or the ELR uncleanly while the high watermark stood still. Each of them once had all
-    /// acknowledged records. The last leader comes first, because a lower feature level elects the first one.
+    /// Updates the last known ELR, which holds the replicas that left the ISR or the ELR uncleanly while the ISR was below its minimum.
+    /// Each of them once had all acknowledged records. The last leader comes first, because lower feature levels elect the first entry.
     fn remember_members(&mut self, last_leader: Option<BrokerId>) {
         let was_member = |id: &&BrokerId| self.old.isr.contains(id) || self.old.elr.contains(id);
         let left = self.unclean.iter().filter(was_member);
@@ -554,12 +561,13 @@ impl<'a> PartitionUpdate<'a> {
         self.last_known_elr = known;
     }
 
-    /// Below feature level 7 only the last leader is kept, because it probably has the longest log.
+    /// Updates the last known ELR below feature level 7, where it holds only the last leader, which probably has the longest log.
     fn remember_leader(&mut self, last_leader: Option<BrokerId>) {
         if let Some(leader) = last_leader {
             self.last_known_elr = vec![leader];
         }
-        // A cancelled move may have removed the last leader and its log. Added again, it would be elected with an empty one.
+        // A cancelled reassignment may have removed the last leader and its log. If it stayed listed and was added again, it would be
+        // elected with an empty log.
         if self
             .last_known_elr
             .iter()
@@ -602,20 +610,21 @@ impl<'a> PartitionUpdate<'a> {
         if self.isr.contains(&leader) {
             return;
         }
-        // Out of the ELR: nobody else is in sync with it yet.
+        // The leader comes from the ELR, so no other replica is in sync with it yet.
         self.isr = vec![leader];
         self.elr.retain(|member| *member != leader);
         let is_kept = self.candidates.can_describe_logs();
         self.last_known_elr
             .retain(|member| is_kept && *member != leader);
         if self.isr.len() >= self.min_isr() {
-            // The high watermark moves again, so the others' claims end here.
+            // The high watermark can advance again, so the other replicas are no longer guaranteed to have all committed records.
             self.elr.clear();
             self.last_known_elr.clear();
         }
     }
 
-    /// The last leader alone, if nobody else can be better; else, where allowed, anybody.
+    /// Chooses a leader without comparing logs. This is the last known leader if the ISR and the ELR are empty, or else any available
+    /// replica if unclean elections are allowed.
     fn unclean_winner(&self) -> Option<BrokerId> {
         if self.is_recovered_by_logs() {
             return None;

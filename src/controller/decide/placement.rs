@@ -1,12 +1,12 @@
-//! Where replicas go: striped over racks, then over the brokers of each rack.
+//! Places the replicas of new partitions, striping them across racks and then across the brokers of each rack.
 //!
-//! - The replicas of a partition are distinct; a fenced broker never comes first.
-//! - A cordoned broker gets no replica. A full one gets a replica only if the other brokers or racks are too few.
-//! - Racks are used before one is used again; leaders spread evenly over unfenced brokers.
+//! Each partition takes its leader from the next rack that has an unfenced broker, and its followers from the following racks in turn. The
+//! starting points advance by one for each partition. After as many partitions as there are unfenced brokers, the order is shuffled, so
+//! that the followers are spread too.
 //!
-//! semantics: each partition takes its leader from the next rack that has an unfenced broker and goes
-//! round the racks from there; the starting points move on by one per partition, and are shuffled
-//! after as many partitions as there are unfenced brokers, so that followers spread, too.
+//! - A partition's replicas are on distinct brokers, and the first one is never fenced.
+//! - A cordoned broker gets no replica. A full broker gets one only if there are too few other brokers or racks.
+//! - A partition uses every rack before it uses one twice. Leaders rotate over the racks and their unfenced brokers.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use ottla_metadata::{BrokerId, MetadataImage};
 use crate::command::PlacementError;
 use crate::decide::Draw;
 
-/// Brokers of one kind in one rack, taken in turn.
+/// A list of brokers that are selected in round-robin order.
 #[derive(Debug, Default)]
 struct Ring {
     brokers: Vec<BrokerId>,
@@ -49,7 +49,7 @@ struct Rack {
     fenced: Ring,
 }
 
-/// Hands out replicas, one partition after the other.
+/// Chooses the replicas for one partition at a time.
 #[derive(Debug)]
 pub(super) struct Placer {
     racks: Vec<Rack>,
@@ -63,8 +63,8 @@ pub(super) struct Placer {
 }
 
 impl Placer {
-    /// A placer over the brokers that are not shutting down, and are to have replicas. One that is to lead nothing counts
-    /// as fenced if another one can lead.
+    /// Creates a placer for the brokers that are neither shutting down nor being decommissioned. A drained or sidelined broker is treated
+    /// as fenced, provided that another broker can lead.
     pub(super) fn new(image: &MetadataImage, draw: &mut Draw) -> Self {
         let assignments_of = |id| match image.assignments(id) {
             Assignments::All if image.ailment(id).is_some() => Assignments::Replicas,
@@ -135,7 +135,8 @@ impl Placer {
         }
     }
 
-    /// The brokers that count for the default replication factor. A full disk or a cordon must not lower it for good.
+    /// The number of brokers that count for the default replication factor. Full and cordoned brokers are included, because a temporary
+    /// condition must not lower a topic's factor permanently.
     pub(super) fn broker_count(&self) -> usize {
         self.striped_count()
             + self.full.brokers.len()
@@ -194,9 +195,10 @@ impl Placer {
                 break;
             }
         }
-        // The leader's rack has had its turn of the first round already.
+        // The leader's rack already has a replica, so the followers start at the next rack.
         let mut at = leader_rack;
-        // A placement outlasts a full disk, so one replica waits for room rather than share a rack, if two others can take writes.
+        // A full disk is temporary, but a placement is not. Put one replica in a rack with only full brokers rather than use a rack twice,
+        // provided that two other replicas can accept writes.
         let needs_rack =
             replication_factor > self.racks.len().max(2) && !self.full_racks.brokers.is_empty();
         let striped = (replication_factor - usize::from(needs_rack)).min(self.striped_count());

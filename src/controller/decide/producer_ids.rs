@@ -1,4 +1,4 @@
-//! Producer ids are given out in blocks, so that a broker asks once for many producers.
+//! Allocates producer ids in blocks, so that one request from a broker serves many producers.
 
 use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
@@ -6,10 +6,10 @@ use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
 use crate::command::{AllocateError, ProducerIdBlock};
 use crate::decide::{Decision, brokers};
 
-/// Ids in a block.
+/// The number of ids in a block.
 const BLOCK_COUNT: i32 = 1_000;
 
-/// The next block, for the current registration of a broker only.
+/// Allocates the next block, provided that `epoch` is the broker's current epoch.
 pub(super) fn allocate(
     image: &MetadataImage,
     broker: BrokerId,

@@ -1,9 +1,10 @@
-//! Partitions that move to other brokers (KIP-455).
+//! Reassigns partitions to other brokers (KIP-455). A reassignment is also called a *move*.
 //!
-//! - A move begins with the new replicas beside the old ones. Whatever changes the partition later ends it once all of its
-//!   new replicas are in sync, so it needs nobody who drives it.
-//! - Another target for a partition that moves already counts from where the move began: cancelled, it is there again. In
-//!   Kafka it keeps the replicas of the first target.
+//! A reassignment starts by adding the new replicas alongside the old ones. Every later change to the partition checks whether the target
+//! replicas are in sync, and if so completes the reassignment. No background task is needed.
+//!
+//! If a reassignment gets a new target and is then cancelled, the partition returns to its original replicas. Kafka differs here: it keeps
+//! the replicas of the first target.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use crate::decide::partitions::{Facts, PartitionUpdate};
 use crate::decide::topics::check_brokers;
 use crate::decide::{Decision, Settings};
 
-/// Begins, changes and cancels moves.
+/// Starts, changes and cancels reassignments.
 pub(super) fn alter(
     settings: &Settings,
     image: &MetadataImage,
@@ -40,7 +41,7 @@ pub(super) fn alter(
         .growing_topics()
         .filter_map(|id| image.topics().by_id(id))
     {
-        // Whoever cancels a move or changes the factor has chosen the number of replicas.
+        // Cancelling a reassignment or changing the replication factor is an explicit choice, which ends the topic's automatic growth.
         let chooses = |wanted: &Reassignment| {
             let partition =
                 PartitionIndex::from_wire(wanted.partition).and_then(|it| topic.partition(it));
@@ -58,7 +59,7 @@ pub(super) fn alter(
     }
     let max = settings.operation_records_max;
     if records.len() > max {
-        // Atomic: too much is too much as a whole.
+        // A request that exceeds the limit fails as a whole.
         for result in outcome.iter_mut().filter(|result| result.is_ok()) {
             *result = Err(OperationTooLarge { max }.into());
         }
@@ -112,7 +113,7 @@ fn alter_one(
     Ok(update.build(topic.id(), index))
 }
 
-/// How many replicas a partition has once no move is going on.
+/// The partition's replication factor after any reassignment in progress has completed.
 fn factor(partition: &PartitionImage) -> usize {
     partition.replicas.len() - partition.removing_replicas.len()
 }

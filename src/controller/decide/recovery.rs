@@ -1,12 +1,14 @@
 //! Unclean recovery (KIP-966): the controller elects the replica with the most complete log when no eligible replica can lead.
 //!
-//! - [`ranking`] compares the logs.
-//! - A report counts only while its broker's registration and the partition's leader epoch are those in which it was given.
-//! - The controller waits for every replica that was last known to hold all acknowledged records. It stops waiting if one of them
-//!   is intact and synced what it acknowledged, if the topic allows unclean elections, or if an operator asks.
-//! - Only the last two cases are recorded as an unclean election, which permits followers to cut committed records.
-//! - If acknowledged records were synced and all those members are in doubt, it waits for the other replicas too.
-//! - After a recovery of the quorum, the members are the surviving replicas, and only an operator ends the wait for them.
+//! The replicas report their logs, and [`ranking`] compares them. This module decides how long to wait for the reports. A *member* is a
+//! replica that was last known to hold all acknowledged records.
+//!
+//! - A report is valid only while its broker epoch and its leader epoch are current.
+//! - The controller normally waits for all members. One intact member suffices if the topic syncs records before acknowledging them.
+//! - It also stops waiting if the topic allows unclean elections, or if an operator requests one. Only these two cases are recorded as an
+//!   unclean election, which permits followers to truncate committed records.
+//! - If the topic syncs acknowledged records but all members are in doubt, the controller waits for the other replicas too.
+//! - After a recovery of the quorum, all surviving replicas are members, and only an operator can end the wait for them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,17 +24,17 @@ use crate::decide::partitions::{Candidates, PartitionUpdate};
 use crate::decide::{Decision, Settings};
 use crate::{Command, PartitionKey};
 
-/// How long the controller waits for absent brokers that it can do without. After a power failure they are probably starting.
+/// How long the controller waits for offline brokers whose reports are optional. After a power failure they are probably starting.
 pub(crate) const GRACE: Duration = Duration::from_secs(2);
-/// How long it waits for active brokers that it can do without. They are probably recovering their logs.
+/// How long the controller waits for active brokers whose reports are optional. They are probably recovering their logs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The settings that decide for which replicas a partition waits.
+/// The settings that determine which reports an unclean recovery must wait for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
     /// The topic or an operator allows an unclean election.
     is_unclean_allowed: bool,
-    /// Every replica syncs what it acknowledges.
+    /// Every replica syncs records to disk before it acknowledges them.
     is_flushed: bool,
 }
 
@@ -60,7 +62,7 @@ impl Policy {
     }
 }
 
-/// The replicas that can answer and lead.
+/// The replicas that are able to report their logs and to lead.
 pub(crate) fn available<'a>(
     image: &'a MetadataImage,
     partition: &'a PartitionImage,
@@ -75,7 +77,7 @@ fn restarted(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
     known.filter(|id| !partition.elr.contains(id))
 }
 
-/// The report of a replica, if there is one that still describes its log.
+/// The broker's report, if its broker epoch and leader epoch are still current.
 pub(crate) fn current<'a>(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -146,7 +148,7 @@ pub(crate) fn winner(
     let all_active_answered = available(image, partition).all(has_answered);
     let is_patience_over = all_active_answered || waited >= PATIENCE;
     let is_grace_over = waited >= GRACE;
-    // Without `flush.on.ack` any crash can shorten a log, so a doubt is no reason to wait longer.
+    // Without `flush.on.ack`, any crash can shorten a log, so a log that is in doubt is no reason to wait longer.
     let has_credible_member = logs
         .iter()
         .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
@@ -166,8 +168,8 @@ pub(crate) fn winner(
     ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())
 }
 
-/// The partitions of a command whose elections can lose no acknowledged record that survived the crashes. Either one member has
-/// synced them all, or all members have answered and one of them is sound.
+/// The command's partitions whose elections preserve all acknowledged records that survived the crashes. Either one member has synced all
+/// of them, or all members have reported and one has a log that is neither damaged nor in doubt.
 pub(crate) fn lossless(
     settings: &Settings,
     image: &MetadataImage,
@@ -258,7 +260,8 @@ fn choose(
         .ok_or(ElectReplicaError::NoEpochLeft)
 }
 
-/// The records and the leader epoch of one election. `is_chosen` lets followers cut committed records that the new leader lacks.
+/// Elects `leader`, and returns the records and the new leader epoch. If `is_chosen` is set, followers may truncate committed records that
+/// the new leader lacks.
 fn appoint(
     settings: &Settings,
     image: &MetadataImage,

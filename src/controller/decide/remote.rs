@@ -1,7 +1,7 @@
 //! Records uploads, backups and sweeps (decisions 0039 and 0040).
 //!
 //! - T1: only a partition's current leader changes its remote log, and only on top of the manifest that is recorded.
-//! - T3: nothing begins to name an object that a sweep may delete.
+//! - T3: the metadata never gain a reference to an object that a sweep may delete.
 
 mod history;
 mod restore;
@@ -50,7 +50,7 @@ fn facts(
             if store.id.take().as_ref() != Some(id) || store.is_held || image.remote().is_in_use() {
                 return Err(RemoteError::Outdated);
             }
-            // Uploads to the old directory may be under way.
+            // Raise the fence to reject uploads to the old directory that are still in progress.
             store.generation += 1;
             store.fence = store.generation;
             records.push(Record::of_store(store));
@@ -68,7 +68,8 @@ fn facts(
                 key,
                 changed_log(image, &store, key, *leader_epoch, change)?,
             ));
-            // The remote log may now end above the leader's log, which has taken no writes. A new epoch makes it continue from there (T4).
+            // The remote log may now end beyond the leader's local log, which has accepted no writes since the recovery. A new leader epoch
+            // makes the leader continue from the end of the remote log (T4).
             if matches!(change, LogChange::Replace { .. })
                 && image.may_have_forgotten_uploads(key.0, key.1)
             {
@@ -90,12 +91,13 @@ fn facts(
         }
         RemoteChange::AddBackup { backup, basis } => {
             let moments = || image.remote().backups().map(|it| it.object.number);
-            // A backup also names older objects, which any sweep since its beginning may have found unused. And sweeps rely on
-            // each backup building on the one before.
+            // A backup also references older objects, which a sweep that started during the backup may have deleted. Sweeps also rely on
+            // each backup being based on the previous one.
             if backup.object.generation != store.generation || moments().last() != *basis {
                 return Err(RemoteError::Outdated);
             }
-            // Backups with later moments are older in truth, so a clock was wrong. If that is all of them, it is probably this one's.
+            // An existing backup with a later moment shows that a clock was wrong, so it is dropped. If there are several backups and all
+            // are later, the new backup's clock is more likely to be wrong.
             records.extend(
                 moments()
                     .filter(|it| *it > backup.object.number)
@@ -175,7 +177,7 @@ fn changed_log(
     if !image.is_tiered(topic) || partition.is_none_or(|it| it.leader_epoch.get() != leader_epoch) {
         return Err(RemoteError::Outdated);
     }
-    // A promotion or a reversal is deciding on the logs as they are.
+    // The logs of a frozen topic must not change, because a promotion or a reversal is examining them.
     let mirrored = image.mirrors().topic(topic);
     if mirrored.is_some_and(|it| matches!(it.phase, Phase::Frozen(_))) {
         return Err(RemoteError::Outdated);

@@ -1,4 +1,4 @@
-//! Users, ACLs and quotas become facts, from the feature level on that has them. What is so already makes no fact.
+//! Changes users, ACLs and quotas, provided that the feature level supports them. An unchanged ACL or quota is not written again.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ fn check_level(image: &MetadataImage) -> Result<(), SecurityError> {
     }
 }
 
-/// The facts, unless the level is too low for them.
+/// Returns a decision with these records, or with an error if the feature level is too low.
 fn at_level(
     image: &MetadataImage,
     records: impl Iterator<Item = Record>,
@@ -41,7 +41,7 @@ pub(super) fn create_acls(
     at_level(image, mirrors::release(image, &acls).into_iter().chain(new))
 }
 
-/// The outcome is what each filter matched. An ACL that two filters match is in both lists.
+/// Deletes ACLs. The outcome lists the matches of each filter, so an ACL that two filters match appears twice.
 pub(super) fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Vec<Vec<Acl>>> {
     let matched = filters.iter().map(|filter| {
         let acls = image.acls().iter().filter(|acl| filter.matches(acl));
@@ -95,7 +95,7 @@ pub(super) fn alter_credentials(
             let is_last = others.all(|other| users.find(user, other).is_none());
             // A later user of that name must not inherit the role.
             if is_last && users.administrator() == Some(user) {
-                // An earlier release may have created the administrator without the mark.
+                // An earlier release may have created the administrator without setting this flag.
                 records.push(mark(HAD_FIRST_ADMINISTRATOR));
                 records.push(Record::Administrator { user: None });
             }

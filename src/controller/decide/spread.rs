@@ -1,9 +1,9 @@
-//! Partitions that the controller moves by itself: off brokers that leave the cluster, and, where `balance.enable` says so, to
-//! brokers that have fewer than others, or far fewer bytes.
+//! Starts automatic reassignments. They move replicas off brokers that are being decommissioned. With `balance.enable`, they also move
+//! replicas to brokers that have fewer replicas or far less data than others.
 //!
-//! - A broker keeps a replica until the one in its place is in sync, as in every move.
-//! - What has to go somewhere has a plan for all of it or none: there may be room later.
-//! - Replicas are spread a few at a time, and only while all brokers are there and nothing moves.
+//! - As in any reassignment, a broker keeps its replica until the replacement is in sync.
+//! - If any replica of a decommissioned broker has no destination, none is moved. The controller tries again later.
+//! - Balancing moves a few partitions at a time, and only while all brokers are active and no reassignment is in progress.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +18,12 @@ use crate::command::{AlterConfigsError, LogSizes};
 use crate::decide::partitions::PartitionUpdate;
 use crate::decide::{STEP_RECORDS_MAX, Settings};
 
-/// Whether replicas are spread evenly over the brokers.
+/// The name of the setting that enables automatic balancing of replicas.
 pub(super) const BALANCE: &str = broker_keys::BALANCE_ENABLE.name;
-/// Partitions that move at a time for no other reason than evenness.
+/// The maximum number of partitions that balancing copies at the same time.
 const SPREAD_AT_ONCE: usize = 8;
 
-/// A partition, and the brokers that it is to be on.
+/// A partition and its target replicas.
 type Moved<'a> = (
     &'a TopicImage,
     PartitionIndex,
@@ -41,7 +41,7 @@ pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
     value.as_deref() == Some("true")
 }
 
-/// Begins the moves that are due, up to one step of them.
+/// Starts the reassignments that are due, as many as fit into one step.
 pub(super) fn begin(
     settings: &Settings,
     image: &MetadataImage,
@@ -50,7 +50,7 @@ pub(super) fn begin(
     let mut moves = moves(image, Extent::Needed, sizes).unwrap_or_default();
     if moves.is_empty() && sizes.is_some() && spreads_replicas(settings, image) && is_calm(image) {
         moves = self::moves(image, Extent::Even, sizes).unwrap_or_default();
-        // Another preferred leader costs nothing.
+        // Changing only the preferred leader copies no data, so it does not count towards the limit.
         let mut copied = 0;
         moves.retain(|(_, _, partition, replicas)| {
             let is_copied = replicas.iter().any(|id| !partition.has_replica(*id));
@@ -67,15 +67,15 @@ pub(super) fn begin(
     changes.flatten().collect()
 }
 
-/// Whether all that has to leave a broker has somewhere to go.
+/// Checks that every replica on a broker that is being decommissioned can move to another broker.
 ///
 /// # Errors
-/// Names the partition that has not.
+/// Returns an error that names a partition for which too few brokers remain.
 pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
     moves(image, Extent::Needed, None).map(|_| ())
 }
 
-/// Whether every broker is there, and every partition has all its replicas in sync and intact, and stays where it is.
+/// Whether all brokers are active, all replicas are in sync and intact, and no reassignment is in progress.
 fn is_calm(image: &MetadataImage) -> bool {
     let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     image.brokers().iter().all(|broker| broker.is_active())
@@ -109,7 +109,7 @@ fn moves<'a>(
                 .filter(|id| !partition.removing_replicas.contains(id))
                 .collect();
             if !target.iter().any(leaves) {
-                // Replicas on brokers that are gone for good are nobody's business here.
+                // Leave replicas on unregistered brokers out of the plan.
                 target.retain(|id| places.contains_key(id));
             }
             all.push((&**topic, index, &**partition, target));
@@ -149,7 +149,7 @@ fn moves<'a>(
     Ok(moved.collect())
 }
 
-/// Every broker that is registered, and those that were unregistered while they were leaving.
+/// The planner's view of all registered brokers, and of the decommissioned brokers that are already unregistered.
 fn places(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
     let gone = image.leaving().map(|id| {
         let (rack, room) = (None, Room::Leaving);

@@ -1,4 +1,4 @@
-//! Decisions against the rules: one row per error, and every decision applies to its image.
+//! The shared harness for tests of decisions. It also checks that the records of every decision apply to the image.
 
 use ottla_config::{GroupConfig, NodeConfig, Sources, StaticConfig};
 use ottla_storage::ids::DirectoryId;
@@ -52,7 +52,7 @@ pub(crate) fn settings() -> Settings {
     }
 }
 
-/// An image under test: every decision is applied, as an entry of its own.
+/// A simulated cluster, in which each decision is applied to the image as a separate entry.
 struct World {
     settings: Settings,
     image: MetadataImage,
@@ -75,7 +75,7 @@ impl World {
         world
     }
 
-    /// With brokers 1 to `count`, all let in.
+    /// A cluster with the unfenced brokers 1 to `count`.
     fn with_brokers(settings: Settings, count: u8) -> Self {
         let mut world = Self::new(settings);
         for id in 1..=count {
@@ -106,7 +106,7 @@ impl World {
         decide(settings, image, command, draw, sessions)
     }
 
-    /// Decides and applies, step by step.
+    /// Decides a command and applies its records, until its last step is done.
     #[expect(
         clippy::needless_pass_by_value,
         reason = "commands are built in the call"
@@ -167,7 +167,7 @@ impl World {
         self.change(id, BrokerState::Unfenced);
     }
 
-    /// The same cluster at the last feature level whose brokers cannot describe their logs.
+    /// Sets the highest feature level at which brokers cannot yet report their logs for an unclean recovery.
     fn before_repair(self) -> Self {
         self.at_level(REPAIR_SINCE - 1)
     }
@@ -180,7 +180,7 @@ impl World {
         self
     }
 
-    /// Another process of a broker registers and is let in. `is_clean` says whether it proves a clean stop.
+    /// Registers and unfences a new process of the broker. `is_clean` says whether the previous process shut down cleanly.
     fn restart(&mut self, id: u8, is_clean: bool) {
         let epoch = self.epoch(i32::from(id));
         self.join(RegisterBroker {
@@ -190,7 +190,7 @@ impl World {
         });
     }
 
-    /// One topic "t" of one partition with these replicas and settings.
+    /// Creates the topic "t" with one partition, using these replicas and settings.
     fn with_settings(mut self, replicas: &[i32], settings: &[(&str, &str)]) -> Self {
         let assignments = vec![Assignment {
             partition: 0,
@@ -207,12 +207,12 @@ impl World {
         self
     }
 
-    /// One topic "t" of one partition with these replicas.
+    /// Creates the topic "t" with one partition on these replicas.
     fn with_replicas(self, replicas: &[i32]) -> Self {
         self.with_settings(replicas, &[])
     }
 
-    /// A broker says in which directory its replica of partition 0 lies.
+    /// Reports the directory that holds the broker's replica of partition 0.
     fn place(
         &mut self,
         id: i32,
@@ -280,7 +280,7 @@ fn ids(raw: &[i32]) -> Vec<BrokerId> {
     raw.iter().map(|id| broker(*id)).collect()
 }
 
-/// As Kafka does where it has eligible leader replicas.
+/// Kafka also makes the static `min.insync.replicas` a cluster-wide config when eligible leader replicas are enabled.
 #[test]
 fn the_minimum_that_the_first_controller_was_given_becomes_the_clusters() {
     let flags = [("min.insync.replicas".to_owned(), "3".to_owned())];
@@ -293,7 +293,7 @@ fn the_minimum_that_the_first_controller_was_given_becomes_the_clusters() {
     assert_eq!(cluster["min.insync.replicas"], "3");
 }
 
-/// Compose files for Kafka's images say CLUSTER_ID=my-cluster; clients of ottla were told another id, or it did not start.
+/// Regression: with `CLUSTER_ID=my-cluster`, as in Compose files for Kafka, ottla failed to start or showed clients a different id.
 #[test]
 fn clients_are_told_the_cluster_id_that_somebody_chose() {
     let world = |id: &str| {
@@ -302,7 +302,7 @@ fn clients_are_told_the_cluster_id_that_somebody_chose() {
             ..Sources::default()
         });
         let mut world = World::new(Settings::new(&given.unwrap()));
-        // Nor does a client that replaces all dynamic defaults change it.
+        // Replacing all cluster-wide dynamic configs must not change the id.
         let replaced = world.run(Command::AlterConfigs(AlterConfigs {
             resources: vec![AlterResource {
                 resource: NamedResource::Broker(String::new()),

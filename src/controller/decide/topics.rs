@@ -1,7 +1,7 @@
 //! Creating and deleting topics, and adding partitions to them.
 //!
-//! The topics of one request are decided in its order, each over what the ones before it made, so a
-//! request can't create two topics that collide. A topic and all its partitions are in one entry.
+//! The topics of a request are created in order, and each is checked against the earlier ones, so a request cannot create two topics whose
+//! names collide. A new topic and all its partitions are written in one entry.
 
 use ottla_config::{Overrides, topic_keys};
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
@@ -20,10 +20,9 @@ use crate::decide::placement::Placer;
 use crate::decide::{Decision, Draw, Settings, configs, kept};
 
 const NAME_LENGTH_MAX: usize = 249;
-/// The topic that Kafka shows its quorum's log as.
+/// The topic name under which Kafka exposes its quorum's log.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// Creates topics.
 pub(super) fn create(
     settings: &Settings,
     image: &MetadataImage,
@@ -44,7 +43,7 @@ pub(super) fn create(
             create_one(settings, &so_far, topic, budget, draw)
         };
         outcome.push(result.map(|(created, facts)| {
-            // Facts that don't apply would be a bug here; the driver checks the whole once more.
+            // An error here would be a bug, which the driver detects when it checks the whole decision.
             let _ = so_far.apply_records(&facts);
             records.extend(facts);
             created
@@ -52,7 +51,7 @@ pub(super) fn create(
         is_too_large |= matches!(outcome.last(), Some(Err(CreateTopicError::TooLarge(_))));
     }
     if is_too_large {
-        // Atomic: too much is too much as a whole.
+        // A request that exceeds the limit fails as a whole.
         let error = OperationTooLarge {
             max: settings.operation_records_max,
         };
@@ -140,10 +139,10 @@ pub(super) fn check_new_name(image: &MetadataImage, name: &str) -> Result<(), Cr
     Ok(())
 }
 
-/// Whether a text can be a topic's name.
+/// Checks that `name` is a valid topic name.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns the rule that the name violates.
 pub fn check_name(name: &str) -> Result<(), NameError> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     match name {
@@ -193,7 +192,7 @@ fn place(
             )
             .clamp(1, 3),
         (-1, Some(default)) => usize::try_from(default).unwrap_or(0),
-        // Negative is no number of replicas, and neither is 0.
+        // Any other negative value becomes 0, which is rejected below.
         (given, _) => usize::try_from(given).unwrap_or(0),
     };
     if replication_factor == 0 {
@@ -258,7 +257,7 @@ fn assigned(
     Ok(placed)
 }
 
-/// The chosen replicas of a partition, if there are such brokers. A cordoned broker must be among the `current` ones.
+/// Validates a manually chosen list of replicas. A cordoned broker is allowed only if it is among the `current` replicas.
 pub(super) fn check_brokers(
     image: &MetadataImage,
     brokers: &[i32],
@@ -291,7 +290,7 @@ pub(super) fn check_brokers(
     Ok(replicas)
 }
 
-/// The chosen replicas of a new partition, if they can be.
+/// Validates the manual replica assignment of a new partition.
 fn check_assignment(
     image: &MetadataImage,
     partition: i32,
@@ -325,7 +324,7 @@ fn fresh_id(image: &MetadataImage, draw: &mut Draw) -> TopicId {
     }
 }
 
-/// Where a broker puts new replicas: with one directory there is nothing to choose; with more, it chooses.
+/// The broker's data directory, if it has exactly one. A broker with several directories places new replicas itself.
 pub(super) fn only_directory(image: &MetadataImage, broker: BrokerId) -> Option<DirectoryId> {
     match image.brokers().find(broker)?.directories[..] {
         [only] => Some(only),
@@ -333,7 +332,8 @@ pub(super) fn only_directory(image: &MetadataImage, broker: BrokerId) -> Option<
     }
 }
 
-/// The fact of a new partition: the active replicas are in sync, except full ones if another has room. The first of them leads.
+/// The record for a new partition. The ISR consists of the active replicas, and its first member leads. Replicas on full disks are left out
+/// of the ISR, unless all are full.
 fn new_partition(
     image: &MetadataImage,
     topic: TopicId,
@@ -373,7 +373,7 @@ fn new_partition(
     }
 }
 
-/// Deletes topics. With a time, it keeps them from then on if the cluster keeps deleted topics.
+/// Deletes topics. If `now` is given and the cluster keeps deleted topics, they stay restorable for the configured period.
 pub(super) fn delete(
     settings: &Settings,
     image: &MetadataImage,
@@ -426,7 +426,7 @@ fn find(
             .by_id(*id)
             .ok_or(DeleteTopicError::UnknownId)?,
     };
-    // Nobody could lift the protection of a standby's copy, because it follows the source. It takes effect with the promotion.
+    // A standby copies `delete.protection` from the source, so an operator could not turn it off. It applies only after the promotion.
     let writer = image.mirrors().writer_of(found.id());
     let is_copy_of_standby = writer.is_some_and(|it| image.mirrors().is_standby(it));
     if !is_copy_of_standby && settings.is_set(image, found, topic_keys::DELETE_PROTECTION) {
@@ -438,7 +438,6 @@ fn find(
     })
 }
 
-/// Adds partitions.
 pub(super) fn add_partitions(
     settings: &Settings,
     image: &MetadataImage,
@@ -505,7 +504,7 @@ pub(super) fn add_to_one(
             total,
         });
     }
-    // A restoration is one operation, with a record for the topic and one for each partition.
+    // The topic must stay restorable after a deletion. That takes one operation with a record for the topic and one for each partition.
     if total >= too_large.max {
         let max = too_large.max.saturating_sub(1);
         return Err(CreatePartitionsError::TooMany { max });

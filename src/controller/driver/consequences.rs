@@ -1,8 +1,7 @@
-//! What decisions did to leaders, in-sync sets and brokers: counted, and said in one line each.
+//! Logs and counts the effects of each decision on leaders, ISRs and brokers.
 //!
-//! - It is told after it was applied, never of a decision that came to nothing.
-//! - A line names the first partitions and counts the rest, however many there are. Only moves have a line each, with their
-//!   reason.
+//! - Effects are reported only after the decision's records have been applied.
+//! - A log line names the first few affected partitions and counts the rest. Reassignments get one line each, with their reason.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -24,11 +23,11 @@ use crate::command::Checkup;
 use crate::command::{BrokerState, ChangeBroker, Heartbeat};
 use crate::{Command, PartitionKey};
 
-/// What became of one decision.
+/// The effects of one decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Consequences {
     shrunk: Listing,
-    /// Whether a replica has left an ISR for another reason than that its broker is sidelined.
+    /// Whether a replica has left an ISR for any reason other than a sidelined broker.
     has_other_departure: bool,
     grown: Listing,
     clean: Listing,
@@ -37,20 +36,20 @@ pub(super) struct Consequences {
     leaderless: Listing,
     /// The partitions whose leaders are asked for a handover.
     asked: Listing,
-    /// Whether a leader has granted one.
+    /// Whether a pending handover has ended.
     has_handed_over: bool,
-    /// Moves that begin or get another target, each with what it achieves.
+    /// The reassignments that started or got a new target, each as a description and a purpose.
     moves: Vec<(String, Option<String>)>,
-    /// Moves that have ended.
+    /// The reassignments that completed or were cancelled.
     moved: Listing,
     fenced: Option<(BrokerId, BrokerEpoch)>,
-    /// A broker that has registered with the data directories of an earlier run than its last.
+    /// A broker that has registered with an outdated copy of its data directories.
     restored: Option<BrokerId>,
-    /// What happened to whole topics: a message, and the topic's name and id.
+    /// Topic deletions, restores and purges, each as a log message with the topic's name and id.
     topics: Vec<(&'static str, Arc<str>, TopicId)>,
 }
 
-/// Why a decision was made, in a few words.
+/// The cause of a decision, for log lines and counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Why {
     Session,
@@ -70,13 +69,14 @@ enum Why {
     Operator,
 }
 
-/// A field of a log line. `None` leaves it out.
+/// Formats partitions as a log field. An empty list yields `None`, which omits the field.
 fn field(partitions: &Listing) -> Option<tracing::field::DisplayValue<&Listing>> {
     (partitions.count() > 0).then(|| tracing::field::display(partitions))
 }
 
 impl Consequences {
-    /// What `records` made of one image in the next. A comparison of logs has shown that the elections of `lossless` lose nothing.
+    /// Collects the effects of `records`, which turned `before` into `after`. `lossless` holds the partitions whose unclean recovery is
+    /// known to lose no records.
     pub(super) fn of(
         before: &MetadataImage,
         after: &MetadataImage,
@@ -155,7 +155,8 @@ impl Consequences {
         found
     }
 
-    /// Notes a broker that returns from an older copy. The elections of its sole replicas look like those after a crash.
+    /// Detects a broker that started from an older copy of its data. This needs its own warning, because the elections of its
+    /// single-replica partitions look like ordinary ones after a crash.
     pub(super) fn note_restored(
         &mut self,
         before: &MetadataImage,
@@ -218,7 +219,7 @@ impl Consequences {
         } else if new.recovery_state == RecoveryState::Recovering && !is_lossless {
             &mut self.unclean
         } else {
-            // It has the most complete log after a crash, or it came into sync with this very change, which ended a move.
+            // The new leader has the most complete log after a crash, or it joined the ISR in the change that completed a reassignment.
             &mut self.clean
         };
         elections.add(format_args!(
@@ -352,7 +353,7 @@ impl Consequences {
             Why::Leader if self.shrunk.count() == 0 => "a follower has caught up",
             Why::Leader => "one follower is lagging, and another has caught up",
             Why::LetIn => "a broker is ready and was unfenced",
-            // Any change to a partition ejects its sidelined replicas, even the report of a new replica's directory.
+            // Any change to a partition removes sidelined replicas from its ISR, even a change that only records a replica's directory.
             Why::Replica if self.shrunk.count() > 0 && !self.has_other_departure => {
                 self.text(Why::Sick)
             }
@@ -371,7 +372,7 @@ impl Consequences {
 }
 
 impl<Q, P> Driver<Q, P> {
-    /// Counts and says what a command has changed.
+    /// Logs a command's effects and updates the counters.
     pub(super) fn account(&self, command: &Command, consequences: &Consequences) {
         let why = self.why(command);
         consequences.count(why, &self.counters);
@@ -438,7 +439,7 @@ fn topic_id(bytes: &[u8; 16]) -> TopicId {
     TopicId::new(Uuid::from_bytes(*bytes))
 }
 
-/// A partition's replicas, but for some.
+/// The partition's replicas, excluding those in `some`.
 fn without(partition: &PartitionImage, some: &[BrokerId]) -> Vec<i32> {
     partition
         .replicas
@@ -459,13 +460,14 @@ fn standing(image: &MetadataImage) -> Standing {
     standing
 }
 
-/// Whether a partition's only replica is back with the log that it had. An operator elects one that has lost its disk.
+/// Whether a partition's only replica has returned with its previous log. A replica that an operator elected does not count, because it may
+/// have lost its disk.
 fn has_returned(old: &PartitionImage, new: &PartitionImage) -> bool {
     let is_chosen = new.unclean_epoch == Some(new.leader_epoch);
     old.replicas.len() == 1 && old.last_known_elr == old.replicas && !is_chosen
 }
 
-/// A list of brokers as people write it.
+/// Formats broker ids as `[1, 2, 3]`.
 struct Ids<'a>(&'a [BrokerId]);
 
 impl fmt::Display for Ids<'_> {
@@ -491,7 +493,7 @@ mod tests {
     const TOPIC: [u8; 16] = [7; 16];
     const DIRECTORY: [u8; 16] = [0x90; 16];
 
-    /// Topic "t" with so many partitions on brokers 1 to 3, led by 1.
+    /// An image with the topic "t", whose partitions have replicas on brokers 1 to 3. The first member of `isr` leads.
     fn image(partitions: i32, isr: &[i32], elr: &[i32]) -> MetadataImage {
         let leader = isr.first().copied().unwrap_or(-1);
         let mut image = MetadataImage::default();
@@ -592,7 +594,7 @@ mod tests {
         assert_eq!(found.unclean.to_string(), "t-0 by 3 (epoch 5)");
     }
 
-    /// Every `kill -9` of the last in-sync replicas, or of a single node, raised the alert for lost records.
+    /// Regression: every `kill -9` of the last in-sync replicas, or of a single node, raised the alert for lost records.
     #[test]
     fn an_election_after_a_crash_is_unclean_only_if_it_can_lose_records() {
         let mut records = [change(0, &[1], &[], Some(1))];
@@ -626,7 +628,7 @@ mod tests {
         }
     }
 
-    /// A log that was moved to another broker was reported as led by one that may lack records.
+    /// Regression: the election that completed a reassignment was reported as unclean.
     #[test]
     fn who_ends_a_move_and_leads_is_no_unclean_leader() {
         let moved = [change(0, &[3], &[], Some(3))];
@@ -706,7 +708,7 @@ mod tests {
             }
             let (found, _) = counted(&before, &[record]);
             assert!(found.text(Why::Replica).contains(cause), "{cause}");
-            // A failed directory with many partitions counts as online until the last of them has left its ISR.
+            // A failed directory counts as online until all of its replicas have left their ISRs, which can take several steps.
             assert!(found.text(Why::Directory).contains("data directory"));
         }
     }

@@ -1,9 +1,12 @@
-//! How facts are laid into entries of the quorum's log: pure.
+//! Splits records into entries of the quorum's log (pure).
 //!
-//! - What one user operation makes for many topics or brokers is no whole: Kafka's clients are told that it may succeed for
-//!   some of them only. So it is cut where each entry makes sense by itself.
-//! - A new topic is whole, with its configs and partitions, and so are the changed configs of one resource.
-//! - The new phase of a mirrored topic comes with its leader epochs, and a mirror with its ACLs and quotas.
+//! An operation on many topics or brokers need not be atomic, because Kafka's protocol allows it to succeed for only some of them. It can
+//! therefore span several entries, provided that each entry leaves a consistent image. For example, these records stay together:
+//!
+//! - a new topic with its configs and partitions;
+//! - the changed configs of one resource;
+//! - the new phase of a mirrored topic and its new leader epochs;
+//! - a mirror with its ACLs and quotas.
 
 use ottla_metadata::BrokerId;
 use ottla_metadata::image::HAD_FIRST_ADMINISTRATOR;
@@ -11,14 +14,14 @@ use ottla_metadata::record::{PartitionChange, PartitionState, Record, Resource};
 
 use crate::driver::GROUP_SIZE_MAX;
 
-/// Facts of one entry, with their size as estimated.
+/// The records of one entry and their estimated size.
 #[derive(Debug, Default)]
 pub(super) struct Part {
     pub(super) records: Vec<Record>,
     pub(super) size: usize,
 }
 
-/// Cuts facts into as many entries as it takes, in their order. What belongs together stays so, however large it is.
+/// Splits records into entries, preserving their order. Records that must be atomic stay together, even if they exceed the size limit.
 pub(super) fn cut(records: Vec<Record>) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut open = Part::default();
@@ -38,7 +41,7 @@ pub(super) fn cut(records: Vec<Record>) -> Vec<Part> {
     parts
 }
 
-/// Adds what belongs together to the open entry, or begins another one with it.
+/// Adds the atomic unit `whole` to the open entry, or starts a new entry if it does not fit.
 fn close(parts: &mut Vec<Part>, open: &mut Part, whole: Part) {
     if !open.records.is_empty() && open.size + whole.size > GROUP_SIZE_MAX {
         parts.push(std::mem::take(open));
@@ -47,7 +50,7 @@ fn close(parts: &mut Vec<Part>, open: &mut Part, whole: Part) {
     open.records.extend(whole.records);
 }
 
-/// Whether a fact belongs to the whole that begins with `first`.
+/// Whether `record` belongs to the atomic unit that starts with `first`.
 fn is_part_of(first: &Record, record: &Record) -> bool {
     match (first, record) {
         (
@@ -63,20 +66,20 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
             Record::Topic { id, .. } | Record::TopicDeletion { id, .. },
             Record::Config { resource, .. },
         ) => *resource == Resource::Topic(*id),
-        // Until these changes, a restored partition still names the leader that it had at the deletion. The elections
-        // after them may be cut off, because the next heartbeats would hold them too.
+        // These changes clear the leaders that a restored topic had at its deletion. The elections that follow may go into a later entry:
+        // if that entry is lost, the next heartbeats trigger them again.
         (Record::TopicRestoration { id, .. }, Record::PartitionChange(change)) => {
             *id == change.topic && change.leader == Some(BrokerId::to_wire(None))
         }
-        // A mark without its administrator would leave the cluster without one for good.
+        // If the flag were committed without the administrator, the cluster would never create one.
         (Record::Config { key, .. }, Record::Administrator { .. } | Record::Credential { .. }) => {
             key == HAD_FIRST_ADMINISTRATOR
         }
         (Record::Config { resource, .. }, Record::Config { resource: next, .. }) => {
             resource == next
         }
-        // A follower that saw the new leader without the record of its election would refuse to follow it.
-        // A leader takes in a handover with the partition epoch that it belongs to.
+        // A follower that saw the new leader without the record of its unclean election would refuse to follow it. Similarly, a leader must
+        // see a handover request together with the partition epoch to which it belongs.
         (Record::PartitionChange(_), Record::UncleanElection { .. } | Record::Handover { .. })
         | (
             Record::Mirror { .. },
@@ -95,9 +98,9 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
     }
 }
 
-/// About how many bytes a fact makes in an entry.
+/// Estimates the encoded size of a record in bytes.
 pub(super) fn estimated_size(record: &Record) -> usize {
-    // Every fact takes the room of the largest one; texts and lists come on top.
+    // Every record occupies the size of the largest variant, plus its strings and lists.
     const FIXED: usize = 112;
     let variable = match record {
         Record::FeatureLevel { name, .. }
@@ -210,7 +213,7 @@ mod tests {
     use super::*;
     use crate::decide::STEP_RECORDS_MAX;
 
-    /// What `Raft::propose` takes beyond a group: room for the frame and for what estimates miss.
+    /// The bytes that an entry may have beyond `GROUP_SIZE_MAX`, for the header and for errors of the estimate.
     const SLACK: usize = 64 << 10;
 
     fn encoded(record: &Record, count: usize) -> usize {
@@ -235,7 +238,7 @@ mod tests {
         }
     }
 
-    /// A step can't be split any further, so it must fit.
+    /// A full step of partition changes should fit into one entry, even under the size limit of older releases.
     #[test]
     fn a_step_of_partition_changes_fits_an_entry() {
         let change = PartitionChange {

@@ -1,8 +1,8 @@
-//! What wakes the driver, and what it does at once: it puts commands in order and looks after sessions.
+//! Handles the events that wake the driver: new commands, probe results, leadership changes and timers.
 //!
-//! - What waits is heard before anybody is held for silent: a heartbeat that waited behind a slow group
-//!   counts from when it is taken, or an overloaded controller would fence healthy brokers.
-//! - Urgent commands go before bulk ones, and a fence before all.
+//! - The driver reads all queued heartbeats before it expires a session, and a heartbeat counts from the time at which it is dequeued.
+//!   Otherwise an overloaded controller would fence healthy brokers.
+//! - Fencing has the highest priority, followed by the other urgent commands and then by admin requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,29 +21,28 @@ use crate::decide::{check_leaving, spreads_replicas};
 use crate::handle::{QUEUE_MAX, Request, Suspect};
 use crate::probe::Prober;
 
-/// How often brokers that leave are looked after.
+/// The interval between balancing checks while a broker is being decommissioned.
 const LEAVING_INTERVAL: Duration = Duration::from_secs(1);
-/// How often it is looked whether replicas are spread evenly, where they are to be.
+/// The interval between balancing checks while `balance.enable` is set or an internal topic needs more replicas.
 const SPREAD_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the driver waits for.
+/// An event that wakes the driver.
 enum Event {
     Request(Request),
     Suspect(Suspect),
     Probed(Probed),
     Leadership,
-    /// A session has ended, or leaderships are to be looked at.
+    /// A session may have expired, or a balancing check is due.
     Deadline,
-    /// Nobody can ask any more, or the quorum is gone.
+    /// All handles were dropped, or the quorum has stopped.
     End,
 }
 
 impl<Q: Quorum, P: Prober> Driver<Q, P> {
-    /// Waits for a command, for the end of a session, or for a leadership that has not been activated.
-    /// `false` at the end.
+    /// Waits until there is a command to decide or a new leadership to activate. Returns false when the driver should exit.
     pub(super) async fn wait_for_work(&mut self) -> bool {
         loop {
-            // What waits is heard before anybody is held for silent, however long it has waited.
+            // Read the queued heartbeats before expiring any session.
             self.drain();
             self.notice();
             if self.unfinished.is_some() {
@@ -87,7 +86,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Whether this node leads and has begun to.
+    /// Whether this node leads the quorum and has completed `activate` in the current term.
     fn is_active(&self) -> bool {
         let leader = self.quorum.leader();
         leader.node == Some(self.node) && self.active_term == Some(leader.term)
@@ -98,7 +97,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             .then(|| self.expire_at.min(self.balance_at))
     }
 
-    /// Has leaderships brought back, from time to time, and looks after brokers that leave.
+    /// If a balancing check is due, queues a `Balance` command and unregisters the brokers whose decommissioning is complete.
     fn balance(&mut self) {
         let now = clock::mono();
         if !self.is_active() || self.balance_at > now {
@@ -120,11 +119,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Says why brokers can't leave, once for each reason.
+    /// Logs why a decommissioning is blocked, whenever the reason changes.
     pub(super) async fn say_obstacle(&mut self, image: &Arc<MetadataImage>) {
         let mut obstacle = None;
         if image.leaving().any(|broker| image.has_any_replica(broker)) {
-            // The check plans the moves of all partitions.
+            // The check plans the moves of all partitions, so it runs on another thread.
             let image = image.clone();
             let checked = aside(move || check_leaving(&image)).await;
             obstacle = checked.err().map(|error| error.to_string());
@@ -137,7 +136,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.obstacle = obstacle;
     }
 
-    /// How long until it is looked again whether partitions should move, or be led by others.
+    /// The time until the next balancing check.
     pub(super) fn balance_interval(&self, image: &MetadataImage) -> Duration {
         let has_left = |id| image.brokers().find(id).is_none() && !image.has_any_replica(id);
         let may_grow =
@@ -152,7 +151,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         interval.min(self.settings.balance_interval)
     }
 
-    /// A config of brokers has changed: what follows from it does not wait.
+    /// Brings the next balancing check forward after a command that may require one, such as a change to broker configs.
     pub(super) fn look_soon(&mut self, command: &Command) {
         if matches!(command, Command::AlterConfigs(command) if command.is_about_brokers()) {
             self.balance_at = MonoMillis::ZERO;
@@ -166,7 +165,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Has the broker fenced whose session ended first, if one did.
+    /// Queues the fencing of the broker whose session expired first, if any has expired.
     fn expire(&mut self) {
         if !self.is_active() || self.expire_at > clock::mono() {
             return;
@@ -195,7 +194,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.waiting.push_front(change);
     }
 
-    /// Takes in suspected brokers and ended probes. Called for each group, so that a steady flow of commands can't hold them up.
+    /// Handles pending reports of suspected brokers and probe results. This runs before each group, so that commands cannot starve them.
     fn notice(&mut self) {
         while let Ok(suspect) = self.requests.suspects.try_recv() {
             self.suspect(suspect);
@@ -223,7 +222,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Has registrations wait for whatever shows that the process before is gone.
+    /// Holds back registrations that conflict with a live session, until a probe shows whether the previous process is gone.
     pub(super) fn admit(&mut self) {
         let (now, image) = (clock::mono(), self.publisher.image());
         let waiting = std::mem::take(&mut self.waiting);
@@ -239,7 +238,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         leader.node == Some(self.node) && self.active_term != Some(leader.term)
     }
 
-    /// Takes what waits, of bulk work only as much as a queue holds: the rest waits there and holds back who asks.
+    /// Moves queued requests into `waiting`. Non-urgent requests are taken only up to `QUEUE_MAX`, which applies backpressure to senders.
     pub(super) fn drain(&mut self) {
         while let Ok(request) = self.requests.urgent.try_recv() {
             self.take(request);

@@ -1,4 +1,4 @@
-//! Commands that wait for their turn, and a group of them under decision: pure, the driver around it waits and proposes.
+//! Orders the waiting commands and decides them in groups. This module is pure, and leaves waiting and proposing to the driver.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::driver::entries::estimated_size;
 use crate::handle::ControllerError;
 use crate::{Command, Outcome, Sessions};
 
-/// Puts a command where its turn is: an urgent one goes before the bulk ones that wait.
+/// Queues a command. An urgent command is placed ahead of all non-urgent ones.
 pub fn queue_up<T: AsRef<Command>>(waiting: &mut VecDeque<T>, next: T) {
     let is_urgent = next.as_ref().is_urgent();
     let before = waiting
@@ -22,43 +22,43 @@ pub fn queue_up<T: AsRef<Command>>(waiting: &mut VecDeque<T>, next: T) {
     waiting.insert(before.unwrap_or(waiting.len()), next);
 }
 
-/// What was decided about one command.
+/// The result of deciding one command of a group.
 #[derive(Debug)]
 pub enum Decided {
-    /// Its answer, once the group's facts are applied.
+    /// The command is complete. This answer is sent once the group's records are applied.
     Last(Result<Outcome, ControllerError>),
-    /// Its first facts: it is decided again once they are applied.
+    /// The command has further steps, and is decided again once the group's records are applied.
     Step,
 }
 
 /// A group that takes no more commands.
 #[derive(Debug)]
 pub struct DecidedGroup {
-    /// The facts of all commands.
+    /// The records of all commands.
     pub records: Vec<Record>,
-    /// One per command, in order.
+    /// One result for each command, in order.
     pub decisions: Vec<Decided>,
-    /// What each command changes for partitions and brokers, for the log and the counters; in the same order.
+    /// The effects of each command, in order, for logging and metrics.
     pub(super) consequences: Vec<Consequences>,
 }
 
 impl DecidedGroup {
-    /// Whether a majority has to confirm first that this node still leads. Answers without facts rest on
-    /// the image alone, and another controller may have changed it since.
+    /// Whether a majority must confirm this node's leadership before the commands are answered. A group without records commits nothing, so
+    /// its answers could otherwise be based on an image that a newer controller has already changed.
     pub fn needs_barrier(&self) -> bool {
         self.records.is_empty()
     }
 }
 
-/// A group that grows.
+/// A group of commands that is still being filled.
 #[derive(Debug)]
 pub struct Group<'a> {
     settings: &'a Settings,
     draw: &'a mut Draw,
     sessions: &'a Sessions,
-    /// The applied image plus the facts so far.
+    /// The applied image plus the records so far.
     so_far: MetadataImage,
-    /// Of the applied image.
+    /// The feature level of the applied image.
     feature_level: u16,
     records: Vec<Record>,
     decisions: Vec<Decided>,
@@ -68,7 +68,7 @@ pub struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// An empty one over the applied image.
+    /// Creates an empty group based on the applied image.
     pub fn new(
         settings: &'a Settings,
         image: &MetadataImage,
@@ -89,16 +89,16 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Decides one more command, or says that it belongs to the next group.
+    /// Decides a command and adds it to the group. Returns false if the command must wait for the next group.
     pub fn add(&mut self, command: &Command) -> bool {
         if matches!(self.decisions.last(), Some(Decided::Step)) {
             return false;
         }
-        // The entry has the form of the level before it.
+        // A change of the feature level ends the group, because the whole entry is encoded in the format of the previous level.
         if self.so_far.feature_level() != self.feature_level {
             return false;
         }
-        // Two registrations of one broker in a group would have one "registered at" between them.
+        // Two registrations of one broker in the same group would get the same `registered_at`.
         if let Command::RegisterBroker(register) = command
             && !self.registered.insert(register.broker)
         {
@@ -139,7 +139,7 @@ impl<'a> Group<'a> {
         true
     }
 
-    /// Closes it.
+    /// Closes the group and returns its records and results.
     pub fn decided(self) -> DecidedGroup {
         DecidedGroup {
             records: self.records,

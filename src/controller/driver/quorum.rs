@@ -1,4 +1,4 @@
-//! What the driver asks of the quorum: narrow, so that tests can stand in for it.
+//! The driver's interface to the quorum. It is kept small, so that tests can replace it with a fake.
 
 use std::pin::Pin;
 
@@ -7,22 +7,22 @@ use ottla_raft::members::{Order, OrderError};
 use ottla_raft::{BarrierError, Leadership, NodeId, ProposeError, Raft};
 use tokio::sync::watch;
 
-/// Why the quorum did not carry something out.
+/// Why a quorum operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// Another node leads; nothing was done.
+    /// This node is not the leader, and nothing was written.
     #[error("this node does not lead the quorum")]
     NotLeader {
-        /// Who does, if known.
+        /// The current leader, if known.
         leader: Option<BrokerId>,
     },
-    /// It may be done later, or never.
+    /// The entry may or may not be committed.
     #[error("the leadership ended before the entry was applied")]
     OutcomeUnknown,
     /// The entry is too large; nothing was done.
     #[error("an entry of {size} bytes is larger than {max}")]
     TooLarge {
-        /// Its bytes.
+        /// The entry's size in bytes.
         size: usize,
         /// The limit.
         max: usize,
@@ -35,7 +35,7 @@ pub enum QuorumError {
     Stopped,
 }
 
-/// Who leads.
+/// The quorum's current term and leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leader {
     /// The term.
@@ -50,22 +50,22 @@ pub struct Leader {
     reason = "the driver is its only user and stays on one thread"
 )]
 pub trait Quorum {
-    /// The largest entry that it takes, in bytes.
+    /// The maximum size of an entry in bytes.
     fn entry_size_max(&self) -> usize;
 
     /// Appends an entry and returns the state machine's answer once this node has applied it.
     async fn propose(&self, entry: Vec<u8>) -> Result<Vec<u8>, QuorumError>;
 
-    /// Returns once this node still leads and has applied every commit before the call (Q3).
+    /// Confirms that this node still leads, and waits until it has applied every entry committed before the call (Q3).
     async fn barrier(&self) -> Result<(), QuorumError>;
 
-    /// Who leads now.
+    /// The current term and leader.
     fn leader(&self) -> Leader;
 
-    /// Whether a node votes.
+    /// Whether the node is a voter.
     fn has_vote(&self, node: BrokerId) -> bool;
 
-    /// Waits for another leader or term; `false` once the quorum is gone. Cancel safe.
+    /// Waits until the leader or the term changes. Returns false once the quorum has stopped. Cancel safe.
     async fn leadership_changed(&mut self) -> bool;
 }
 
@@ -77,7 +77,7 @@ pub struct RaftQuorum {
 }
 
 impl RaftQuorum {
-    /// The driver's view of a node.
+    /// Wraps a Raft node for use by the driver.
     pub fn new(raft: Raft) -> Self {
         let leadership = raft.leadership();
         Self { raft, leadership }
@@ -112,7 +112,7 @@ impl Quorum for RaftQuorum {
             Err(BarrierError::NotLeader { leader }) => Err(QuorumError::NotLeader {
                 leader: leader.and_then(broker),
             }),
-            // Nothing was asked of the log, so nothing can happen later.
+            // A barrier appends nothing to the log, so this is a definite failure rather than an unknown outcome.
             Err(BarrierError::NoQuorum) => Err(QuorumError::NotLeader { leader: None }),
             Err(BarrierError::Stopped(_)) => Err(QuorumError::Stopped),
         }
@@ -136,17 +136,17 @@ impl Quorum for RaftQuorum {
     }
 }
 
-/// The state of the quorum, for whoever describes it.
+/// The interface through which request handlers inspect the quorum and change its members.
 pub trait QuorumView: std::fmt::Debug + Send + Sync {
-    /// A picture of this moment.
+    /// A snapshot of the quorum's current state.
     fn metrics(&self) -> ottla_raft::Metrics;
 
-    /// Who leads. On a running node this costs the same however many members there are.
+    /// The current leader, if known. On a running node, the cost does not depend on the number of members.
     fn leader(&self) -> Option<BrokerId> {
         self.metrics().leader.and_then(broker)
     }
 
-    /// Carries out an operator's order on the leader, and returns once its result is committed.
+    /// Executes an operator's command on the quorum's leader, and returns once the result is committed.
     fn order(&self, _: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
         Box::pin(async { Err(OrderError::NotLeader) })
     }

@@ -1,4 +1,4 @@
-//! The driver over a quorum that is a machine in memory: grouping, answers, lost leaderships.
+//! Tests the driver with an in-memory quorum: the grouping of commands, their answers, and the loss of leadership.
 
 use std::rc::Rc;
 
@@ -46,7 +46,7 @@ fn with_settings<F: Future<Output = ()>>(settings: Settings, test: impl FnOnce(W
             controller,
         })
         .await;
-        // Every handle is gone now, so the driver ends.
+        // All handles have been dropped, so the driver exits.
         driver.await.unwrap();
     });
 }
@@ -90,7 +90,7 @@ fn commands_that_wait_together_become_one_entry_and_see_each_other() {
         };
         assert_eq!(again.unwrap()[0], Err(exists));
         assert_eq!(world.fake.entries.borrow().len(), before + 1);
-        // The answer leaves after the image shows what it says.
+        // The answer is sent only after the image reflects the command.
         assert_eq!(world.publisher.image().topics().count(), 2);
     });
 }
@@ -123,7 +123,7 @@ fn without_leadership_a_command_is_refused_and_not_carried_out() {
     });
 }
 
-/// A lost leadership is never success: here the entry was even applied.
+/// After losing the leadership, the driver must not report success, even if the entry was applied.
 #[test]
 fn an_unknown_outcome_is_told_as_such() {
     with_driver(|world| async move {
@@ -188,7 +188,7 @@ fn of_commands_too_large_together_each_is_judged_by_itself() {
     });
 }
 
-/// 5000 topics that a client needed made more bytes than an entry takes, and none of them was ever created.
+/// Regression: a request for 5000 topics exceeded the size limit of one entry, so none of the topics was created.
 #[test]
 fn many_topics_take_several_entries_and_one_answer() {
     with_driver(|world| async move {
@@ -208,7 +208,7 @@ fn many_topics_take_several_entries_and_one_answer() {
         assert!(created.unwrap().iter().all(Result::is_ok));
         assert_eq!(world.fake.entries.borrow().len(), before + 2);
         assert_eq!(world.publisher.image().topics().count(), 5000);
-        // Nothing is made of what can't be made as a whole.
+        // If a single topic does not fit into an entry, the request creates nothing.
         let refused = world.controller.create_topics(topics(2, 10_000)).await;
         assert!(matches!(refused, Err(ControllerError::TooLarge { .. })));
         assert_eq!(world.publisher.image().topics().count(), 5000);
@@ -244,7 +244,7 @@ fn entries_stay_small_while_the_level_admits_a_release_that_cannot_send_large_on
     });
 }
 
-/// Kafka creates a topic of 10 000 partitions with three replicas. It was refused, and so was its restoration.
+/// Regression: a topic with 10 000 partitions and three replicas could be neither created nor restored, although Kafka can create it.
 #[test]
 fn a_large_topic_is_created_in_one_entry_and_can_be_restored() {
     with_driver(|world| async move {
@@ -369,8 +369,8 @@ fn every_command_is_answered_when_the_quorum_stops() {
     });
 }
 
-/// KAFKA-15489: who has no majority any more learns it late. Until then another may have decided otherwise, so even an
-/// answer that changes nothing is none of its own.
+/// KAFKA-15489: a leader notices only after a delay that it has lost its majority. Another controller may have changed the metadata by
+/// then, so the old leader must not answer even a command that changes nothing.
 #[test]
 fn a_leader_without_a_majority_answers_nothing() {
     with_driver(|world| async move {

@@ -1,10 +1,9 @@
-//! Watches over brokers: sessions, probes, and registrations that wait for a probe.
+//! Detects dead brokers by probing their addresses, and holds back the registrations that depend on a probe's result.
 //!
-//! - A probe runs as a task of its own; nothing waits for it but the registration that it is for.
-//! - A suspected broker whose address still accepts connections is probed again until a heartbeat comes or its session ends:
-//!   a process takes a while to die, and a probe that timed out proves nothing.
-//! - A fence carries the broker epoch that its probe was started for, so it can't meet a process that
-//!   has come since.
+//! - Each probe runs in its own task. Only a conflicting registration of the probed broker waits for it.
+//! - A suspected broker that does not refuse the connection is probed again until it sends a heartbeat or its session expires. A process
+//!   takes a while to exit, and a probe that timed out proves nothing.
+//! - The resulting fence command carries the broker epoch that was probed, so it cannot affect a process that has registered since.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,30 +18,30 @@ use crate::handle::{Request, Suspect};
 use crate::probe::Prober;
 use crate::{Command, Outcome, Sessions, Settings};
 
-/// Probes whose answers may wait at once; more wait in their tasks.
+/// The capacity of the channel for probe results. When it is full, the probe tasks wait.
 const ENDED_MAX: usize = 64;
 
-/// Between two knocks at a suspect.
+/// The delay between two probes of a suspected broker.
 const KNOCK_AGAIN: Duration = Duration::from_millis(100);
 
-/// What the controller knows of brokers beyond the image.
+/// The controller's in-memory state about the liveness of brokers.
 #[derive(Debug)]
 pub(super) struct Watch<P> {
     node: BrokerId,
     prober: P,
-    /// Where it knocks: what clients are told may lead back to this very host.
+    /// The inter-broker listener, which probes connect to. An address advertised to clients might resolve to the controller's own host.
     listener: String,
     pub(super) sessions: Sessions,
     running: BTreeSet<Suspect>,
     /// Suspected brokers, and when the session of each ends if no more heartbeats come.
     suspected: BTreeMap<Suspect, MonoMillis>,
-    /// Registrations that another process of their broker stands against, until its probe has ended.
+    /// Registrations that conflict with an earlier process of the same broker, and are waiting for the probe of that process.
     parked: BTreeMap<BrokerId, Vec<Request>>,
     ends: mpsc::Sender<Probed>,
     ended: mpsc::Receiver<Probed>,
 }
 
-/// The end of a probe.
+/// The result of a probe.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probed {
     suspect: Suspect,
@@ -65,8 +64,8 @@ impl<P: Prober> Watch<P> {
         }
     }
 
-    /// A leadership begins: whole sessions for all, and a probe of every broker that would have to be fenced if it is gone,
-    /// again and again until it is heard of. This node's own one is where we are.
+    /// Starts a full session for every broker when this node becomes the controller. It also probes each unfenced broker on another node
+    /// until that broker sends a heartbeat.
     pub(super) fn activate(&mut self, now: MonoMillis, image: &MetadataImage) {
         self.sessions.activate(now, image);
         self.suspected.clear();
@@ -78,7 +77,7 @@ impl<P: Prober> Watch<P> {
         }
     }
 
-    /// A broker's process may be gone, for example because its connection has closed: probes its address.
+    /// Probes a broker whose process may have died, for example because its connection has closed.
     pub(super) fn suspect(&mut self, now: MonoMillis, image: &MetadataImage, suspect: Suspect) {
         let Suspect { broker, epoch } = suspect;
         let deadline = self.sessions.deadline(broker, epoch);
@@ -88,7 +87,8 @@ impl<P: Prober> Watch<P> {
         }
     }
 
-    /// Gives back what can be decided now; what waits for a probe stays here.
+    /// Returns the request if it can be decided now. A registration that conflicts with a live session is held until a probe finishes, or
+    /// is rejected if there is no address to probe.
     pub(super) fn admit(
         &mut self,
         now: MonoMillis,
@@ -110,21 +110,21 @@ impl<P: Prober> Watch<P> {
         None
     }
 
-    /// Waits for the end of a probe. Cancel safe.
+    /// Waits for the next probe result. Cancel safe.
     pub(super) async fn ended(&mut self) -> Probed {
         match self.ended.recv().await {
             Some(probed) => probed,
-            // This end holds a sender, too.
+            // The channel never closes, because `self` holds a sender.
             None => std::future::pending().await,
         }
     }
 
-    /// A probe that has ended, if one has.
+    /// Returns a probe result if one is ready.
     pub(super) fn try_ended(&mut self) -> Option<Probed> {
         self.ended.try_recv().ok()
     }
 
-    /// Takes a probe's result. Returns the registrations that can be decided now, and the broker to fence.
+    /// Handles a probe's result. Returns the registrations that can now be decided, and the broker to fence, if any.
     pub(super) fn take(
         &mut self,
         now: MonoMillis,
@@ -138,7 +138,7 @@ impl<P: Prober> Watch<P> {
         let suspected = self.suspected.remove(&suspect);
         if is_gone {
             if !parked.is_empty() {
-                // The registrations that waited go ahead: without a session the old process can't stand against them.
+                // End the old process's session, so that it no longer blocks the waiting registrations.
                 self.sessions.end(suspect.broker, suspect.epoch);
             }
             let found = self
@@ -159,7 +159,7 @@ impl<P: Prober> Watch<P> {
         (Vec::new(), None)
     }
 
-    /// What waits here, when there is nobody to decide it any more.
+    /// Removes the registrations that are waiting for a probe, so that the driver can reject them when it cannot act as the controller.
     pub(super) fn take_parked(&mut self) -> Vec<Request> {
         let parked = std::mem::take(&mut self.parked);
         parked.into_values().flatten().collect()
@@ -180,7 +180,7 @@ impl<P: Prober> Watch<P> {
         tokio::spawn(async move {
             tokio::time::sleep(after).await;
             let is_gone = knock.await;
-            // A driver that has ended has no use for it.
+            // Sending fails only if the driver has exited.
             let _ = ends.send(Probed { suspect, is_gone }).await;
         });
     }

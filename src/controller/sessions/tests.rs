@@ -1,4 +1,4 @@
-//! Sessions: who is silent, who has to be probed, who may go.
+//! Tests when sessions expire and when a broker has to be probed.
 
 use ottla_metadata::Incarnation;
 use proptest::collection::vec;
@@ -29,7 +29,7 @@ fn change(image: &mut MetadataImage, id: i32, to: BrokerState) {
     run(image, &Command::ChangeBroker(change));
 }
 
-/// Brokers 1 to `count`, all let in.
+/// An image with the unfenced brokers 1 to `count`.
 fn image(count: u8) -> MetadataImage {
     let mut image = MetadataImage::default();
     image
@@ -64,7 +64,7 @@ fn expired(sessions: &mut Sessions, now: u64, image: &MetadataImage) -> Option<i
     taken.map(|(id, _)| id.get())
 }
 
-/// Under load, heartbeats wait in the controller's queue. Each one earns a whole session from the moment at which it is taken.
+/// Under load, heartbeats wait in the controller's queue. Each one starts a full session when it is dequeued.
 #[test]
 fn a_heartbeat_renews_the_session_when_it_is_heard() {
     let image = image(1);
@@ -74,7 +74,7 @@ fn a_heartbeat_renews_the_session_when_it_is_heard() {
     assert_eq!(expired(&mut sessions, 251, &image), Some(1));
 }
 
-/// A blip of 7 s ended a session of 9 s whenever it began just before a heartbeat was due.
+/// Regression: a network outage of 7 s expired a session of 9 s if it began just before a heartbeat was due.
 #[test]
 fn the_session_of_a_silent_broker_counts_from_the_start_of_its_silence() {
     let image = image(1);
@@ -148,7 +148,7 @@ fn what_an_older_registration_says_is_not_heard() {
     change(&mut image, 1, BrokerState::Unfenced);
     sessions.observe(at(50), &image);
     sessions.touch(at(90), &old);
-    // The new process has a session of its own since it was seen.
+    // The new process's session started when its registration was observed, and the old heartbeat did not renew it.
     assert_eq!(sessions.next_deadline(&image), Some(at(150)));
 }
 
@@ -180,8 +180,7 @@ fn another_disk_is_a_rival_only_while_the_session_lasts() {
     assert!(!rival(0, &image, &other_disk));
 }
 
-/// Something between the broker and us refuses, and the broker lives: fencing it again and again would
-/// be worse than waiting for its session.
+/// The network may refuse probes although the broker is alive. Fencing it repeatedly would be worse than relying on the session timeout.
 #[test]
 fn who_is_heard_of_after_a_fence_by_probe_is_not_fenced_so_again_for_a_session() {
     let mut image = image(1);
@@ -192,7 +191,7 @@ fn who_is_heard_of_after_a_fence_by_probe_is_not_fenced_so_again_for_a_session()
     };
     assert!(is_suspect(&sessions, 0, &image));
     sessions.fenced_by_probe(at(0), broker(1), epoch);
-    // As long as the fence does not show, it is due again.
+    // The fencing is retried until the image shows it.
     assert_eq!(expired(&mut sessions.clone(), 500, &image), Some(1));
     change(&mut image, 1, BrokerState::Fenced);
     assert!(!is_suspect(&sessions, 1, &image));
@@ -210,8 +209,7 @@ fn who_is_heard_of_after_a_fence_by_probe_is_not_fenced_so_again_for_a_session()
 }
 
 proptest! {
-    /// Nobody is held for silent before a whole session has passed without a word, and everybody is
-    /// after it.
+    /// A session expires when, and only when, a full timeout has passed without a heartbeat.
     #[test]
     fn a_broker_expires_exactly_when_it_was_silent_for_a_session(
         steps in vec((0_u64..60, 1_i32..=3), 0..40),
@@ -229,7 +227,7 @@ proptest! {
             let first = silent(&heard);
             prop_assert_eq!(expired(&mut sessions.clone(), now, &image), first);
             if let Some(first) = first {
-                // It is heard of in the last moment.
+                // The broker sends a heartbeat just before it would be fenced.
                 sessions.touch(at(now), &heartbeat(&image, first));
                 heard.insert(first, now);
             }

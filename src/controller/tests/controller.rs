@@ -1,5 +1,5 @@
-//! The controller over a real quorum of one: what was answered is there after a restart, with the
-//! same digest (M1), and a restart is a new incarnation with a new epoch.
+//! Tests the controller with a real single-node quorum. Acknowledged changes survive a restart with the same digest (M1), and each restart
+//! gives the broker a new incarnation and epoch.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
@@ -26,7 +26,7 @@ use ottla_raft::{
 };
 use uuid::Uuid;
 
-/// A quorum of one calls nobody.
+/// A stub transport, because a single-node quorum makes no calls.
 struct Alone;
 
 impl Transport for Alone {
@@ -35,7 +35,7 @@ impl Transport for Alone {
     }
 }
 
-/// Nor is there another broker to knock at.
+/// A stub prober, because there is no other broker to probe.
 struct Nobody;
 
 impl Prober for Nobody {
@@ -101,7 +101,7 @@ async fn start(dir: &Path, incarnation: u8, previous_epoch: Option<BrokerEpoch>)
         feature: FeatureRange { min: 1, max: 1 },
     };
     let epoch = loop {
-        // Until the quorum has elected its only member.
+        // Retry until the quorum has elected its only member.
         match controller.register_broker(command.clone()).await {
             Err(ControllerError::NotController { .. }) => tokio::task::yield_now().await,
             outcome => break outcome.unwrap().unwrap(),

@@ -1,4 +1,4 @@
-//! Looks for the usages that the table of feature levels names, and decides whether a downgrade may go ahead.
+//! Decides whether a downgrade is allowed, by checking whether the cluster uses any feature that the lower level lacks.
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::registry::{self, is_topic_setting};
@@ -11,7 +11,7 @@ use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC}
 
 use crate::command::{FeatureChange, FeatureErrorKind};
 
-/// Returns the facts that remove what the level `wanted` cannot represent, or the first reason to refuse the downgrade.
+/// Returns the records that remove all metadata that the level `wanted` cannot represent, or the first reason to reject the downgrade.
 pub(super) fn prepare(
     image: &MetadataImage,
     wanted: u16,
@@ -40,17 +40,17 @@ pub(super) fn prepare(
     Ok(records)
 }
 
-/// What the metadata hold of one usage.
+/// The result of checking the metadata for one `Usage`.
 #[derive(Default)]
 struct Found {
-    /// `None` if the cluster does not depend on it.
+    /// The reason to reject the downgrade, or `None` if the cluster does not depend on the feature.
     refusal: Option<FeatureErrorKind>,
-    /// The facts that remove it. A safe downgrade needs them too, for leftovers on which nothing depends.
+    /// The records that remove the feature's metadata. Even a safe downgrade needs them, to remove unused leftovers.
     removals: Vec<Record>,
 }
 
 impl Found {
-    /// A usage that no fact removes.
+    /// A result without removal records.
     const fn fixed(refusal: Option<FeatureErrorKind>) -> Self {
         Self {
             refusal,
@@ -62,7 +62,7 @@ impl Found {
         Self::fixed(is_used.then_some(refusal))
     }
 
-    /// A usage that exists if there is anything to remove.
+    /// A result that has a refusal only if `removals` is not empty.
     fn removable(removals: Vec<Record>, refusal: FeatureErrorKind) -> Self {
         let is_used = !removals.is_empty();
         Self {
@@ -122,7 +122,7 @@ fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
                 all_configs(image, |it| matches!(it, ConfigResource::ClientMetrics(_)));
             Found::removable(removals, E::LosesSubscriptions { count })
         }
-        // The usage of the lower level includes these settings.
+        // The check for a lower-level feature already covers these settings, so do not remove them twice.
         Usage::ShareSettings if !Feature::GroupConfigs.exists_at(wanted) => Found::default(),
         Usage::RetrySettings if !Feature::ShareGroups.exists_at(wanted) => Found::default(),
         Usage::ShareSettings => {
@@ -145,7 +145,7 @@ fn has_handovers(image: &MetadataImage) -> bool {
     partitions.any(|(_, partition)| partition.is_handing_over)
 }
 
-/// How many partitions move to other brokers.
+/// The number of partitions that are being reassigned.
 fn moving(image: &MetadataImage) -> usize {
     let partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     partitions
@@ -153,7 +153,7 @@ fn moving(image: &MetadataImage) -> usize {
         .count()
 }
 
-/// A topic that was restored after its mirror's deletion counts too.
+/// Whether a mirror or a mirrored topic exists. This includes a topic that was restored after its mirror was deleted.
 fn has_mirrors(image: &MetadataImage) -> bool {
     let mirrors = image.mirrors();
     mirrors.iter().next().is_some()
@@ -181,7 +181,7 @@ fn needs_stamps(image: &MetadataImage) -> bool {
         || settings.any(|it| it.contains_key(BACKUP_EXCLUDE))
 }
 
-/// A cluster that is already below level 20 has no restore that needs it.
+/// Whether a running restore needs feature level 20. A restore in a cluster that is already below that level does not.
 fn restore_needs_level(image: &MetadataImage) -> bool {
     image.supports(Feature::Standby) && image.restoring_topics().next().is_some()
 }
@@ -197,7 +197,7 @@ fn has_mirror_login(image: &MetadataImage) -> bool {
     mirrors.any(|(_, it)| it.secret.is_version_2())
 }
 
-/// A stopped broker has not yet reported a cordon that was set for it.
+/// Whether the broker has cordoned directories. Its config is checked too, because a stopped broker has not reported a new cordon yet.
 fn has_cordon(image: &MetadataImage, broker: BrokerId) -> bool {
     let set = image
         .broker_overrides(broker)
@@ -205,7 +205,7 @@ fn has_cordon(image: &MetadataImage, broker: BrokerId) -> bool {
     set.is_some_and(|it| !it.is_empty()) || !image.directory_states(broker).cordoned.is_empty()
 }
 
-/// The facts that remove the settings of share groups which the level `wanted` does not have.
+/// The records that remove the settings of share groups which the level `wanted` does not have.
 fn share_settings(image: &MetadataImage, wanted: u16) -> Vec<Record> {
     let (_, mut removals) = all_configs(image, is_group);
     removals.retain(
@@ -214,7 +214,7 @@ fn share_settings(image: &MetadataImage, wanted: u16) -> Vec<Record> {
     removals
 }
 
-/// Only a topic's setting that is turned on shows that clients depend on the registry.
+/// Finds the schema registry's settings. All are removed, but only an enabled topic setting shows that clients depend on the registry.
 fn registry_settings(image: &MetadataImage) -> Found {
     let mut found = Found::default();
     for (resource, values) in image.configs().iter() {
@@ -230,7 +230,7 @@ fn registry_settings(image: &MetadataImage) -> Found {
     found
 }
 
-/// The `off` that an upgrade has set is no loss.
+/// Finds the `http.produce` setting. The value `off`, which an upgrade sets automatically, does not block a safe downgrade.
 fn http_produce_setting(image: &MetadataImage) -> Found {
     let values = image.cluster_overrides();
     let Some(value) = values.and_then(|it| it.get(http_produce::KEY)) else {
@@ -242,7 +242,7 @@ fn http_produce_setting(image: &MetadataImage) -> Found {
     }
 }
 
-/// Every deletion is forgotten, but only those with a topic or with unwritten markers are a loss.
+/// Finds the recorded topic deletions. All are removed, but only those with a kept topic or unwritten markers block a safe downgrade.
 fn kept_topics(image: &MetadataImage) -> Found {
     let all = || image.deletions().iter();
     let needed = all().filter(|it| it.topic.is_some() || it.unwritten().next().is_some());
@@ -257,7 +257,7 @@ fn kept_topics(image: &MetadataImage) -> Found {
     }
 }
 
-/// How many resources of one kind have configs, and the facts that remove these.
+/// Returns the number of resources of one kind that have configs, and the records that remove those configs.
 fn all_configs(
     image: &MetadataImage,
     is_of_kind: fn(&ConfigResource) -> bool,

@@ -1,7 +1,7 @@
-//! R14: a leader that still runs is replaced only with its consent (decision 0051).
+//! Planned leader changes. R14: a running leader is replaced only with its consent (decision 0051).
 //!
-//! It may have acknowledged records with `acks=1` that no follower has yet. A change that would elect another replica therefore
-//! only asks the leader for a handover. Every later change decides anew, so a request that has lost its reason is withdrawn.
+//! The leader may have acknowledged records with `acks=1` that no follower has yet. A change that would elect another replica therefore
+//! only asks the leader for a handover. Each later change re-evaluates the request, and withdraws it if it is no longer needed.
 
 use std::iter::{Chain, Once, once};
 use std::option;
@@ -12,12 +12,12 @@ use ottla_metadata::{BrokerId, TopicId};
 
 use super::PartitionUpdate;
 
-/// How far the replacement of a running leader has come in one change.
+/// The state of a handover within one partition update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Handover {
     None,
     Asked,
-    /// The leader has said that its followers have all that it has acknowledged.
+    /// The leader has confirmed that its followers have every record that it acknowledged.
     Granted,
 }
 
@@ -25,7 +25,7 @@ pub(super) enum Handover {
 #[derive(Debug)]
 pub(in crate::decide) struct Facts {
     pub(in crate::decide) change: PartitionChange,
-    /// Whether a handover is asked for from now on, if that changes.
+    /// The new value of the partition's `is_handing_over`, or `None` if no handover record is needed.
     pub(super) handover: Option<bool>,
 }
 
@@ -78,7 +78,8 @@ impl PartitionUpdate<'_> {
         }
     }
 
-    /// Keeps the leader, and so a move that would remove it goes on. Followers leave the ISR as they do in `settled`.
+    /// Requests a handover instead of replacing the leader. A reassignment that would remove the leader stays in progress. `settled` is the
+    /// state after an immediate replacement, and followers that left the ISR there also leave it here.
     fn ask(&mut self, leader: BrokerId, settled: &Self) {
         self.handover = Handover::Asked;
         if !self.isr.contains(&leader) {
@@ -91,8 +92,8 @@ impl PartitionUpdate<'_> {
         self.settle_elr();
     }
 
-    /// Cancels a move whose new replica already leads, by a move to the old replicas. Returns whether it does. That move ends with
-    /// the handover only if all of them are in sync.
+    /// Cancels a reassignment in which an added replica already leads, by reassigning the partition to its old replicas. Returns whether it
+    /// did so. All old replicas must be in sync, so that the new reassignment completes together with the handover.
     pub(super) fn move_back_by_handover(&mut self) -> bool {
         let leader = self.running_leader();
         let is_led_by_new = leader.is_some_and(|id| self.adding.contains(&id));

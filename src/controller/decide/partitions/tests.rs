@@ -1,4 +1,4 @@
-//! One partition's change against its rules, and random changes against M2 and M3.
+//! Tests the rules for changing one partition, and checks M2 and M3 with random changes.
 
 use ottla_metadata::record::{BrokerRegistration, Entry, FEATURE, PartitionState, Record};
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ fn broker(id: i32) -> BrokerId {
     BrokerId::from_wire(id).unwrap()
 }
 
-/// Brokers 1 to 4, those in `active` unfenced, and one partition.
+/// An image with one partition and the brokers 1 to 4, of which those in `active` are unfenced.
 fn image(state: PartitionState, active: &[i32]) -> MetadataImage {
     let mut records = vec![Record::FeatureLevel {
         name: FEATURE.to_owned(),
@@ -195,12 +195,12 @@ fn a_leader_out_of_the_elr_leaves_it_and_keeps_the_others_below_the_minimum() {
     let after = change(&image, &two, |_| ()).unwrap();
     assert_eq!(after.leader, Some(broker(3)));
     assert_eq!((after.isr, after.elr), (vec![broker(3)], vec![broker(2)]));
-    // At the minimum the high watermark moves on without the others.
+    // Once the ISR reaches its minimum, the high watermark can advance, so the ELR is cleared.
     let after = change(&image, &CLEAN, |_| ()).unwrap();
     assert!(after.elr.is_empty());
 }
 
-/// KAFKA-15665: all target replicas must be in sync, and removing one begins a leader epoch.
+/// KAFKA-15665: all target replicas must be in sync. Removing a replica starts a new leader epoch.
 #[test]
 fn a_reassignment_completes_when_all_targets_are_in_sync() {
     let going = |isr: &[i32]| PartitionState {
@@ -220,7 +220,7 @@ fn a_reassignment_completes_when_all_targets_are_in_sync() {
 }
 
 proptest! {
-    /// M2 and M3 through any departures; a leader is active when it is elected.
+    /// M2 and M3 hold whichever replica leaves the ISR, and only an active broker is elected.
     #[test]
     fn any_change_keeps_the_invariants(
         isr in prop::sample::subsequence(vec![1, 2, 3], 0..=3),
@@ -237,7 +237,7 @@ proptest! {
         let after = change(&image, &rules, |update| {
             if is_lost { update.lose(broker(leaving)) } else { update.leave_isr(broker(leaving)) }
         });
-        // Applying checked M2 and M3 already.
+        // Applying the change has already checked M2 and M3.
         let Some(after) = after else { return Ok(()) };
         if let Some(elected) = after.leader {
             prop_assert!(active.contains(&elected.get()));

@@ -1,4 +1,6 @@
-//! Records which history of the cluster owns its directory in the store (decision 0046).
+//! Guards the cluster's directory in the object store against diverged copies of the same cluster (decision 0046).
+//!
+//! Brokers detect such a copy by its stamps. A partition for which it has uploaded later records is *overtaken*, and rejects writes.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +23,7 @@ pub(super) fn stamp(
     if old.stamp != base {
         return Err(RemoteError::Outdated);
     }
-    // After a recovery, the leader needs the mark to decide between its own records and the uploaded ones.
+    // After a recovery, a partition stays overtaken until its leader has chosen between its local records and the uploaded ones.
     let is_undecided = |key: &Key| {
         typed(*key).is_some_and(|(topic, index)| {
             image.is_tiered(topic) && image.may_have_forgotten_uploads(topic, index)
@@ -32,7 +34,7 @@ pub(super) fn stamp(
         Some(next),
         old.overtaken.iter().copied().filter(is_undecided).collect(),
     );
-    // The other history's uploads may be the only copy of its records, so an operator decides about them.
+    // The diverged cluster's uploads may be the only copy of its records, so suspend sweeps until an operator decides.
     if let Some(store) = image.remote().store().filter(|_| !old.overtaken.is_empty()) {
         records.insert(
             0,
@@ -58,7 +60,8 @@ fn typed((topic, index): Key) -> Option<(TopicId, PartitionIndex)> {
     TopicId::from_wire(topic).zip(PartitionIndex::from_wire(index))
 }
 
-/// A leader decides once in each epoch whether it takes writes, so a partition whose mark changes begins a new epoch.
+/// Returns the records that set the stamp and the overtaken partitions. A leader decides only once per epoch whether it accepts writes, so
+/// a partition that enters or leaves that set gets a new leader epoch.
 fn replace(image: &MetadataImage, stamp: Option<Stamp>, overtaken: BTreeSet<Key>) -> Vec<Record> {
     let old = image.remote().history().overtaken.iter().copied().collect();
     let changes = overtaken.symmetric_difference(&old).filter_map(|key| {
@@ -119,7 +122,8 @@ pub(super) fn attach(
             .unwrap_or_default();
         let mut new = old.clone();
         let is_unlimited = |name: &str| old.get(name).is_some_and(|it| it == "-1");
-        // An outdated retention could delete the tier as soon as it is attached. An adopted topic has none.
+        // Re-enable tiering only with unlimited retention, because an outdated limit could delete the remote records immediately. Topics
+        // that the recovery rebuilt from their logs have unlimited retention.
         if is_unlimited(topic_keys::RETENTION_MS.key.name)
             && is_unlimited(topic_keys::RETENTION_BYTES.key.name)
             && image.mirrors().writer_of(topic.id()).is_none()

@@ -1,7 +1,7 @@
-//! Creates a topic that comes back from a backup, and makes it writable (decision 0047).
+//! Creates a topic that is restored from a backup, and makes it writable once it has been copied (decision 0047).
 //!
-//! Such a topic follows the rules of a mirrored one, X1 to X3, and the backup is its source. It begins frozen, so that groups
-//! wait for their positions.
+//! The topic follows the rules for mirrored topics (X1 to X3), with the backup as its source. From feature level 20 on it starts frozen, so
+//! that consumer groups wait until their offsets have been restored.
 
 use ottla_metadata::epochs::{self, RaiseError};
 use ottla_metadata::feature::Feature;
@@ -80,7 +80,7 @@ pub(super) fn finish(
         .restoring_topics()
         .find(|(topic, _)| topic.id().to_bytes() == id);
     let (topic, state) = found.ok_or(RemoteError::Outdated)?;
-    // After an unclean election, the new leader may have records left to copy.
+    // The reported ends are valid only in their leader epochs. After an unclean election, the new leader may have records left to copy.
     if !topic
         .partitions()
         .map(|(_, it)| it.leader_epoch.get())

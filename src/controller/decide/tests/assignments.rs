@@ -1,4 +1,4 @@
-//! Brokers that are given less to do, and those that leave.
+//! Tests draining, decommissioning and automatic balancing.
 
 use super::reassignments::{settled, state, sync, with_replicas};
 use super::*;
@@ -74,7 +74,7 @@ fn who_is_decommissioned_gives_everything_up_and_is_let_in_only_when_asked_for()
     assert!(world.register(registration(1)).is_ok());
 }
 
-/// It was killed on the way: the process that comes back goes on leaving.
+/// If a broker is killed during its decommissioning, the decommissioning continues after the restart.
 #[test]
 fn a_broker_that_leaves_may_restart() {
     let mut world = with_replicas(&[1, 2]);

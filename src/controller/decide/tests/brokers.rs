@@ -1,4 +1,4 @@
-//! Brokers: registration, fencing, letting in, and what becomes of their partitions.
+//! Tests the registration, fencing and unfencing of brokers, and the effects on their partitions.
 
 use ottla_metadata::RecoveryState;
 
@@ -25,14 +25,14 @@ fn a_registered_broker_is_fenced_until_it_is_let_in() {
     assert!(second > first);
     let own = world.image.brokers().find(broker(2)).unwrap();
     assert!(own.is_fenced && !own.in_controlled_shutdown);
-    // The image that has the registration is the one it names.
+    // `registered_at` is the first image version that contains the registration.
     assert_eq!(own.registered_at, world.image.version());
     world.change(1, BrokerState::Unfenced);
     assert!(world.image.brokers().is_active(broker(1)));
 }
 
-/// KAFKA-18106 and KAFKA-18635: a broker that came back before it was missed kept leading in the same leader epoch, perhaps
-/// with a shorter log. The entry that registers its new process takes everything from the old one, with a clean stop, too.
+/// In KAFKA-18106 and KAFKA-18635, a broker that restarted within its session kept leading in the same epoch, possibly with a shorter log.
+/// Registering a new process must therefore remove the broker's leaderships and ISR memberships, even after a clean shutdown.
 #[test]
 fn a_new_process_takes_over_nothing_of_the_old_one() {
     for is_clean in [false, true] {
@@ -155,7 +155,7 @@ fn producer_ids_are_never_given_twice() {
     assert_eq!(world.image.next_producer_id(), next);
 }
 
-/// The single node's clean restart: what it had stays its own, without a loss.
+/// After a clean restart, a single node leads its partitions again without an unclean election.
 #[test]
 fn a_clean_restart_of_a_single_node_is_a_clean_election() {
     let mut world = World::with_brokers(settings(), 1);
@@ -171,12 +171,12 @@ fn a_clean_restart_of_a_single_node_is_a_clean_election() {
     assert_eq!((after.leader, &after.isr), (Some(broker(1)), &ids(&[1])));
     assert!(after.elr.is_empty());
     assert_eq!(after.recovery_state, RecoveryState::Recovered);
-    // KAFKA-18106: never the same leader epoch with a possibly shorter log.
+    // KAFKA-18106: a restarted leader needs a new leader epoch, because its log may be shorter.
     assert!(after.leader_epoch > before.leader_epoch);
 }
 
-/// Its unclean restart: the last leader leads again, and it is marked that records may lack. That an earlier process had
-/// stopped in order proves nothing.
+/// After an unclean restart, a single node leads again, but its partitions are marked as recovering. The epoch from an earlier clean
+/// shutdown does not prove that the last shutdown was clean.
 #[test]
 fn an_unclean_restart_of_a_single_node_is_an_unclean_election() {
     let mut world = World::with_brokers(settings(), 1);
@@ -214,7 +214,7 @@ fn a_fence_moves_leaderships_and_keeps_eligibility() {
         (one_gone.leader, &one_gone.isr),
         (Some(broker(2)), &ids(&[2, 3]))
     );
-    // Two in sync are the minimum of three replicas: nobody needs to be eligible beyond them.
+    // The ISR still has its minimum of two members, so the ELR stays empty.
     assert!(one_gone.elr.is_empty());
     assert_eq!(one_gone.leader_epoch.get(), 1);
     world.change(3, BrokerState::Fenced);
@@ -227,7 +227,7 @@ fn a_fence_moves_leaderships_and_keeps_eligibility() {
     assert_eq!(all_gone.leader, None);
     assert_eq!(all_gone.elr, ids(&[3, 2]));
     assert_eq!(all_gone.last_known_elr, ids(&[2]));
-    // Broker 1 left before the others wrote on: it can't lead, whoever can does.
+    // Broker 1 left the ISR while the others could still commit, so it cannot lead. Broker 3 is in the ELR and can.
     world.change(1, BrokerState::Unfenced);
     assert_eq!(world.partition("t", 0).leader, None);
     world.change(3, BrokerState::Unfenced);
@@ -237,7 +237,7 @@ fn a_fence_moves_leaderships_and_keeps_eligibility() {
         (Some(broker(3)), &ids(&[3]), &ids(&[2]))
     );
     assert_eq!(back.recovery_state, RecoveryState::Recovered);
-    // A lost disk cache makes broker 2 ineligible, too.
+    // An unclean restart removes broker 2 from the ELR, because it may have lost unflushed records.
     world.register(restarted(2, 9, None)).unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
 }
@@ -263,7 +263,7 @@ fn a_controlled_shutdown_hands_over_before_the_broker_goes() {
     );
     let own = world.image.brokers().find(broker(1)).unwrap();
     assert!(!own.is_fenced && own.in_controlled_shutdown);
-    // Nothing is placed on a broker that is going.
+    // A broker that is shutting down gets no new replicas.
     world.create_one(sized("u", 1, 1)).unwrap();
     assert_eq!(world.partition("u", 0).replicas, ids(&[2]));
     world.change(1, BrokerState::Unregistered);

@@ -17,7 +17,7 @@ fn call(world: &mut World, id: i32, ailment: Option<Ailment>) {
     )));
 }
 
-/// N3.
+/// N3: sidelining never shrinks an ISR below two members or below `min.insync.replicas`.
 #[test]
 fn a_sidelined_leader_yields_but_the_isr_keeps_its_minimum_and_two() {
     for (replicas, minimum, isr) in [
@@ -46,7 +46,7 @@ fn only_a_minority_is_sidelined_and_stays_out_until_it_is_well() {
     assert_eq!(world.propose(&[1, 2, 3]).unwrap().isr.len(), 3);
 }
 
-/// A leader whose links dropped packets for two seconds was replaced, and the records that it had acknowledged were cut off.
+/// Regression: a leader whose links dropped packets for two seconds was replaced, and its acknowledged records were truncated.
 #[test]
 fn a_silent_broker_leaves_an_isr_only_as_a_spare_follower() {
     for (replicas, minimum, leader, isr) in [
@@ -101,7 +101,7 @@ fn a_sidelined_broker_gets_no_new_partitions_and_holds_up_no_move() {
     );
 }
 
-/// N2.
+/// N2: nodes that disagree on retention use the safest value, which they would no longer do after the downgrade.
 #[test]
 fn a_downgrade_is_unsafe_while_the_nodes_differ_in_retention() {
     let mut world = world(&[1], "1");

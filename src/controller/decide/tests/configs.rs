@@ -1,4 +1,4 @@
-//! Configs: one row per rule.
+//! Tests the validation of dynamic configs and the effects of changing them.
 
 use ottla_config::TopicConfigError;
 
@@ -60,7 +60,7 @@ fn keys_are_set_deleted_appended_and_subtracted() {
     .unwrap();
     assert_eq!(value(&world, "retention.ms").as_deref(), Some("86400000"));
     assert_eq!(value(&world, "segment.bytes").as_deref(), Some("2097152"));
-    // The default, delete, is what is appended to.
+    // Without an override, the item is appended to the default value, `delete`.
     let append = ConfigOp::Append(Some("compact".to_owned()));
     on_topic(&mut world, vec![("cleanup.policy".to_owned(), append)]).unwrap();
     assert_eq!(
@@ -313,7 +313,7 @@ fn validate_only_writes_nothing() {
     assert_eq!(value(&world, "retention.ms"), None);
 }
 
-/// Raising and lowering the minimum changes who is eligible, in the same entry.
+/// A change to `min.insync.replicas` updates the ELRs in the same entry.
 #[test]
 fn a_new_minimum_re_evaluates_the_eligible_replicas() {
     let mut world = World::with_brokers(settings(), 3);
@@ -330,7 +330,7 @@ fn a_new_minimum_re_evaluates_the_eligible_replicas() {
     assert!(world.partition("t", 0).elr.is_empty());
 }
 
-/// No partition's leader may go on alone while another replica is still eligible.
+/// A lower minimum must not let a leader commit alone while another replica is still in the ELR.
 #[test]
 fn a_lowered_minimum_counts_once_no_partition_keeps_who_it_leaves_behind() {
     let mut world = World::with_brokers(settings(), 3);

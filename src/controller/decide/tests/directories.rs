@@ -1,4 +1,4 @@
-//! Directories: brokers say where replicas lie, directories fail, and come back or not.
+//! Tests the assignment of replicas to directories, and the handling of failed and missing directories.
 
 use ottla_metadata::RecoveryState;
 use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
@@ -9,7 +9,7 @@ fn directory(id: u8) -> DirectoryId {
     DirectoryId::new(Uuid::from_bytes([id; 16]))
 }
 
-/// What broker 3 has.
+/// The two directories of broker 3.
 fn both() -> Vec<DirectoryId> {
     vec![directory(0x91), directory(0x92)]
 }
@@ -24,7 +24,7 @@ fn world(replicas: &[i32]) -> World {
     world.with_replicas(replicas)
 }
 
-/// Broker 3 in another process.
+/// The registration of broker 3 after a restart.
 fn again(incarnation: u8, proof: Option<BrokerEpoch>, dirs: &[DirectoryId]) -> RegisterBroker {
     RegisterBroker {
         incarnation: Incarnation(Uuid::from_bytes([incarnation; 16])),
@@ -34,7 +34,7 @@ fn again(incarnation: u8, proof: Option<BrokerEpoch>, dirs: &[DirectoryId]) -> R
     }
 }
 
-/// Broker 3 says that directories failed.
+/// Sends a heartbeat in which broker 3 reports failed directories.
 fn fail(world: &mut World, failed: &[DirectoryId]) {
     let command = Heartbeat {
         broker: broker(3),
@@ -65,7 +65,7 @@ fn a_directory_that_a_broker_names_is_noted_once() {
     assert_eq!(world.directory("t", 3), Some(both()[1]));
     assert_eq!(world.directory("t", 1), before.directory_of(broker(1)));
     assert_eq!(Some(after.partition_epoch), before.partition_epoch.next());
-    // M2: it is still the same leader epoch.
+    // M2: assigning a directory does not raise the leader epoch.
     assert_eq!(after.leader_epoch, before.leader_epoch);
     assert_eq!((after.leader, &after.isr), (before.leader, &before.isr));
     let version = world.partition("t", 0).partition_epoch;
@@ -120,7 +120,7 @@ fn each_replica_that_can_not_be_assigned_has_its_error_and_costs_the_others_noth
     assert!(matches!(stale, Outcome::AssignReplicas(Err(_))));
 }
 
-/// A log that can't be opened in a directory that works: its broker kept the leadership and answered nobody.
+/// Regression: a broker that could not open a log in a healthy directory kept the leadership, but served no requests for it.
 #[test]
 fn a_replica_that_is_lost_leads_no_more_and_is_back_once_it_is_found() {
     let mut world = world(&[3, 1]);
@@ -132,7 +132,7 @@ fn a_replica_that_is_lost_leads_no_more_and_is_back_once_it_is_found() {
     assert_eq!((lost.leader, &lost.isr), (Some(broker(1)), &ids(&[1])));
     assert!(lost.leader_epoch > before.leader_epoch);
     assert_eq!(world.directory("t", 3), Some(DIRECTORY_LOST));
-    // Nobody else has what was acknowledged: it is waited for.
+    // If no other replica has the acknowledged records, the partition waits for the lost replica.
     let mut world = self::world(&[3]);
     world.place(3, home, "t").unwrap();
     world.place(3, DIRECTORY_LOST, "t").unwrap();
@@ -155,7 +155,7 @@ fn a_replica_in_a_directory_that_is_not_registered_is_out_at_once() {
     );
 }
 
-/// It may have been on the failed one, and then an empty one would have been made in its place.
+/// An unassigned replica may have been in the failed directory. Unless it is marked as lost, an empty log could replace it.
 #[test]
 fn a_replica_that_was_never_placed_is_held_for_lost_until_its_broker_says_where_it_is() {
     for is_left in [true, false] {
@@ -170,7 +170,7 @@ fn a_replica_that_was_never_placed_is_held_for_lost_until_its_broker_says_where_
         let home = both()[usize::from(is_left)];
         world.place(3, home, "t").unwrap();
         world.change(1, BrokerState::Fenced);
-        // Below the minimum of one it was not eligible; a partition of its own shows that it would be.
+        // Broker 3 is not in the ELR, because the ISR kept its minimum of one. The next case makes it the only replica.
         assert_eq!(world.partition("t", 0).leader, None);
         let mut world = self::world(&[3]);
         fail(&mut world, &both()[..1]);
@@ -196,8 +196,8 @@ fn a_failed_directory_does_not_come_back_with_the_same_process() {
     assert_eq!(own.directories, both()[1..]);
 }
 
-/// A node was stopped in order and came back without one of its directories. Its proof was taken for all of them, and
-/// the empty replica that took the place of the missing one was elected.
+/// Regression: a node shut down cleanly and restarted without one of its directories. The clean shutdown was trusted for that directory
+/// too, so an empty replacement of the missing replica was elected.
 #[test]
 fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
     let is_placed = |at: Option<usize>, dirs: &[DirectoryId]| {
@@ -210,7 +210,7 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
         world.change(3, BrokerState::Unfenced);
         world
     };
-    // In the one that is there, and with both: nothing is lost.
+    // Nothing is lost if the replica is in the remaining directory, or if both directories are present.
     for (at, dirs) in [
         (Some(1), &both()[1..]),
         (Some(0), &both()[..]),
@@ -221,7 +221,7 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
         assert_eq!(partition.leader, Some(broker(3)));
         assert_eq!(partition.recovery_state, RecoveryState::Recovered);
     }
-    // In the missing one, or perhaps.
+    // The replica was in the missing directory, or is unassigned and may have been there.
     for at in [Some(0), None] {
         let mut world = is_placed(at, &both()[1..]);
         let partition = world.partition("t", 0).clone();
@@ -233,7 +233,7 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
         };
         world.run(Command::ElectLeaders(command));
         assert_eq!(world.partition("t", 0).leader, None);
-        // The disk was only unplugged.
+        // The disk was only unplugged, and returns with its data.
         let proof = world.epoch(3);
         world.register(again(10, Some(proof), &both())).unwrap();
         world.change(3, BrokerState::Unfenced);
@@ -246,7 +246,7 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
     }
 }
 
-/// What was eligible was the copy on the missing disk. The one that is being made elsewhere lacks records.
+/// Only the copy on the missing disk was eligible to lead. Its replacement in another directory lacks records.
 #[test]
 fn a_new_copy_does_not_inherit_what_the_old_one_was_eligible_for() {
     let mut world = world(&[1, 2, 3]);
@@ -254,7 +254,7 @@ fn a_new_copy_does_not_inherit_what_the_old_one_was_eligible_for() {
     world.change(3, BrokerState::Fenced);
     world.change(2, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).elr, ids(&[2]));
-    // The same with 3 as the one that is eligible.
+    // Now broker 3 is the member of the ELR, and restarts without the failed directory.
     let mut world = self::world(&[1, 2, 3]);
     world.place(3, both()[0], "t").unwrap();
     world.change(2, BrokerState::Fenced);
@@ -263,7 +263,7 @@ fn a_new_copy_does_not_inherit_what_the_old_one_was_eligible_for() {
     let proof = world.epoch(3);
     world.register(again(9, Some(proof), &both()[1..])).unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
-    // Nor within one process, whatever its broker says.
+    // The new copy is also ineligible if the broker creates it without a restart.
     let mut world = self::world(&[1, 2, 3]);
     world.place(3, both()[0], "t").unwrap();
     world.change(2, BrokerState::Fenced);
@@ -288,7 +288,7 @@ fn an_operator_can_not_elect_a_replica_whose_directory_is_offline() {
     }
 }
 
-/// A move between directories may end while its broker is fenced. The only replica was then never elected again.
+/// Regression: if a move between directories completed while the broker was fenced, a partition's only replica was never elected again.
 #[test]
 fn a_log_that_moves_to_another_directory_stays_eligible() {
     let mut world = world(&[3]);

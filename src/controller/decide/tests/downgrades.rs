@@ -1,4 +1,4 @@
-//! What blocks a downgrade: one case for each usage in the table of feature levels.
+//! Tests the conditions that block a downgrade, with one case for each `Usage`.
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_metadata::TRANSACTION_TOPIC;
@@ -19,14 +19,14 @@ use FeatureErrorKind as E;
 
 struct Case {
     usage: Usage,
-    /// The lowest level that allows it.
+    /// The lowest feature level that supports the usage.
     level: u16,
-    /// Whether an unsafe downgrade gives it up.
+    /// Whether an unsafe downgrade is allowed despite the usage.
     is_loss: bool,
     refusal: FeatureErrorKind,
 }
 
-/// In the order in which they are reported.
+/// All cases, in the order in which the controller reports them.
 fn cases() -> Vec<Case> {
     let obstacle = |usage, level, refusal| Case {
         usage,
@@ -218,7 +218,7 @@ fn mirrored(id: TopicId, mirror: &str) -> Record {
     Record::of_mirrored_topic(id, &state)
 }
 
-/// The facts of a downgrade, which are not applied.
+/// Decides a downgrade and returns its records without applying them.
 fn lower(
     world: &World,
     level: u16,

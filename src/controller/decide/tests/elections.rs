@@ -1,10 +1,10 @@
-//! Elections that are asked for, and leaderships that go back.
+//! Tests requested elections and the automatic election of preferred leaders.
 
 use ottla_metadata::RecoveryState;
 
 use super::*;
 
-/// Brokers 1 to 3 with "t", whose preferred replica is 1 and which 2 leads: 1 was away.
+/// A cluster of three brokers in which broker 2 leads "t", because the preferred replica 1 was temporarily fenced.
 fn led_by_another(settings: Settings) -> World {
     let mut world = World::with_brokers(settings, 3).with_replicas(&[1, 2, 3]);
     world.change(1, BrokerState::Fenced);
@@ -13,7 +13,7 @@ fn led_by_another(settings: Settings) -> World {
     world
 }
 
-/// Broker 1 is in sync again.
+/// Adds broker 1 to the ISR again.
 fn catch_up(world: &mut World) {
     let partition = world.partition("t", 0);
     let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
@@ -45,7 +45,7 @@ fn elect(
     }
 }
 
-/// The result for partition 0 of "t", asked for by name.
+/// Requests an election for partition 0 of "t", and returns its result.
 fn elect_one(world: &mut World, kind: ElectionKind) -> Result<(), ElectionError> {
     let asked = Some(vec![("t".to_owned(), vec![0, 0])]);
     let mut elections = elect(world, kind, asked);

@@ -1,4 +1,4 @@
-//! The level that the cluster works at.
+//! Tests the initial feature level, upgrades and downgrades.
 
 use ottla_config::group_keys::GroupConfigError;
 use ottla_metadata::record::{
@@ -56,19 +56,19 @@ fn configure_group(world: &mut World) -> Result<(), AlterConfigsError> {
     }
 }
 
-/// The first controller wrote the newest level that it knew: founders of the release before could not read its first entry.
+/// Regression: the first controller wrote its own highest level, so initial nodes with an older release could not read the first entry.
 #[test]
 fn a_new_cluster_begins_with_what_all_its_first_nodes_know() {
     let mut world = World::new(founders(3));
     world.register(knowing(1, FEATURE_MAX)).unwrap();
     world.register(knowing(2, FEATURE_MAX)).unwrap();
     assert_eq!(world.image.feature_level(), 0, "one is missing");
-    // Registering again makes no third.
+    // A repeated registration does not count as the third node.
     world.register(knowing(2, FEATURE_MAX)).unwrap();
     assert_eq!(world.image.feature_level(), 0);
     world.register(knowing(3, 1)).unwrap();
     assert_eq!(world.image.feature_level(), 1);
-    // Another release there changes nothing by itself.
+    // Upgrading broker 3 does not raise the level automatically.
     world.register(knowing(3, FEATURE_MAX)).unwrap();
     assert_eq!(world.image.feature_level(), 1);
 
@@ -96,7 +96,7 @@ fn an_upgrade_waits_for_the_last_broker() {
     assert_eq!(world.image.feature_level(), FEATURE_MAX);
     let beyond = update(&mut world, FEATURE_MAX + 1, FeatureChange::Upgrade);
     assert!(beyond.unwrap_err().contains("The controller only supports"));
-    // The release before finds no place any more.
+    // A broker with the older release can no longer register.
     let older = RegisterBroker {
         incarnation: Incarnation(Uuid::from_bytes([8; 16])),
         ..knowing(2, 1)

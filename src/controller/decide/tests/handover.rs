@@ -5,7 +5,7 @@ use ottla_metadata::snapshot;
 
 use super::*;
 
-/// "t" is led by broker 1, which does not answer by itself.
+/// A cluster in which broker 1 leads "t" and does not grant handovers automatically.
 fn world(replicas: &[i32]) -> World {
     let mut world = World::with_brokers(settings(), 4).with_replicas(replicas);
     world.grants_handovers = false;
@@ -99,7 +99,8 @@ fn a_leader_that_stops_can_drop_a_follower_that_holds_up_its_handover() {
     assert_eq!(world.roles().0, 3);
 }
 
-/// The request took the sidelined replica out, because the ISR seemed large enough without it. The move then never ended.
+/// Regression: the handover request removed the sidelined replica, because the ISR seemed large enough without it. The reassignment then
+/// never completed.
 #[test]
 fn a_handover_keeps_the_members_that_its_move_needs() {
     let mut world = world(&[1, 2]);

@@ -1,4 +1,4 @@
-//! Heartbeats: a broker's state and wishes, and what becomes of both.
+//! Tests the changes of a broker's state that heartbeats cause.
 
 use ottla_metadata::ImageVersion;
 use ottla_storage::time::MonoMillis;
@@ -23,7 +23,7 @@ fn stopping(world: &World, id: i32) -> Heartbeat {
     }
 }
 
-/// Decided as the driver does: touched first, and the image is followed.
+/// Processes a heartbeat as the driver does: renews the session, decides the command, and updates the sessions from the new image.
 fn hear(world: &mut World, heartbeat: Heartbeat) -> HeartbeatAnswer {
     let now = MonoMillis::ZERO;
     world.sessions.observe(now, &world.image);
@@ -133,7 +133,7 @@ fn a_fenced_broker_and_one_that_leads_nothing_may_go_at_once() {
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
     let again = stopping(&world, 3);
     assert_eq!(hear(&mut world, again), answer(true, true));
-    // One that can't serve any more does not wait for a hand-over.
+    // A broker that can no longer serve requests does not wait for a handover.
     let sick = Heartbeat {
         wants_fence: true,
         ..stopping(&world, 1)
@@ -151,7 +151,7 @@ fn a_leader_goes_when_every_active_broker_knows_its_successor() {
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
     let own = world.image.brokers().find(broker(1)).unwrap();
     assert!(!own.is_fenced && own.in_controlled_shutdown);
-    // It is said once.
+    // Repeating the heartbeat produces no further records.
     let again = Command::Heartbeat(stopping(&world, 1));
     assert!(world.decide(&again).records.is_empty());
     let know = heartbeat(&world, 2);
@@ -233,7 +233,7 @@ fn a_failed_directory_costs_the_replicas_on_it_their_place() {
     assert!(own.directories.is_empty());
 }
 
-/// A controller that fails between two steps of letting a broker in leaves partitions without a leader.
+/// A controller that fails between two steps of unfencing a broker leaves partitions leaderless. The next heartbeat must repair that.
 #[test]
 fn a_broker_that_is_in_gets_what_nobody_leads() {
     let mut world = World::with_brokers(settings(), 1).with_replicas(&[1]);

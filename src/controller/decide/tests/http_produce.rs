@@ -1,4 +1,4 @@
-//! The setting `http.produce`: an upgrade opens no new way to write, and no older release finds the key.
+//! Tests that an upgrade leaves `http.produce` off, and that a downgrade removes the key, which older releases do not know.
 
 use ottla_config::http_produce::KEY;
 

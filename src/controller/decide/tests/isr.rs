@@ -1,4 +1,4 @@
-//! Changes of ISRs: a row per check, in the order of the checks.
+//! Tests ISR changes, including each validation check and the order of the checks.
 
 use ottla_metadata::record::PartitionChange;
 use ottla_metadata::{PartitionImage, RecoveryState};
@@ -10,7 +10,7 @@ fn world() -> World {
     World::with_brokers(settings(), 4).with_replicas(&[1, 2, 3])
 }
 
-/// What broker 1 asks for when it knows everything.
+/// A request for this ISR in which all epochs are current.
 fn wanted(world: &World, isr: &[i32]) -> AlterPartitionOne {
     let partition = world.partition("t", 0);
     AlterPartitionOne {
@@ -65,7 +65,7 @@ fn assert_shown(altered: &AlteredPartition, partition: &PartitionImage) {
     assert_eq!(altered, &shown);
 }
 
-/// KAFKA-15021: a new leader epoch has every follower begin anew and fails what is being produced.
+/// KAFKA-15021: an ISR change must keep the leader epoch, because a new epoch restarts all followers and fails pending produce requests.
 #[test]
 fn a_leader_shrinks_and_expands_its_isr_in_one_leader_epoch() {
     let mut world = world();
@@ -90,7 +90,7 @@ fn a_leader_shrinks_and_expands_its_isr_in_one_leader_epoch() {
     );
 }
 
-/// KIP-966: below the minimum who left may lead, at the minimum nobody needs to.
+/// KIP-966: replicas join the ELR when the ISR falls below its minimum, and the ELR is cleared when the ISR reaches it again.
 #[test]
 fn who_leaves_below_the_minimum_stays_eligible_until_it_is_reached_again() {
     let mut world = world();
@@ -154,12 +154,12 @@ fn an_unknown_topic_costs_the_others_nothing() {
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
 }
 
-/// Each row breaks one check and every later one that it can, so the order is tested, too.
+/// Each case fails one check and as many later checks as possible, which also tests the order of the checks.
 #[test]
 fn the_first_check_that_fails_is_the_answer() {
     use AlterPartitionError as Error;
     let mut world = world();
-    // The epochs shall be above zero.
+    // Raise the epochs above zero, so that the cases can use lower ones.
     world.change(1, BrokerState::Fenced);
     world.change(1, BrokerState::Unfenced);
     let one = wanted(&world, &[2, 3, 1]);
@@ -292,7 +292,7 @@ fn the_first_check_that_fails_is_the_answer() {
     alter_one(&mut world, 2, good).unwrap();
 }
 
-/// KAFKA-14154: the leader knows what this controller does not know yet. Told that it was fenced, it asked no more.
+/// KAFKA-14154: a leader can have newer metadata than an outdated controller. It must not get a fencing error, or it would stop retrying.
 #[test]
 fn a_leader_that_is_ahead_is_sent_to_another_controller() {
     let mut world = world();
@@ -313,7 +313,7 @@ fn a_leader_that_is_ahead_is_sent_to_another_controller() {
     }
 }
 
-/// KIP-903: the leader has seen the log of a process that is gone; that of the next one may be shorter.
+/// KIP-903: a follower that has restarted since the leader saw it may have a shorter log, so it must not join the ISR.
 #[test]
 fn a_member_is_the_process_that_the_leader_has_seen() {
     let mut world = world();
@@ -334,8 +334,8 @@ fn a_member_is_the_process_that_the_leader_has_seen() {
     alter_one(&mut world, 1, one).unwrap();
 }
 
-/// R4: a request timed out, its repeat was refused, and the first copy arrived after the follower was unfenced. The follower entered
-/// the ISR without the records that the leader had committed since the refusal.
+/// Regression (R4): a request timed out, its retry was rejected, and the original arrived after the follower was unfenced. The follower
+/// joined the ISR without the records that the leader had committed since the rejection.
 #[test]
 fn a_refused_request_is_never_accepted_later() {
     let mut world = world();
@@ -354,7 +354,7 @@ fn a_refused_request_is_never_accepted_later() {
     assert_eq!(isr, ids(&[1, 2, 3]));
 }
 
-/// KIP-841, the controller's half: who is fenced, stopping or gone is not in sync, whatever the leader thinks.
+/// KIP-841: the controller keeps fenced, stopping and unregistered brokers out of the ISR, even if the leader proposes them.
 #[test]
 fn only_active_brokers_are_in_sync() {
     for to in [
@@ -372,7 +372,7 @@ fn only_active_brokers_are_in_sync() {
         let ineligible = AlterPartitionError::IneligibleReplica { broker: broker(3) };
         assert_eq!(alter_one(&mut world, 1, one), Err(ineligible), "{to:?}");
     }
-    // A leader that does not know epochs is trusted to mean the current one.
+    // A broker epoch of -1 means unknown, and matches the current registration.
     let mut world = world();
     let one = wanted(&world, &[1]);
     alter_one(&mut world, 1, one).unwrap();
@@ -419,12 +419,12 @@ fn a_partition_is_changed_once_in_a_request() {
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
 }
 
-/// The last replica to join completes a reassignment; its leader may be among those that leave.
+/// A reassignment completes when its last replica joins the ISR, which can remove the current leader.
 #[test]
 fn a_change_that_completes_a_reassignment_may_end_the_leadership() {
     let mut world = world().at_level(HANDOVERS_SINCE - 1);
     let partition = world.partition("t", 0);
-    // 1 shall be replaced by 4.
+    // Start a reassignment that replaces broker 1 with broker 4.
     let change = PartitionChange {
         topic: world.topic("t").id().to_bytes(),
         partition: 0,
@@ -454,7 +454,7 @@ fn a_change_that_completes_a_reassignment_may_end_the_leadership() {
     assert!(after.leader_epoch > before.leader_epoch && !after.is_reassigning());
 }
 
-/// Registers a broker again, with nothing but a new directory.
+/// Restarts a broker with a new directory in place of its old one.
 fn replace_disk(world: &mut World, id: u8) -> DirectoryId {
     let directory = DirectoryId::new(Uuid::from_bytes([0x40 | id; 16]));
     world.join(RegisterBroker {
@@ -465,8 +465,8 @@ fn replace_disk(world: &mut World, id: u8) -> DirectoryId {
     directory
 }
 
-/// A node came back with an empty disk and copied everything, yet its replica was still looked for on the old disk: it
-/// was shown as offline and could never lead, so that partitions had no leader once the others had gone.
+/// Regression: a node restarted with an empty disk and caught up, but the metadata still placed its replica on the old disk. The replica
+/// appeared offline and could never lead, so the partition had no leader once the other replicas failed.
 #[test]
 fn a_replica_that_caught_up_on_a_new_disk_is_there_and_can_lead() {
     let mut world = world();
@@ -474,7 +474,7 @@ fn a_replica_that_caught_up_on_a_new_disk_is_there_and_can_lead() {
     let others = |world: &World| [1, 2].map(|id| world.partition("t", 0).directory_of(broker(id)));
     let before = others(&world);
     assert_eq!(world.partition("t", 0).isr, ids(&[1, 2]));
-    // Before the broker has said where the copy is it can't be in sync: it would be nowhere.
+    // The replica cannot join the ISR until its broker has reported the new directory.
     let early = wanted(&world, &[1, 2, 3]);
     let refused = AlterPartitionError::IneligibleReplica { broker: broker(3) };
     assert_eq!(alter_one(&mut world, 1, early), Err(refused));
@@ -488,7 +488,7 @@ fn a_replica_that_caught_up_on_a_new_disk_is_there_and_can_lead() {
     assert_eq!(world.partition("t", 0).leader, Some(broker(3)));
 }
 
-/// There is nobody to copy from: records that are gone must be seen to be gone.
+/// No other replica has the records, so the partition stays offline instead of hiding the loss behind an empty log.
 #[test]
 fn the_only_replica_does_not_lead_from_a_new_disk() {
     let mut world = World::with_brokers(settings(), 2).with_replicas(&[1]);
@@ -502,8 +502,7 @@ fn the_only_replica_does_not_lead_from_a_new_disk() {
     );
 }
 
-/// A leader that got no answer asks again, and the first request may come behind the second: each is carried out at most
-/// once, and what came of it is told again as long as it is so.
+/// A leader retries after a timeout, and the original request may arrive after the retry. Each change must be applied at most once.
 #[test]
 fn a_request_that_comes_again_changes_nothing_more() {
     let mut world = world();
@@ -519,7 +518,7 @@ fn a_request_that_comes_again_changes_nothing_more() {
         current: before.partition_epoch,
     };
     assert_eq!(again, Err(stale));
-    // Asked anew with what is known now, the state that is there already is the answer.
+    // A retry with the current epochs succeeds and returns the unchanged state.
     let one = wanted(&world, &[1, 2, 3]);
     let altered = alter_one(&mut world, 1, one).unwrap();
     assert_shown(&altered, &before);

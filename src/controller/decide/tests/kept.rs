@@ -25,7 +25,7 @@ fn at(millis: i64) -> WallMillis {
 }
 
 impl World {
-    /// Runs a command, and checks that a snapshot holds all of the result (M1).
+    /// Runs a command, and checks that the resulting image survives a snapshot unchanged (M1).
     fn run_and_snapshot(&mut self, command: Command) -> Outcome {
         let outcome = self.run(command);
         let loaded = snapshot::decode(&snapshot::encode(&self.image).unwrap());
@@ -85,12 +85,12 @@ fn a_kept_topic_leaves_its_name_free_and_returns_with_its_settings() {
     assert_eq!(world.image.topic_overrides(id), before.topic_overrides(id));
     assert_eq!(world.restore(id, "again"), Err(KeptTopicError::NotKept));
 
-    // A broker that has missed every step must not go on under the old name.
+    // A broker that missed both the deletion and the restore must still stop using the old name.
     let delta = MetadataDelta::between(&before, &world.image);
     assert!(delta.topics_deleted.contains_key(&id) && delta.topics_created.contains_key(&id));
 }
 
-/// R4: a process that has started since the deletion may have lost records, and nothing has noted that.
+/// R4: a broker that has restarted since the deletion may have lost records, although it is still in the kept topic's ISR.
 #[test]
 fn only_a_process_that_ran_at_the_deletion_leads_without_showing_its_log() {
     for (restarted, leader, compared) in [
@@ -124,7 +124,7 @@ fn the_old_leader_leads_again() {
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
 }
 
-/// C3: a transaction that is still open knows the topic by the name that it had then.
+/// C3: an open transaction refers to a topic by the name that the topic had when the transaction wrote to it.
 #[test]
 fn a_topic_that_is_deleted_again_is_found_by_each_of_its_names() {
     let (mut world, id) = world();
@@ -175,7 +175,7 @@ fn a_topic_is_purged_when_its_time_has_passed_and_the_purge_is_remembered_for_a_
     assert!(world.image.deletions().is_empty());
 }
 
-/// Every purge was remembered for a week, so the metadata of a cluster with short-lived topics grew for that long.
+/// Regression: every purge was remembered for a week, which bloated the metadata of clusters with short-lived topics.
 #[test]
 fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running() {
     const MINUTE: i64 = 60_000;
@@ -207,7 +207,7 @@ fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running(
     assert!(world.image.is_purged(oldest[1]));
 }
 
-/// C3: the producer's later transactions are in a new topic of the same name.
+/// C3: only a producer's first outcome applies to the deleted topic. Its later transactions belong to a new topic with the same name.
 #[test]
 fn the_first_outcome_of_a_producer_is_kept_until_it_is_written() {
     let (mut world, id) = world();

@@ -1,4 +1,4 @@
-//! Partitions that move to other brokers.
+//! Tests partition reassignments.
 
 use super::*;
 
@@ -35,7 +35,7 @@ fn move_back(world: &mut World) -> Result<(), ReassignError> {
     alter(world, None, true)
 }
 
-/// The leader says that these are in sync.
+/// Makes the leader propose `members` as the ISR.
 pub(super) fn sync(world: &mut World, members: &[i32]) {
     let partition = world.partition("t", 0);
     let leader = partition.leader.unwrap();
@@ -57,7 +57,7 @@ pub(super) fn sync(world: &mut World, members: &[i32]) {
     world.run(Command::AlterPartition(command));
 }
 
-/// Replicas, those that are added, those that are removed, and who is in sync.
+/// The partition's replicas, adding replicas, removing replicas and ISR.
 pub(super) fn state(world: &World) -> [Vec<i32>; 4] {
     let partition = world.partition("t", 0);
     [
@@ -92,14 +92,14 @@ fn a_move_that_needs_no_copy_is_over_at_once() {
     let mut world = with_replicas(&[1, 2, 3]);
     move_to(&mut world, &[2, 1]);
     assert_eq!(state(&world), [vec![2, 1], vec![], vec![], vec![1, 2]]);
-    // Another order is a change of the preferred leader, and nothing else.
+    // Reordering the replicas changes only the preferred leader.
     let before = world.partition("t", 0).leader_epoch;
     move_to(&mut world, &[1, 2]);
     assert_eq!(world.partition("t", 0).leader_epoch, before);
     assert_eq!(state(&world), settled(&[1, 2]));
 }
 
-/// A topic of one node gets three replicas: it takes writes all the time, and two copies of each record from the end on.
+/// A partition that grows from one replica to three accepts writes throughout. It requires two copies only once the move completes.
 #[test]
 fn replicas_that_are_added_count_for_the_minimum_at_the_end() {
     let mut world = with_replicas(&[1]);
@@ -123,7 +123,7 @@ fn a_cancelled_move_leaves_the_replicas_from_before() {
     assert_eq!(move_back(&mut world), Err(ReassignError::NotReassigning));
     move_to(&mut world, &[3, 4]);
     sync(&mut world, &[1, 2, 3]);
-    // Another target: what the first one has brought goes, too.
+    // Change the target. The replica that only the first target added is now being removed too.
     move_to(&mut world, &[4, 5]);
     let [replicas, adding, removing, _] = state(&world);
     assert_eq!(replicas, [4, 5, 3, 1, 2]);

@@ -1,4 +1,4 @@
-//! Unclean recovery, from the questions of an inquiry to the election, and an operator's choice of a replica.
+//! Tests unclean recovery, from collecting the log reports to the election, and an operator's election of a specific replica.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ fn quorum_recovery(logs: Vec<SurvivingLog>) -> QuorumRecovery {
     }
 }
 
-/// All three brokers have crashed and are back. Broker 1 left first, so only 2 and 3 are known to have had everything.
+/// A cluster in which all three brokers have crashed and restarted. Broker 1 left the ISR first, so the last known ELR holds 2 and 3.
 fn after_power_cut(more: &[(&str, &str)]) -> World {
     let mut world = world(more);
     for id in 1..=3 {
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// An inquiry that has heard of one intact log whose end is in doubt.
+    /// An inquiry with one report, which describes an intact log whose end is in doubt.
     fn doubting(&self, log: Log) -> Inquiry {
         let mut inquiry = Inquiry::default();
         self.asked(&mut inquiry);
@@ -84,13 +84,13 @@ impl World {
         inquiry
     }
 
-    /// The brokers that an inquiry asks about the current image.
+    /// The brokers from which the inquiry requests reports, given the current image.
     fn asked(&self, inquiry: &mut Inquiry) -> Vec<BrokerId> {
         inquiry.follow(&self.settings, &Arc::new(self.image.clone()));
         inquiry.questions(0).into_keys().collect()
     }
 
-    /// The leader once an inquiry has heard these answers and has waited this long.
+    /// Passes these reports to the inquiry, and returns the leader that is elected after `waited`, if any.
     fn inquire(&mut self, mut inquiry: Inquiry, logs: &[Log], waited: Duration) -> Option<i32> {
         self.asked(&mut inquiry);
         let start = MonoMillis::from_millis(1_000_000);
@@ -152,7 +152,7 @@ fn a_recovery_that_keeps_records_leaves_the_registrys_topic_compacted() {
     }
 }
 
-/// The last leader returned from an older snapshot and was elected, and the whole replicas cut their logs to match it.
+/// Regression: the last leader restarted from an older disk snapshot and was elected, so the complete replicas truncated their logs.
 #[test]
 fn the_most_complete_log_leads_and_not_the_last_leader() {
     for (logs, leader) in [
@@ -215,7 +215,7 @@ fn a_later_epoch_does_not_count_if_the_log_lacks_an_epoch_of_the_last_members() 
     assert_eq!(world.inquire(inquiry, &[(3, 0, 7, true)], NOW), Some(2));
 }
 
-/// Broker 3 returns from a snapshot that still has records which it later discarded.
+/// Broker 3 restarts from a disk snapshot that contains records which the broker had later truncated.
 #[test]
 fn a_later_epoch_does_not_count_against_what_a_member_knows_to_be_committed() {
     for (committed, is_intact, leader) in [(76, true, 2), (65, true, 3), (76, false, 3)] {
@@ -256,7 +256,7 @@ fn it_waits_for_every_last_member_and_every_active_replica() {
     assert_eq!(world.recover(&logs[1..], GRACE), Some(3));
 }
 
-/// Two machines returned from a power cut with everything, and the partition waited for the third, which was dead.
+/// Regression: two machines returned from a power failure with all records, but the partition waited for the third, which was dead.
 #[test]
 fn with_flush_on_ack_one_intact_member_suffices() {
     let with_dead_machine = |more| {
@@ -283,7 +283,7 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     assert!(!world.is_election_chosen());
 }
 
-/// The only member had cut a damaged last record, and was elected over a replica that had left the ISR with that record.
+/// Regression: the last ISR member had truncated a damaged final record. It was elected although a former member still had that record.
 #[test]
 fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
     let last_member_is_back = |settings| {
@@ -307,7 +307,7 @@ fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
     }
 }
 
-/// A power cut tears the tails of many logs, and an epoch that was never committed must not win because of that.
+/// A power failure leaves many logs in doubt. That must not let a log win whose last epoch was never committed.
 #[test]
 fn a_member_in_doubt_still_contradicts_an_abandoned_epoch() {
     let mut world = after_power_cut(&[]);
@@ -339,7 +339,7 @@ fn a_replica_that_returns_from_an_older_copy_does_not_suffice() {
     assert_eq!(world.recover(&logs, MUCH_LATER), None);
 }
 
-/// A damaged follower may cut its log and fetch it again, so it is whole and yet lacks acknowledged records.
+/// A damaged follower may truncate its log to fetch it again. The log is then intact, but lacks acknowledged records.
 #[test]
 fn a_repaired_replica_does_not_suffice() {
     let mut world = world(&[FLUSHED]);

@@ -48,7 +48,7 @@ fn the_first_administrator_is_made_once_and_ends_with_its_last_credential() {
             .to_vec()
     };
     assert_eq!(alter(&mut world, both(1), true), [Ok(()), Ok(())]);
-    // Another node asks a moment later.
+    // Another node tries to create the administrator a moment later.
     assert_eq!(alter(&mut world, both(2), true), [Ok(()), Ok(())]);
     assert_eq!(
         world
@@ -124,7 +124,7 @@ fn an_acl_exists_once_and_is_listed_by_every_filter_that_deletes_it() {
     );
 }
 
-/// M1.
+/// M1: users, ACLs and quotas survive a snapshot unchanged.
 #[test]
 fn they_go_through_a_snapshot_and_keep_the_level_from_falling() {
     let mut world = World::with_brokers(settings(), 1);
@@ -153,7 +153,7 @@ fn they_go_through_a_snapshot_and_keep_the_level_from_falling() {
     assert_eq!(refused, [Err(SecurityError::Level(lower))]);
 }
 
-/// The first administrator came back at the next start, with the first password.
+/// Regression: a deleted first administrator was recreated with its initial password at the next start.
 #[test]
 fn users_of_the_first_start_do_not_return_after_their_deletion() {
     let mut world = World::with_brokers(settings(), 1);

@@ -1,4 +1,4 @@
-//! Topics: how they are made, placed, grown and deleted, one row per rule.
+//! Tests the creation and deletion of topics, replica placement, and adding partitions.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ fn a_new_partition_is_led_by_its_first_active_replica() {
         (0, 0)
     );
     assert_eq!(world.partition("t", 1).leader, Some(broker(3)));
-    // Each broker has one directory, so there is nothing to choose.
+    // Each broker has only one directory, so the controller assigns it directly.
     assert_eq!(first.directories[0], registration(1).directories[0]);
 }
 
@@ -68,7 +68,7 @@ fn the_defaults_follow_the_settings_and_the_brokers() {
     assert_eq!((created.partitions, created.replication_factor), (4, 2));
 }
 
-/// A topic that the first of three nodes makes would have one replica for good.
+/// The default replication factor counts all initial nodes. Otherwise the first node to start would create topics with a single replica.
 #[test]
 fn a_default_waits_for_the_nodes_that_the_cluster_begins_with() {
     let three = || Settings {
@@ -325,7 +325,7 @@ fn deletion_is_by_name_or_id_and_takes_the_configs_along() {
     assert_eq!(outcome[3], Err(DeleteTopicError::UnknownId));
     assert_eq!(world.image.topics().count(), 0);
     assert_eq!(world.image.configs().iter().count(), 0);
-    // The name is free at once, for a topic with another id.
+    // The name can be reused immediately.
     world.create_one(topic("a")).unwrap();
 }
 
@@ -402,7 +402,7 @@ fn partitions_are_added_by_their_rules() {
             more("t", i32::MAX, None),
             Err(CreatePartitionsError::TooMany { max: 131_071 }),
         ),
-        // It could not be restored after a deletion.
+        // A topic with this many partitions could not be restored after a deletion.
         (
             more("t", 131_072, None),
             Err(CreatePartitionsError::TooMany { max: 131_071 }),
@@ -449,8 +449,7 @@ fn partitions_are_added_by_their_rules() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Replicas are distinct, a fenced broker never leads, leaders spread evenly, and a rack is used
-    /// twice only when every other rack was.
+    /// Replicas are distinct, a fenced broker never leads, leaders are spread evenly, and a partition uses all racks before it reuses one.
     #[test]
     fn placement_keeps_its_promises(
         racks in prop::collection::vec((0_u8..3, prop::bool::weighted(0.2)), 1..9),
@@ -491,7 +490,7 @@ proptest! {
             prop_assert!(!racks[leader].1, "a fenced broker leads");
             led[leader] += 1;
         }
-        // With one rack the stripe is perfect.
+        // With a single rack, the brokers' leader counts differ by at most one.
         if rack_count == 1 {
             let leads = led.iter().zip(&racks).filter(|(_, (_, fenced))| !fenced).map(|(n, _)| *n);
             let (min, max) = (leads.clone().min().unwrap(), leads.max().unwrap());

@@ -1,4 +1,4 @@
-//! The driver watches over brokers: silence, closed doors, and processes that take a place.
+//! Tests how the driver detects dead brokers: session timeouts, probes, and conflicting registrations.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl World {
         }
     }
 
-    /// Broker 2 on another disk, as another process.
+    /// Registers a new process of broker 2 with a different data directory.
     async fn register_elsewhere(&self) -> Result<BrokerEpoch, RegisterError> {
         let command = RegisterBroker {
             incarnation: Incarnation(Uuid::from_bytes([9; 16])),
@@ -99,7 +99,7 @@ fn a_broker_whose_door_is_shut_is_fenced_when_its_connection_closes() {
         world.doors.are_shut.store(true, Ordering::Relaxed);
         world.controller.suspect(broker(2), epoch);
         world.until_fenced(2).await;
-        // It lives after all: it comes back, and is not fenced so again.
+        // The broker is alive after all. Its heartbeat unfences it, and it is not probed again for a while.
         let answer = world.hear(epoch).await;
         assert!(!answer.is_fenced);
         world.doors.knocks.store(0, Ordering::Relaxed);
@@ -111,7 +111,7 @@ fn a_broker_whose_door_is_shut_is_fenced_when_its_connection_closes() {
     });
 }
 
-/// Two clients that each ask again as soon as they are answered kept the driver from hearing who may be gone.
+/// Regression: two clients that sent commands back to back kept the driver from handling reports of suspected brokers.
 #[test]
 fn a_dead_broker_is_fenced_while_commands_never_cease_to_wait() {
     with_driver(|world| async move {
@@ -130,7 +130,7 @@ fn a_dead_broker_is_fenced_while_commands_never_cease_to_wait() {
             }
             false
         };
-        // One of them asks while the other one's group is on its way.
+        // Stagger the clients, so that one sends a command while the other's group is in flight.
         let later = async {
             tokio::task::yield_now().await;
             client("b").await
@@ -140,8 +140,8 @@ fn a_dead_broker_is_fenced_while_commands_never_cease_to_wait() {
     });
 }
 
-/// What is not carried out casts doubt on the leadership. If it goes on, sessions do, too: a broker that is silent had
-/// a whole one with each doubt.
+/// Regression: after each failed proposal, the driver reactivated itself and gave even silent brokers a new session. Sessions must continue
+/// as long as the term stays the same.
 #[test]
 fn a_doubt_that_the_same_leadership_survives_begins_no_session() {
     with_driver(|world| async move {
@@ -158,7 +158,7 @@ fn a_doubt_that_the_same_leadership_survives_begins_no_session() {
     });
 }
 
-/// An address for clients on its own host leads this node to itself.
+/// Probes use the inter-broker listener, because a client address such as `localhost` would lead the controller to its own host.
 #[test]
 fn brokers_are_knocked_at_where_brokers_reach_them() {
     with_driver(|world| async move {
@@ -179,7 +179,7 @@ fn brokers_are_knocked_at_where_brokers_reach_them() {
     });
 }
 
-/// A process was not quite dead when it was knocked at, and was held for alive until its session ended.
+/// Regression: a process that was still exiting when it was probed counted as alive until its session expired.
 #[test]
 fn a_suspect_that_stays_silent_is_knocked_at_again() {
     with_driver(|world| async move {
@@ -215,7 +215,7 @@ fn a_new_controller_knocks_at_every_broker_but_its_own() {
     });
 }
 
-/// A broker died right after the first knock of a controller that had not heard of it yet, and was missed for a session.
+/// Regression: if a broker died right after a new controller's first probe, the failure went unnoticed until the session expired.
 #[test]
 fn a_new_controller_knocks_until_it_hears_of_a_broker() {
     with_driver(|world| async move {
@@ -247,7 +247,7 @@ fn a_process_on_another_disk_takes_no_place_of_one_that_lives() {
     });
 }
 
-/// The disk's lock has shown that the old process is gone: nobody has to knock.
+/// The lock on the data directory proves that the old process has exited, so no probe is needed.
 #[test]
 fn a_process_on_the_same_disk_is_registered_at_once() {
     with_driver(|world| async move {
@@ -281,7 +281,7 @@ fn a_registration_that_waits_for_a_probe_is_answered_when_the_leadership_ends() 
     });
 }
 
-/// Nobody has to ask for it.
+/// The controller elects preferred leaders without a request from a client.
 #[test]
 fn leaderships_go_back_from_time_to_time() {
     let often = Settings {
@@ -333,8 +333,8 @@ fn leaderships_go_back_from_time_to_time() {
     });
 }
 
-/// Under load heartbeats wait. Counted from when they came, or when they are answered, they would have every broker
-/// fenced, and that is more load.
+/// Under load, heartbeats wait in the queue. A session must be renewed when its heartbeat is dequeued. Otherwise the controller would fence
+/// healthy brokers, which adds even more load.
 #[test]
 fn a_heartbeat_that_waited_counts_when_it_is_taken() {
     let session = Duration::from_millis(300);
@@ -417,7 +417,7 @@ fn each_fence_is_counted_with_its_reason() {
     });
 }
 
-/// A second fence went before the remaining steps of the first, and elected the broker that the first had not fenced yet.
+/// Regression: a second fencing ran between the steps of the first, and elected the broker that was still being fenced.
 #[test]
 fn a_fence_of_several_steps_is_finished_before_the_next_begins() {
     with_driver(|world| async move {
@@ -447,7 +447,7 @@ fn a_fence_of_several_steps_is_finished_before_the_next_begins() {
     });
 }
 
-/// A broker whose heartbeat waited at a busy controller for a whole session was fenced as silent.
+/// Regression: a broker was fenced because its heartbeat had waited at a busy controller for a whole session.
 #[test]
 fn a_broker_is_not_fenced_for_the_time_that_its_heartbeat_waited() {
     let session_timeout = SHORT * 10;
@@ -458,7 +458,7 @@ fn a_broker_is_not_fenced_for_the_time_that_its_heartbeat_waited() {
     with_settings(short, |world| async move {
         let epoch = world.let_in(2).await;
         world.fake.delay_next.set(session_timeout + SHORT);
-        // Both are in one group.
+        // The slow command and the heartbeat are in the same group.
         let slow = world.controller.allocate_producer_ids(broker(2), epoch);
         let (slow, _) = tokio::join!(slow, world.hear(epoch));
         slow.unwrap().unwrap();
@@ -467,7 +467,7 @@ fn a_broker_is_not_fenced_for_the_time_that_its_heartbeat_waited() {
     });
 }
 
-/// A balance walks all partitions. One that changes nothing shows as a barrier.
+/// Balancing scans all partitions, so it must not repeat needlessly. The test counts barriers, because each run without changes needs one.
 #[test]
 fn a_balance_is_not_repeated_over_the_same_metadata() {
     let eager = Settings {
@@ -480,7 +480,7 @@ fn a_balance_is_not_repeated_over_the_same_metadata() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         tokio::time::sleep(SHORT).await;
-        // One is the activation's, and there have been three images.
+        // Allow one barrier for the activation, and one for each of the three images.
         assert!(world.fake.barriers.get() <= 4);
     });
 }
