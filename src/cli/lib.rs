@@ -26,6 +26,7 @@ mod doctor;
 mod embedded;
 mod group;
 mod habits;
+mod help;
 pub mod import;
 mod input_file;
 mod leaderless;
@@ -289,6 +290,8 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
     let matches = root
         .clone()
         .try_get_matches_from(line.words(Vec::new()))
+        // Clap returns a help page as an error.
+        .or_else(|_| help::complete(root.clone()).try_get_matches_from(line.words(Vec::new())))
         .unwrap_or_else(|error| {
             exit_with(
                 &habits::with_advice(error, line.path()),

@@ -397,6 +397,7 @@ fn packages_hold_what_a_build_needs() {
         "LICENSE",
         "README.md",
         "build.rs",
+        "help/examples.txt",
     ];
     let is_source = |name: &str| {
         let is_rust = Path::new(name).extension().is_some_and(|kind| kind == "rs");
