@@ -110,6 +110,8 @@ features! {
     HttpProduce: 22, "producing over HTTP", blocked by [], loses [HttpProduce];
     /// A data directory makes small appends durable in a write-ahead log.
     WriteAheadLog: 23, "the write-ahead log", blocked by [], loses [];
+    /// The controller removes the throttle of a move when the move is over.
+    MoveThrottles: 24, "throttles that end with their moves", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one declared first is reported.
@@ -274,7 +276,8 @@ mod tests {
                 (Feature::Standby, 20),
                 (Feature::CheapRolls, 21),
                 (Feature::HttpProduce, 22),
-                (Feature::WriteAheadLog, 23)
+                (Feature::WriteAheadLog, 23),
+                (Feature::MoveThrottles, 24),
             ]
         );
         for (feature, constant, level) in released {
