@@ -1,8 +1,10 @@
-//! The shared heart of a log directory: its journal, its queue of file work, and its health.
+//! The state that all logs of a data directory share: the journal, the queue of the I/O thread, and the directory's health.
 //!
-//! - S7: the first call that must not fail and does takes the directory offline, for good; nothing is retried.
-//! - A full disk is a state that heals: it refuses writes, not reads, and a job that met it is done again later. So is one
-//!   that found no descriptor or no memory: that says nothing of the disk.
+//! This module also decides how the directory reacts to a failed file system call:
+//!
+//! - A *shortage* is a lack of disk space, file descriptors or memory. It is temporary, so the failed job is retried later. While the disk
+//!   is full, the directory refuses appends but still serves reads.
+//! - S7: a failed sync, or any other fault that is not a shortage, takes the directory offline until a restart. Nothing is retried.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,28 +44,28 @@ use health::Health;
 use queue::{Later, Queue};
 use watch::Watch;
 
-/// How soon file work that may be done again is tried again.
+/// The delay before a job that failed with a temporary error is retried.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Why a job on files stopped.
+/// Why a file operation failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// A write met a full disk. It may be done again.
+    /// The disk is full. The operation can be retried.
     #[error("no space left on the disk")]
     Full,
-    /// The process or the machine has no descriptors or no memory left. It may be done again.
+    /// The process or the machine is out of file descriptors or memory. The operation can be retried.
     #[error("out of file descriptors or memory")]
     OutOfResources(#[source] io::Error),
-    /// A sync failed: nobody knows what is on the disk (S7).
+    /// A sync failed, so the contents of the disk are unknown (S7).
     #[error("fsync failed")]
     Sync(#[source] io::Error),
-    /// Another call failed.
+    /// A call other than a sync failed, and the cause is not a shortage.
     #[error("a file system call failed")]
     Call(#[source] io::Error),
 }
 
 impl Fault {
-    /// Sorts the error of a call that is not a sync.
+    /// Classifies the error of any call other than a sync.
     pub(crate) fn of_call(error: io::Error) -> Self {
         if is_full(&error) {
             Self::Full
@@ -74,7 +76,7 @@ impl Fault {
         }
     }
 
-    /// Sorts the error of [`Fs::sync_dir`], which opens the directory first.
+    /// Classifies the error of [`Fs::sync_dir`]. That call opens the directory first, so it can also fail for lack of descriptors.
     pub(crate) fn of_sync_dir(error: io::Error) -> Self {
         if is_out_of_resources(&error) {
             Self::OutOfResources(error)
@@ -83,12 +85,12 @@ impl Fault {
         }
     }
 
-    /// Whether the same may succeed later.
+    /// Whether the fault is temporary, so that a retry may succeed.
     pub(crate) fn is_passing(&self) -> bool {
         matches!(self, Self::Full | Self::OutOfResources(_))
     }
 
-    /// What the file system said.
+    /// Converts the fault into the underlying I/O error.
     pub(crate) fn into_source(self) -> io::Error {
         match self {
             Self::Full => io::ErrorKind::StorageFull.into(),
@@ -104,12 +106,12 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// Whether the call that failed with this may succeed later: [`Fault::is_passing`], where the error is still needed.
+/// Whether the error is temporary. This is the same test as [`Fault::is_passing`], but does not consume the error.
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
     is_full(error) || is_out_of_resources(error)
 }
 
-/// Whether an error tells of the process or the machine, and not of the disk.
+/// Whether the error reports a resource limit of the process or the machine, rather than a problem of the disk.
 pub(crate) fn is_out_of_resources(error: &io::Error) -> bool {
     let errno = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(
@@ -143,11 +145,11 @@ pub(crate) struct Directory {
     compacted: Mutex<BTreeMap<LogKey, Weak<LogShared>>>,
     health: Arc<Health>,
     is_full: AtomicBool,
-    /// When it was last said that the process had no descriptors or no memory, in milliseconds.
+    /// When the last warning about a lack of descriptors or memory was logged, in milliseconds of the monotonic clock.
     out_of_resources_at: AtomicU64,
 }
 
-/// What a [`Directory`] is made of.
+/// The arguments for creating a [`Directory`].
 #[derive(Debug)]
 pub(crate) struct Parts {
     pub(crate) path: PathBuf,
@@ -197,13 +199,13 @@ impl Directory {
         self.clock.mono()
     }
 
-    /// Has the I/O thread do a job some time later, unless the directory is stopped before.
+    /// Schedules `job` to run on the I/O thread after `delay`. The job is dropped if the directory stops first.
     pub(crate) fn after(&self, delay: Duration, job: impl FnOnce(&Arc<Self>) + Send + 'static) {
         let due = self.now().saturating_add(delay);
         self.queue.at(due, Later::Job(Box::new(job)));
     }
 
-    /// Takes the directory offline. The first failure counts.
+    /// Takes the directory offline. Only the first failure is recorded.
     pub(crate) fn fail(&self, source: io::Error) {
         self.health.fail(source);
     }
@@ -213,7 +215,7 @@ impl Directory {
         self.health.failure().cloned()
     }
 
-    /// Whether it has so many logs that small ones do without index and snapshot files.
+    /// Whether the directory has so many logs that it writes no index and snapshot files for the small ones.
     pub(crate) fn is_crowded(&self) -> bool {
         self.journal.len() >= self.crowded_from
     }
@@ -226,7 +228,7 @@ impl Directory {
         self.is_full.load(Ordering::Acquire)
     }
 
-    /// A write met a full disk.
+    /// Marks the disk as full after a write failed for lack of space, and starts polling for free space.
     pub(crate) fn met_full_disk(&self) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
             tracing::error!(path = %self.path.display(), "disk full: appends are refused until you \
@@ -237,7 +239,7 @@ impl Directory {
         }
     }
 
-    /// There is room again.
+    /// Marks the disk as no longer full, so that appends are accepted again.
     pub(crate) fn has_space_again(&self) {
         if self.is_full.swap(false, Ordering::AcqRel) {
             tracing::info!(path = %self.path.display(), "there is room on the disk again, so the directory accepts writes");
@@ -245,12 +247,12 @@ impl Directory {
         }
     }
 
-    /// A call found no descriptor or no memory. Whoever made it tries again; the directory is as good as before.
+    /// Logs that a call failed for lack of descriptors or memory. The directory stays online, and the caller must retry.
     pub(crate) fn note_out_of_resources(&self, error: &io::Error) {
         let now = self.now();
         let said_at = &self.out_of_resources_at;
         let last = MonoMillis::from_millis(said_at.load(Ordering::Relaxed));
-        // Every append may meet it.
+        // The warning is rate-limited, because every append may hit the same error.
         if last == MonoMillis::ZERO || now.since(last) >= RETRY_AFTER {
             said_at.store(now.as_millis().max(1), Ordering::Relaxed);
             tracing::warn!(path = %self.path.display(), %error, "out of file descriptors or \
@@ -259,7 +261,7 @@ impl Directory {
         }
     }
 
-    /// Draws the consequence of a fault: a full disk heals, a limit passes, anything else is final.
+    /// Reacts to a fault. A full disk suspends appends, a resource limit is only logged, and any other fault takes the directory offline.
     pub(crate) fn handle(&self, fault: Fault) {
         match fault {
             Fault::Full => self.met_full_disk(),
@@ -268,12 +270,12 @@ impl Directory {
         }
     }
 
-    /// Lets the cleaner see an open log.
+    /// Registers an open log with the cleaner.
     pub(crate) fn add_compacted(&self, log: &Arc<LogShared>) {
         self.compacted.lock().insert(log.key, Arc::downgrade(log));
     }
 
-    /// A log is closed, or not compacted.
+    /// Unregisters a log from the cleaner, because the log was closed or is not compacted.
     pub(crate) fn remove_compacted(&self, key: LogKey) {
         self.compacted.lock().remove(&key);
         self.holdups.forget(key, &Kind::OF_CLEANER);
@@ -286,13 +288,13 @@ impl Directory {
         compacted.values().filter_map(Weak::upgrade).collect()
     }
 
-    /// The age of the oldest call under way; zero if there is none.
+    /// The age of the oldest unfinished file system call, or zero if there is none.
     pub(crate) fn oldest_call_age(&self) -> Duration {
         self.watch.oldest(self.now()).unwrap_or_default()
     }
 }
 
-/// Writes a file aside, syncs it and puts it in place; the directory's sync is left to the caller.
+/// Replaces a file atomically by writing, syncing and renaming a temporary file. The caller must sync the directory.
 pub(crate) fn replace_file(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> Result<(), Fault> {
     let aside = path.with_added_extension("tmp");
     let file = fs.open(&aside, OpenMode::Create).map_err(Fault::of_call)?;

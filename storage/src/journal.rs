@@ -1,13 +1,13 @@
-//! The partition journal: what a directory knows of its logs without opening them.
+//! The partition journal, which records the state of every log in a data directory, so that the node knows it without opening the logs.
 //!
-//! One append-only file of checksummed records, each the whole state of one log, so the last record of a log is its
-//! state and replaying is a fold. The bytes are described in docs/formats/partition-journal.md.
+//! The journal is one append-only file of checksummed records. Each record holds the whole state of one log, so the last record of a log is
+//! its current state. The format is described in docs/formats/partition-journal.md.
 //!
-//! - A log is marked dirty here before its first unsynced write, and clean only after a sync of all of it.
-//! - A record that does not check is a torn tail only if no intact record follows it. Otherwise the journal is damaged: the
-//!   reader skips the damage, and no log is trusted whose last record comes before it.
-//! - `put` may be called by any thread and never syncs; `compact` belongs to the I/O thread, and `sync` to it and the
-//!   threads of its group.
+//! - A log is marked dirty before its first unsynced write. It is marked clean only after all its writes are synced.
+//! - An invalid record counts as a torn tail only if no intact record follows it. Otherwise the journal is damaged. The reader then skips
+//!   the damage, and distrusts every log whose last record comes before it.
+//! - Any thread may call `put`, which never syncs. Only the I/O thread may call `compact`. `sync` blocks on the disk, so a data core must
+//!   not call it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -34,7 +34,7 @@ pub(crate) use replay::{Replayed, replay};
 pub const FILE_NAME: &str = "partition-journal";
 /// Below this size a journal is never rewritten.
 const COMPACT_ABOVE_BYTES: u64 = 1 << 20;
-/// A journal is rewritten when it is this many times the size of what it says.
+/// A journal is rewritten when it exceeds this multiple of the size of its current records.
 const COMPACT_AT_RATIO: u64 = 4;
 
 /// One log of a directory: a topic id and a partition number.
@@ -52,35 +52,35 @@ impl std::fmt::Display for LogKey {
     }
 }
 
-/// What the journal says of one log.
+/// The state of one log, as recorded in the journal.
 ///
 /// S1: `recovery_point <= log_end`, `log_start <= log_end`, and everything below `recovery_point` is on stable storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogState {
-    /// The topic's name: with the partition number it names the log's directory.
+    /// The topic's name. Together with the partition number, it gives the name of the log's directory.
     pub topic: Arc<str>,
-    /// Everything below is on stable storage.
+    /// All records below this offset are on stable storage.
     pub recovery_point: Offset,
-    /// The offset after the last record (exclusive end) when this was written; exact if `is_dirty` is false.
+    /// The log end offset when this state was recorded. It is still exact if `is_dirty` is false.
     pub log_end: Offset,
     /// The first offset that may be read.
     pub log_start: Offset,
-    /// The last high watermark the log's user told.
+    /// The last high watermark that the log's owner reported.
     pub high_watermark: Offset,
-    /// The leader epoch of the last batch.
+    /// The log's latest leader epoch, which may have no batch yet.
     pub last_epoch: Option<LeaderEpoch>,
     /// Base offset of the active segment.
     pub active_base: Offset,
     /// Bytes of the active segment, up to `log_end`.
     pub active_size: u64,
-    /// Whether there may be bytes that no sync has covered.
+    /// Whether the log may have unsynced writes.
     pub is_dirty: bool,
 }
 
 /// Why the journal could not be opened, or the write-ahead log could not be replayed.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// The file starts with something else.
+    /// The file does not start with a valid journal header.
     #[error("{path} is not a partition journal")]
     NotAJournal {
         /// The file.
@@ -95,7 +95,7 @@ pub enum JournalError {
         path: PathBuf,
         /// The version in the file.
         found: u32,
-        /// The newest version known here.
+        /// The newest version that this release reads.
         known: u32,
     },
     /// The file system failed.
@@ -103,7 +103,7 @@ pub enum JournalError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What it said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -135,16 +135,16 @@ struct Inner {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
-    /// The rewritten journal while it takes the old one's place: records go to both.
+    /// The new file of a rewrite, until its rename is durable. Meanwhile every record is written to both files.
     successor: Option<Successor>,
-    /// Records put while the rewritten journal is being filled.
+    /// The records that arrive while a rewrite fills its new file. They are appended to that file afterwards.
     tee: Option<Vec<u8>>,
     logs: BTreeMap<LogKey, LogState>,
-    /// The size of one record for each of `logs`.
+    /// The approximate size of a journal with exactly one record for each entry of `logs`.
     live_bytes: u64,
     appended: u64,
     synced: u64,
-    /// The number of the last record that forgot a log.
+    /// The number of the last record that removed a log.
     last_removal: u64,
 }
 
@@ -153,12 +153,12 @@ struct Successor {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
-    /// The last record that was on stable storage when it was complete.
+    /// The number of the last record that the rewrite has synced to this file.
     synced: u64,
 }
 
 impl Journal {
-    /// Whether `dir` has a journal that [`Journal::open`] would read. A crash while it was created leaves none.
+    /// Whether `dir` has a journal that [`Journal::open`] would read. A file without a complete, valid header does not count.
     ///
     /// # Errors
     /// [`JournalError`]; nothing was changed.
@@ -198,7 +198,7 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Opens the journal and changes nothing in it. `stop` describes a clean stop that came last.
+    /// Opens the journal without repairing it, or creates it if there is none. `stop` is the marker of the last stop, if that was clean.
     pub(crate) fn read(
         fs: &Arc<dyn Fs>,
         dir: &Path,
@@ -210,7 +210,7 @@ impl Journal {
             source,
         };
         let file = match fs.open(&path, OpenMode::Existing) {
-            // A crash while the journal was created leaves less than a header: nothing was promised by it.
+            // A file shorter than a header is left over from a crash during its creation. It holds no record, so it is replaced.
             Ok(file) if file.stat().map_err(io)?.len >= format::HEADER_BYTES as u64 => file,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
             _ => {
@@ -281,7 +281,7 @@ impl Journal {
         logs: BTreeMap<LogKey, LogState>,
         was_there: bool,
     ) -> Self {
-        // What a process wrote that was killed is in the page cache, and no further: it counts as written just now.
+        // The records of a killed process may be only in the page cache, so an existing journal counts as unsynced.
         let inherited = u64::from(was_there);
         let inner = Inner {
             format,
@@ -305,7 +305,7 @@ impl Journal {
         }
     }
 
-    /// Whether there was an intact one before this start: what it does not know then was never promised to anybody.
+    /// Whether an intact journal existed at startup. If so, a log that the journal does not list has never had a flush acknowledged.
     pub(crate) fn was_there(&self) -> bool {
         self.was_there && self.outdated.is_none()
     }
@@ -314,7 +314,7 @@ impl Journal {
         self.inner.lock()
     }
 
-    /// What is known of `key`.
+    /// The recorded state of a log.
     pub fn state(&self, key: LogKey) -> Option<LogState> {
         self.lock().logs.get(&key).cloned()
     }
@@ -339,15 +339,15 @@ impl Journal {
         self.len() == 0
     }
 
-    /// Writes the state of a log; durable once [`Journal::is_synced`] says so of the returned number.
+    /// Appends a record with the state of a log, without syncing it. Returns the record's number, for use with [`Journal::is_synced`].
     ///
     /// # Errors
-    /// The write's; the journal then still says what it said before.
+    /// The write failed. The recorded state is then unchanged.
     pub fn put(&self, key: LogKey, state: LogState) -> io::Result<u64> {
         self.append(Entry::Put(key, state))
     }
 
-    /// Forgets a log.
+    /// Appends a record that removes a log from the journal, and returns the record's number.
     ///
     /// # Errors
     /// As [`Journal::put`].
@@ -358,7 +358,7 @@ impl Journal {
     fn append(&self, entry: Entry) -> io::Result<u64> {
         let record = entry.encode()?;
         let mut inner = self.lock();
-        // A record of which only a part was written lies beyond `len` and is overwritten by the next one.
+        // After a partial write, the fragment lies beyond `len`, where the next record overwrites it.
         write_all_at(&*inner.file, &record, inner.len)?;
         if let Some(successor) = &mut inner.successor {
             write_all_at(&*successor.file, &record, successor.len)?;
@@ -383,7 +383,7 @@ impl Journal {
         Ok(inner.appended)
     }
 
-    /// Sees to it that no log that was forgotten comes back with a power cut.
+    /// Syncs the journal if it has an unsynced removal, so that a power failure cannot bring a removed log back.
     ///
     /// # Errors
     /// As [`Journal::sync`].
@@ -405,10 +405,10 @@ impl Journal {
         self.lock().synced >= number
     }
 
-    /// Brings all records put so far to stable storage; does nothing if they are there.
+    /// Syncs all records that were appended so far. Does nothing if they are already synced.
     ///
     /// # Errors
-    /// The sync's, which is final for the directory (S7).
+    /// This sync or an earlier one failed, which is fatal for the directory (S7).
     pub fn sync(&self) -> io::Result<()> {
         let mut has_failed = self.has_sync_failed.lock();
         if *has_failed {
@@ -427,7 +427,7 @@ impl Journal {
             let successor = successor.map(|successor| Arc::clone(&successor.file));
             (Arc::clone(&inner.file), successor, inner.appended)
         };
-        // Outside the lock: a core that marks a log dirty never waits for a disk.
+        // Sync without holding the lock, so that a data core that marks a log dirty never waits for the disk.
         file.sync()?;
         successor.map_or(Ok(()), |successor| successor.sync())?;
         let mut inner = self.lock();
@@ -435,34 +435,34 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether old records outweigh the state so far that [`Journal::compact`] pays, or an earlier one is not done.
+    /// Whether [`Journal::compact`] should run, because most records are obsolete or an earlier rewrite is unfinished.
     pub fn is_compaction_due(&self) -> bool {
         let inner = self.lock();
         let live = inner.live_bytes;
         inner.successor.is_some() || inner.len > COMPACT_ABOVE_BYTES.max(COMPACT_AT_RATIO * live)
     }
 
-    /// Rewrites the journal aside and puts it in place of the old one. On the I/O thread only.
+    /// Replaces the journal with a new file that has only the current record of each log. On the I/O thread only.
     ///
-    /// At every moment one complete journal is under the name: records put meanwhile go to both files from the
-    /// moment the new one is complete until its name is durable.
+    /// A crash always leaves a complete journal. From the moment the new file is complete until its rename is durable, new records are
+    /// written to both files.
     ///
     /// # Errors
-    /// After one that passes the next call goes on; meanwhile nothing is lost.
+    /// A file system call failed. After a temporary error no record is lost, and the next call completes the rewrite.
     pub(crate) fn compact(&self) -> Result<(), Fault> {
         let format = self.lock().format;
         self.rewrite(format)
     }
 
-    /// Whether the journal may have the version that keeps releases without a write-ahead log out of the directory.
+    /// Whether the journal's format version may announce a write-ahead log. Releases without a write-ahead log refuse that version.
     pub(crate) fn announces_write_ahead(&self) -> bool {
         !self.has_format(PLAIN)
     }
 
-    /// Gives the journal that version or takes it away, durably. On the I/O thread only.
+    /// Durably switches the journal to the format version that announces a write-ahead log, or back. On the I/O thread only.
     pub(crate) fn announce_write_ahead(&self, may_exist: bool) -> Result<(), Fault> {
         let format = if may_exist { WITH_WRITE_AHEAD } else { PLAIN };
-        // The first rewrite may only finish an earlier one.
+        // This is a loop because the first call may only finish an interrupted rewrite to the other format.
         while !self.has_format(format) {
             self.rewrite(format)?;
         }
@@ -499,7 +499,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes and syncs what the journal says; from then on records go there, too.
+    /// Writes the current state of all logs to the new file `aside`, and syncs it. Later records are appended to that file too.
     fn write_successor(&self, aside: &Path, format: FileFormat) -> Result<(), Fault> {
         let mut bytes = format.header().to_vec();
         {
@@ -514,7 +514,7 @@ impl Journal {
         let file = file.map_err(Fault::of_call)?;
         file.set_len(0).map_err(Fault::of_call)?;
         write_all_at(&*file, &bytes, 0).map_err(Fault::of_call)?;
-        // Most of it before the lock is taken, so that the second sync is short.
+        // Sync the bulk of the file now, so that the second sync below is short.
         file.sync().map_err(Fault::Sync)?;
         let appended = {
             let mut inner = self.lock();

@@ -1,18 +1,18 @@
-//! One partition's log: a single writer, many readers that never wait for it.
+//! The log of one partition. It has a single writer, and any number of readers, which never wait for the writer.
 //!
-//! The writer is a plain value that its owner drives with `&mut self`. It starts no thread and waits for no disk but
-//! the page cache: whatever syncs, renames, removes or scans is posted to the directory's I/O thread, and
-//! [`LogEvent`](crate::LogEvent)s tell when it is done. After every change a new [`LogView`] is published whole.
+//! The writer is a plain value that its owner drives through `&mut self`. It starts no thread and writes only to the page cache. It posts
+//! syncs, renames, removals and scans to the directory's I/O thread, which reports back with a [`LogEvent`](crate::LogEvent). After every
+//! change, the writer atomically publishes a new [`LogView`] for the readers.
 //!
-//! An append has two steps. `prepare` checks a batch and gives it offsets without changing the log; `write` puts a
-//! whole group of prepared batches into the page cache with one call; `commit` makes them part of the log. A write
-//! that fails or falls short is cut back and fails its group, and the log is as if the group had never been.
+//! An append has three steps. `prepare` checks a batch and assigns its offsets. `write` puts a group of prepared batches into the page
+//! cache with one call. `commit` makes them part of the log. If the write fails, the file is truncated to its old size and the whole group
+//! fails without changing the log.
 //!
 //! - S1: `log_start <= log_end`, and `flushed_end <= log_end`.
-//! - S2: offsets are dense on a leader and rise on a follower. S3: leader epochs never fall.
-//! - S5: nothing below the log end changes, except by truncation and by the cleaner, which takes superseded records; and
-//!   even then no byte that a reader may hold a range of is rewritten, because a truncated log goes on in a new file, and
-//!   a cleaned segment is one.
+//! - S2: a leader assigns offsets without gaps, and a follower accepts only increasing offsets. S3: leader epochs never decrease.
+//! - S5: nothing below the log end changes, except by truncation, repair and compaction. Compaction removes only superseded records. No
+//!   byte in a reader's file range is ever overwritten, because a truncated log continues in a new file and a cleaned segment is a new file
+//!   too.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -79,13 +79,13 @@ pub struct PartitionLog {
     producers: ProducerStates,
     snapshots: Snapshots,
     transactions: Transactions,
-    /// The first offset of the transaction that is noted as a holdup.
+    /// The first offset of the open transaction that was last reported to the directory as a `Holdup`.
     noted_transaction: Option<Offset>,
     phase: Phase,
     unflushed: Unflushed,
 }
 
-/// The log's ends, and the counters that tell views apart.
+/// The log's start and end offsets, and the counts of truncations (`generation`) and writes that distinguish its views.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     log_start: Offset,
@@ -94,15 +94,15 @@ struct Bounds {
     writes: u64,
 }
 
-/// What only the writer knows of the last segment.
+/// The writer's private state of the active segment.
 #[derive(Debug)]
 pub(crate) struct Growing {
     pub(crate) size: u64,
     pub(crate) index: SegmentIndex,
     /// The highest timestamp of the segment's first batch.
     pub(crate) first_timestamp: Option<WallMillis>,
-    /// When the segment was begun, and stands in for a first timestamp that is not known. Of one that was found, the first
-    /// timestamp, or when it was opened.
+    /// When the segment was created. It is used when there is no first timestamp. For a segment loaded from disk, this is the earlier of
+    /// its first timestamp and the time of loading.
     pub(crate) created: Option<WallMillis>,
     pub(crate) tail: Option<(Offset, u64)>,
     pub(crate) written: Written,
@@ -112,20 +112,20 @@ pub(crate) struct Growing {
 #[derive(Debug)]
 enum Phase {
     Ready,
-    /// A truncation's files are being put in place.
+    /// The I/O thread has not finished the file work of a truncation.
     Truncating(Arc<TruncationSlot>),
-    /// A failed write could not be cut back: the end of the file is not known.
+    /// A failed write could not be undone, so the end of the file is unknown.
     Failed,
 }
 
-/// What waits for a flush.
+/// The records and bytes that were appended since the writer last requested a flush.
 #[derive(Clone, Copy, Debug, Default)]
 struct Unflushed {
     messages: u64,
     bytes: u64,
 }
 
-/// A log as recovery or a clean open found it.
+/// The state of a log as read from its files, by recovery or by a clean open.
 #[derive(Debug)]
 pub(crate) struct Found {
     pub(crate) log_start: Offset,
@@ -133,7 +133,7 @@ pub(crate) struct Found {
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) active: Growing,
     pub(crate) epochs: EpochCache,
-    /// What the checkpoint holds of them.
+    /// The leader epochs that the checkpoint file holds.
     pub(crate) written_epochs: EpochCache,
     pub(crate) producers: ProducerStates,
     /// The offset from which the producers were replayed.
@@ -144,7 +144,7 @@ pub(crate) struct Found {
 }
 
 impl Growing {
-    /// A segment that begins at `base`.
+    /// Creates the state of an empty segment with the base offset `base`.
     pub(crate) fn new(base: Offset, config: &SegmentConfig) -> Self {
         Self {
             size: 0,
@@ -217,12 +217,12 @@ impl PartitionLog {
         }
     }
 
-    /// Which log this is.
+    /// The topic id and partition number of this log.
     pub fn key(&self) -> LogKey {
         self.shared.key
     }
 
-    /// The log as it is now.
+    /// The current view of the log.
     pub fn view(&self) -> Arc<LogView> {
         self.shared.view.load_full()
     }
@@ -242,7 +242,7 @@ impl PartitionLog {
         self.bounds.log_end
     }
 
-    /// Everything below is on stable storage. Never above the log end.
+    /// The offset below which all records are on stable storage. It never exceeds the log end.
     pub fn flushed_end(&self) -> Offset {
         self.shared.flushed()
     }
@@ -252,18 +252,18 @@ impl PartitionLog {
         &self.config
     }
 
-    /// Replaces the settings; what is on disk is not touched.
+    /// Replaces the settings. Existing files are not changed.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.shared.set_config(&config);
         self.config = config;
     }
 
-    /// What is known of the log's producers.
+    /// The state of the log's producers.
     pub fn producers(&self) -> &ProducerStates {
         &self.producers
     }
 
-    /// Forgets producers that have been idle for longer than the settings say; how many.
+    /// Forgets the producers that have been idle for longer than the configured expiry, and returns their number.
     ///
     /// One call forgets a few thousand at most. Call it again while [`Self::producer_expiry_due`] has passed.
     pub fn expire_producers(&mut self, now: WallMillis) -> usize {
@@ -277,7 +277,7 @@ impl PartitionLog {
         self.shared.directory.failure()
     }
 
-    /// Remembers what the journal is to say of the high watermark, and how far readers and the cleaner may go. Writes nothing.
+    /// Sets the high watermark, which limits readers and the cleaner. This does no I/O: the log's next journal record stores the value.
     pub fn note_high_watermark(&mut self, high_watermark: Offset) {
         let bounded = high_watermark.clamp(self.bounds.log_start, self.bounds.log_end);
         if self.transactions.committed(&self.producers, bounded) {
@@ -303,16 +303,16 @@ impl PartitionLog {
         self.shared.set_holdup(Kind::Transaction, holdup);
     }
 
-    /// Asks for a flush of everything committed so far; a [`LogEvent::Flushed`](crate::LogEvent) answers.
+    /// Requests a flush of all records appended so far. [`LogEvent::Flushed`](crate::LogEvent) reports its completion.
     pub fn request_flush(&mut self) {
         self.unflushed = Unflushed::default();
         self.shared.request_flush();
     }
 
-    /// Notes that `epoch` begins at the log end, as a new leader does. Needs no sync: if a crash
-    /// forgets it, no record of that epoch was kept either.
+    /// Records that `epoch` starts at the log end. A new leader calls this. No sync is needed, because recovery rebuilds the epoch from its
+    /// batches if any of them survive a crash.
     ///
-    /// False, and nothing happens, if the log has seen a later epoch (S3).
+    /// Returns false and changes nothing if the log already has a later epoch (S3).
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch) -> bool {
         if self
             .epochs
@@ -327,7 +327,7 @@ impl PartitionLog {
     }
 
     fn learn_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
-        // The usual case costs a comparison; only a change copies the cache, because views share it.
+        // Views share the cache, so changing it makes a copy. The comparison avoids that copy when the epoch is unchanged.
         if self
             .epochs
             .latest()
@@ -337,10 +337,10 @@ impl PartitionLog {
         }
     }
 
-    /// Takes a batch that was written into what is known of producers and transactions.
+    /// Applies a written batch to the producer and transaction state.
     fn replay(&mut self, batch: &BatchView<'_>) {
         if let Err(error) = self.transactions.replay(&mut self.producers, batch) {
-            // It is in the log all the same; a marker that can not be read ends no transaction.
+            // The batch stays in the log, but an unreadable marker ends no transaction.
             tracing::error!(log = %self.shared.key, %error, "cannot read a transaction marker, so its transaction stays open");
         }
     }
@@ -367,7 +367,7 @@ impl PartitionLog {
         self.shared.view.store(Arc::new(self.next_view()));
     }
 
-    /// Takes up what a finished truncation left; true if appends are possible.
+    /// Whether the log accepts appends. If a truncation has just finished, this first installs the rebuilt producer state.
     pub fn is_ready(&mut self) -> bool {
         if let Phase::Truncating(slot) = &self.phase
             && slot.is_done.load(Ordering::Acquire)

@@ -1,13 +1,17 @@
-//! One data directory: many logs, one I/O thread, one fate.
+//! A data directory, which creates, opens, closes, recovers and removes partition logs.
 //!
-//! - A second process, another cluster, another node or a newer format is refused before anything is changed.
-//! - Starting reads the journal and opens no log: a clean directory of any size starts at once. After an unclean stop
-//!   it replays the write-ahead log. Then exactly the dirty logs are scanned, and none of them can be opened before.
-//! - A log whose directory is gone is a hole from its start to its end, never empty.
-//! - The marker of a clean stop is written last and taken away first, durably both times.
-//! - S7: a failed sync takes the directory offline for good.
+//! All logs of a directory share one journal and one I/O thread, and they go offline together. Most requests are queued for that thread,
+//! which answers through a callback.
 //!
-//! What lies in a directory is described in docs/formats/log-directory.md.
+//! - Startup refuses a directory that another process uses, that belongs to another cluster or node, or that has a newer format. It does so
+//!   before it changes anything.
+//! - Startup reads the journal and opens no log, so a clean directory of any size starts at once. After an unclean stop, it replays the
+//!   write-ahead log. Only the dirty logs are then scanned, and they cannot be opened before their scan.
+//! - A log whose subdirectory is missing becomes one hole from its start to its end. It is never treated as empty.
+//! - A clean stop durably writes a marker as its last step. Startup durably removes the marker before it serves anything.
+//! - S7: a failed sync takes the directory offline until a restart.
+//!
+//! The files of a directory are described in docs/formats/log-directory.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -63,37 +67,37 @@ pub use start::StartError;
 pub use stop::{CloseError, StopError};
 pub use stopped::{StoppedDir, StoredLog};
 
-/// Called once on the I/O thread with what became of a request.
+/// A callback that receives the result of a request. It is called at most once, normally on the I/O thread.
 pub type Done<T> = Box<dyn FnOnce(T) + Send>;
 
-/// How a directory is started.
+/// The options for starting a data directory.
 #[derive(Clone, Debug)]
 pub struct LogDirOptions {
-    /// The directory; made if it is not there.
+    /// The directory's path. It is created if it does not exist.
     pub path: PathBuf,
-    /// The file system it is on.
+    /// The file system that holds the directory.
     pub fs: Arc<dyn Fs>,
-    /// The clocks.
+    /// The source of monotonic and wall-clock time.
     pub clock: Arc<dyn Clock>,
-    /// Who is told of what happens.
+    /// The receiver of the directory's events.
     pub events: Arc<dyn LogEvents>,
     /// The node that the directory belongs to.
     pub node_id: i32,
-    /// The directory's identity if it has none yet.
+    /// The id to give the directory if it has none yet.
     pub new_id: DirectoryId,
-    /// Limits and counts.
+    /// Resource limits and intervals.
     pub tuning: Tuning,
 }
 
-/// Limits and counts of a directory.
+/// The resource limits and intervals of a data directory.
 #[derive(Clone, Debug)]
 pub struct Tuning {
-    /// `num.recovery.threads.per.data.dir`. With 0 nothing runs by itself, neither recovery nor the I/O thread: the
-    /// owner calls [`LogDir::run_pending`].
+    /// `num.recovery.threads.per.data.dir`. With 0, the directory starts neither recovery threads nor an I/O thread, and its owner must
+    /// call [`LogDir::run_pending`].
     pub threads: usize,
-    /// Bytes kept back for the time when the disk is full.
+    /// The size of the reserve file that is deleted when the disk becomes full.
     pub ballast_bytes: u64,
-    /// Requests that may wait for the I/O thread.
+    /// The maximum number of requests that may wait for the I/O thread.
     pub queue_capacity: usize,
     /// How often Kafka's text checkpoints are written.
     pub checkpoint_every: Duration,
@@ -103,7 +107,7 @@ pub struct Tuning {
     /// From this number of logs on, closing or recovering a small log writes no index and no snapshot. Reading such a log again
     /// takes less time than the syncs of those files.
     pub crowded_from: usize,
-    /// The size of one file of the write-ahead log, which has at most two. The default of 32 MiB is also the maximum.
+    /// The size limit of each of the write-ahead log's files, of which at most two exist. The default of 32 MiB is also the maximum.
     pub write_ahead_file_bytes: u64,
 }
 
@@ -124,7 +128,7 @@ impl Default for Tuning {
 }
 
 impl LogDirOptions {
-    /// Options with a new identity and the usual limits.
+    /// Creates options with a random directory id and the default limits.
     pub fn new(
         path: PathBuf,
         fs: Arc<dyn Fs>,
@@ -145,16 +149,16 @@ impl LogDirOptions {
     }
 }
 
-/// What can be said of a log without opening it.
+/// The status of a log in its data directory.
 #[derive(Clone, Debug)]
 pub enum LogStatus {
-    /// It can be opened.
+    /// The log is closed and can be opened.
     Closed,
-    /// It was not closed in order and waits for its scan.
+    /// The log was not closed cleanly, and is waiting for its recovery scan.
     Unrecovered,
-    /// It is open.
+    /// The log is open.
     Open,
-    /// It can not be opened, and the reason.
+    /// The log cannot be opened, for the given reason.
     Offline(Arc<OpenError>),
 }
 
@@ -168,29 +172,30 @@ pub struct LogDir {
     clean_epoch: Option<i64>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     tuning: Tuning,
-    /// Held until the directory is stopped.
+    /// The lock file, which is held until the directory is stopped.
     lock: Mutex<Option<Arc<dyn File>>>,
 }
 
-/// What is known of the logs besides their journal.
+/// The in-memory state of the directory's logs, which the journal does not record.
 #[derive(Debug, Default)]
 struct Catalog {
-    /// Those that are not simply closed.
+    /// The status of each log. A log without an entry is closed.
     statuses: Mutex<BTreeMap<LogKey, LogStatus>>,
-    /// Those whose status is [`LogStatus::Unrecovered`], which every health probe asks for. It changes under the lock of `statuses`.
+    /// The logs that are [`LogStatus::Unrecovered`], kept separately because every health probe lists them. This set changes only under the
+    /// lock of `statuses`.
     unrecovered: Mutex<BTreeSet<LogKey>>,
-    /// Closed logs whose files are being scanned or removed: one job at a time has a [`Claim`] to them.
+    /// The closed logs that are being scanned or removed. Only one job at a time can hold the [`Claim`] to a log.
     claimed: Mutex<BTreeSet<LogKey>>,
-    /// Those whose removal was begun and is not done.
+    /// The logs whose removal is in progress.
     leaving: Mutex<BTreeSet<LogKey>>,
-    /// Closed ones that retention has looked at.
+    /// The result of the last retention check of each closed log.
     looked: Mutex<BTreeMap<LogKey, retain::Looked>>,
 
-    /// Those in which a segment was salvaged since the start.
+    /// The logs in which a segment was salvaged since startup.
     salvaged: Mutex<BTreeSet<LogKey>>,
 }
 
-/// The right to work on the files of a closed log; it ends when this is dropped.
+/// The exclusive right to work on the files of a closed log. Dropping the claim releases it.
 struct Claim {
     catalog: Arc<Catalog>,
     key: LogKey,
@@ -249,7 +254,7 @@ impl Catalog {
         self.looked.lock().get(&key).cloned()
     }
 
-    /// It holds until the log is something else than closed.
+    /// Caches the result of a retention check until the log's status next changes.
     fn set_looked(&self, key: LogKey, looked: retain::Looked) {
         self.looked.lock().insert(key, looked);
     }
@@ -258,7 +263,7 @@ impl Catalog {
     fn claim(self: &Arc<Self>, key: LogKey) -> Option<Claim> {
         let catalog = Arc::clone(self);
         let is_free = self.claimed().insert(key);
-        // Made only if it is free: one that is dropped would end the other job's claim.
+        // Construct the `Claim` only on success, because dropping an unused one would release the other job's claim.
         is_free.then(|| Claim { catalog, key })
     }
 
@@ -277,7 +282,7 @@ impl LogDir {
         self.directory.id
     }
 
-    /// The path it was started with.
+    /// The directory's path.
     pub fn path(&self) -> &std::path::Path {
         &self.directory.path
     }
@@ -292,7 +297,7 @@ impl LogDir {
         self.clean_epoch
     }
 
-    /// Every log and what the journal says of it: exact for a closed log, a little old for an open one.
+    /// The journal's state of every log. It is exact for a closed log, and may lag behind for an open one.
     pub fn logs(&self) -> Vec<(LogKey, LogState)> {
         self.directory.journal.logs()
     }
@@ -302,12 +307,12 @@ impl LogDir {
         self.directory.journal.len()
     }
 
-    /// What the journal says of one log.
+    /// The journal's state of one log.
     pub fn log(&self, key: LogKey) -> Option<LogState> {
         self.directory.journal.state(key)
     }
 
-    /// Bytes of a log's segment files, without opening the log. What can't be read counts as nothing.
+    /// The total size of a log's `.log` files, found without opening the log. An unreadable file counts as 0 bytes.
     pub fn size_on_disk(&self, key: LogKey) -> u64 {
         let (Some(state), fs) = (self.log(key), &self.directory.fs) else {
             return 0;
@@ -337,7 +342,7 @@ impl LogDir {
         self.catalog.status(key)
     }
 
-    /// Whether the log may have lost records that were synced, without knowing which.
+    /// Whether the log may have lost an unknown number of synced records at its end.
     pub fn is_in_doubt(&self, key: LogKey) -> bool {
         self.directory.journal.outdated().is_some() || self.directory.doubts.contains(key)
     }
@@ -349,22 +354,23 @@ impl LogDir {
         }
     }
 
-    /// Makes doubts outlast a restart, from now on and in all later runs.
+    /// Starts storing on disk which logs are in doubt. This stays enabled in all later runs.
     pub fn store_doubts(&self) {
         self.write_doubts(Doubts::begin_to_store);
     }
 
-    /// Says whether logs may append to their checksums and leave out large producer snapshots, which needs feature level 21.
+    /// Sets whether logs may append to their checksum files and skip large producer snapshots. This needs feature level 21.
     pub fn allow_cheap_rolls(&self, is_allowed: bool) {
         self.directory.cheap_rolls.allow(is_allowed);
     }
 
-    /// Says whether small flushes may share a write-ahead log, which needs feature level 23. Once they may not, it is drained and removed.
+    /// Sets whether small flushes may share a write-ahead log, which needs feature level 23. Disabling it drains and removes its files.
     pub fn allow_write_ahead_log(&self, is_allowed: bool) {
         write_ahead::allow(&self.directory, is_allowed);
     }
 
-    /// False once the write-ahead log is forbidden and removed, so that a release without one may have the directory.
+    /// Whether the write-ahead log is enabled or not yet removed. Once this is false, a release without that feature can open the
+    /// directory.
     pub fn uses_write_ahead_log(&self) -> bool {
         self.directory.write_ahead.is_allowed() || self.directory.journal.announces_write_ahead()
     }
@@ -405,7 +411,7 @@ impl LogDir {
         self.directory.oldest_call_age()
     }
 
-    /// Takes the directory offline, because a call has not come back for `age` (S7: for good, even if it does).
+    /// Takes the directory offline because a call has been blocked for `age`. It stays offline even if the call returns later (S7).
     pub fn give_up(&self, age: Duration) {
         let text = format!(
             "the disk hangs: a file system call has not returned for {} ms",
@@ -420,23 +426,23 @@ impl LogDir {
         self.directory.failure()
     }
 
-    /// Whether appends are refused because a write met a full disk.
+    /// Whether appends are refused because the disk is full.
     pub fn is_disk_full(&self) -> bool {
         self.directory.is_full()
     }
 
-    /// Room on the directory's volume.
+    /// The total and free space of the directory's volume.
     ///
     /// # Errors
-    /// What the file system says.
+    /// The file system failed.
     pub fn space(&self) -> std::io::Result<Space> {
         self.directory.fs.space(&self.directory.path)
     }
 
-    /// Room on the directory's volume as `df` counts it: the total leaves out what only a privileged process may use.
+    /// The space of the directory's volume as `df` counts it. The total excludes the blocks that are reserved for privileged processes.
     ///
     /// # Errors
-    /// What the file system says.
+    /// The file system failed.
     pub fn usable_space(&self) -> std::io::Result<Space> {
         let space = self.space()?;
         let reserved = self.directory.fs.reserved(&self.directory.path)?;
@@ -447,11 +453,11 @@ impl LogDir {
     }
 
     /// Returns how many more bytes must become free so that `percent` of the disk is free and the directory accepts writes.
-    /// It is 0 if `percent` is 0, or if the disk cannot be asked.
+    /// The result is 0 if `percent` is 0, or if the free space cannot be read.
     pub fn bytes_to_free(&self, percent: u64) -> u64 {
         let space = self.usable_space().ok().filter(|_| percent > 0);
         space.map_or(0, |space| {
-            // On a small disk, the released ballast alone is more than the percentage.
+            // On a small disk, deleting the ballast can already satisfy `percent`, although the directory still refuses writes.
             let to_heal = if self.is_disk_full() {
                 crate::directory::ballast::room_needed(self.directory.ballast_bytes)
             } else {
@@ -463,7 +469,7 @@ impl LogDir {
         })
     }
 
-    /// What retention and compaction wait for in this directory.
+    /// The conditions that currently delay retention or compaction in this directory, each with its log.
     pub fn holdups(&self) -> Vec<(LogKey, Holdup)> {
         self.directory.holdups.all()
     }
@@ -478,20 +484,20 @@ impl LogDir {
         self.directory.queue.offer(job)
     }
 
-    /// Lets the threads finish what is posted, and waits for them.
+    /// Lets the threads finish the posted work, and joins them.
     fn end_threads(&self) {
         self.directory.queue.close();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
-            // The last owner may be a callback on the I/O thread itself: it can not wait for its own end.
+            // A callback on the I/O thread may drop the last reference to the directory, and a thread cannot join itself.
             if thread.thread().id() != std::thread::current().id() {
-                // A thread that panicked has said why; what it left is what a crash leaves.
+                // A panic has already been reported, and it leaves the files in the same state as a crash.
                 let _ = thread.join();
             }
         }
     }
 
-    /// Lets another process have the directory.
+    /// Releases the lock file, so that another process can use the directory.
     fn release(&self) {
         *self.lock.lock() = None;
     }
@@ -503,7 +509,7 @@ impl LogDir {
 }
 
 impl Drop for LogDir {
-    /// Ends the directory's threads, so that nothing touches its files once the lock is gone.
+    /// Stops the directory's threads, so that nothing touches its files after the lock is released.
     fn drop(&mut self) {
         self.end_threads();
     }
@@ -513,8 +519,7 @@ fn refuse<T>(done: Done<Result<T, OpenError>>, error: impl Into<OpenError>) {
     done(Err(error.into()));
 }
 
-/// What a request to open a log ends with.
+/// The callback of a request to open a log.
 pub type OpenDone = Done<Result<PartitionLog, OpenError>>;
 
-/// What an open log is configured with.
 type Config = Arc<LogConfig>;

@@ -1,9 +1,12 @@
-//! From files to a log: trusting them after a clean stop, or checking them after anything else.
+//! Loads a log from its files, and recovers it after a crash or damage.
 //!
-//! - S6: whatever was lost in a crash, the log opens as a prefix of what was appended that contains all that was
-//!   synced. What is damaged or missing below the recovery point becomes a hole (S10).
-//! - S4: every batch that is looked at is checked whole; above the recovery point, the first that fails ends the log.
-//! - S8: indexes, snapshots and epochs are made again from the batches where they are missing.
+//! `load` trusts the files of a cleanly closed log. `scan` checks any other log, starting at the segment with the recovery point. `salvage`
+//! splits a damaged segment into intact segments and holes, and `patch` later fills those holes.
+//!
+//! - S6: after any crash, the log opens as a prefix of the appended records that includes all synced records. Records that are damaged or
+//!   missing below the recovery point become a hole (S10).
+//! - S4: the scan checks the CRC of every batch that it reads. Above the recovery point, the log ends at the first invalid batch.
+//! - S8: missing indexes, snapshots and leader epochs are rebuilt from the batches.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -33,10 +36,10 @@ mod scan;
 pub(crate) use load::{load, load_segments};
 pub(crate) use patch::Patch;
 
-/// A log whose files are in order and durable.
+/// The result of a recovery, after which the log's files are consistent and durable.
 #[derive(Debug)]
 pub(crate) struct Recovered {
-    /// What the journal is to say of it.
+    /// The state to record in the journal.
     pub(crate) state: LogState,
     /// Whether a segment was salvaged, which may have left holes.
     pub(crate) was_salvaged: bool,
@@ -86,7 +89,7 @@ pub(crate) fn recover(
     }
 }
 
-/// Prepares a closed log for an earlier start, and returns whether segments are missing from there on.
+/// Prepares a closed log for moving its log start back to `start`. Returns whether the segment that would contain `start` is missing.
 ///
 /// The epochs and the producers' snapshots say nothing about the earlier records, so they are rebuilt from the batches.
 pub(crate) fn prepare_earlier_start(home: &Home, start: Offset) -> Result<bool, OpenError> {
@@ -102,13 +105,13 @@ pub(crate) fn prepare_earlier_start(home: &Home, start: Offset) -> Result<bool, 
 /// Why a log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The directory knows nothing of such a log.
+    /// The directory has no such log.
     #[error("no such log")]
     Unknown,
     /// The log is open already.
     #[error("the log is open")]
     AlreadyOpen,
-    /// The log is being removed: try again later, when there is none.
+    /// The log is being removed. Retry after the removal has finished.
     #[error("the log is being removed")]
     Leaving,
     /// The log has not been scanned since an unclean stop: wait for `LogEvent::Recovered`.
@@ -117,34 +120,34 @@ pub enum OpenError {
     /// The queue of the I/O thread is full: try again later.
     #[error(transparent)]
     Busy(#[from] crate::directory::queue::QueueFull),
-    /// The log is offline since the start, or since its recovery.
+    /// The log is offline, because its recovery failed.
     #[error("the log is offline, because it could not be opened")]
     LogOffline {
-        /// Why.
+        /// The error that took the log offline.
         source: Arc<OpenError>,
     },
-    /// The log's directory is gone. It is not taken for empty.
+    /// The log's directory is missing. The log is not treated as empty.
     #[error("directory {name} is in the journal but not on the disk")]
     MissingDirectory {
         /// The directory's name.
         name: String,
     },
-    /// Another log has the directory: one of the same topic name that is not deleted yet.
+    /// The log of an earlier topic with the same name still occupies the directory.
     #[error(
         "the directory {name} is still in use by an earlier topic of the same name (log {owner}); the node tries again"
     )]
     DirectoryTaken {
         /// The directory's name.
         name: String,
-        /// The log it belongs to.
+        /// The log that occupies the directory.
         owner: LogKey,
     },
-    /// The directory belongs to another topic than the journal says.
+    /// The topic id in the log's directory differs from the one in the journal.
     #[error("partition.metadata names the topic id {found}, not {expected}")]
     WrongTopic {
         /// The topic id asked for.
         expected: LogId,
-        /// The one in the directory.
+        /// The topic id in `partition.metadata`.
         found: LogId,
     },
     /// `partition.metadata` is not there.
@@ -153,10 +156,10 @@ pub enum OpenError {
     /// `partition.metadata` can not be read.
     #[error(transparent)]
     DamagedMetadata(#[from] PartitionMetadataError),
-    /// Less is there than was on stable storage.
+    /// The log ends below its recovery point, so synced records are missing.
     #[error("the log ends at {found}, but everything below {recovery_point} was on stable storage")]
     LostSynced {
-        /// What was promised.
+        /// The offset below which all records had been synced.
         recovery_point: Offset,
         /// Where the batches end.
         found: Offset,
@@ -170,13 +173,13 @@ pub enum OpenError {
     /// The process or the machine has no descriptors or no memory left: try again later.
     #[error("out of file descriptors or memory")]
     OutOfResources {
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The file system failed; the directory is offline.
     #[error("a file system call failed")]
     Io {
-        /// What it said.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The directory is offline.
@@ -185,7 +188,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// The base offset of the segment that has to be salvaged, if that is the cure.
+    /// The base offset of the segment to salvage, if the error reports a damaged segment.
     pub(crate) fn damaged_segment(&self) -> Option<Offset> {
         match self {
             Self::Read(ReadError::Segment { base, source }) if source.is_damage() => Some(*base),
@@ -193,7 +196,7 @@ impl OpenError {
         }
     }
 
-    /// Whether another try may succeed although nothing was done about the log.
+    /// Whether the error is temporary, so that a retry may succeed without any repair.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,
@@ -218,16 +221,16 @@ impl From<Fault> for OpenError {
     }
 }
 
-/// Everything that is needed to find a log's files.
+/// The context for loading or recovering one log: its location, its settings and the current time.
 #[derive(Clone, Debug)]
 pub(crate) struct Site {
     pub(crate) key: LogKey,
     pub(crate) home: Arc<Home>,
     pub(crate) config: Arc<LogConfig>,
     pub(crate) now: WallMillis,
-    /// The time by which producers expire.
+    /// The current time for the purpose of expiring producers.
     expiry: WallMillis,
-    /// Whether a small log does without index and snapshot files.
+    /// Whether the directory has so many logs that it writes no index and snapshot files for the small ones.
     is_crowded: bool,
     doubts: Arc<Doubts>,
 }
@@ -251,7 +254,7 @@ impl Site {
         }
     }
 
-    /// Call this before removing whatever suggests that the log was longer.
+    /// Marks the log as in doubt if `is_in_doubt` is true. Call this before removing the evidence that the log may have been longer.
     fn doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
         if is_in_doubt {
             self.doubts.raise([self.key])
@@ -261,7 +264,7 @@ impl Site {
     }
 }
 
-/// The topic id in a log's directory; `None` if there is no such file.
+/// Reads the topic id from `partition.metadata` in `dir`. Returns `None` if the file is missing.
 pub(crate) fn read_metadata(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, OpenError> {
     let bytes = match crate::fs::read_all(fs, &dir.join(partition_metadata::FILE), 4096) {
         Ok(bytes) => bytes,
@@ -272,8 +275,8 @@ pub(crate) fn read_metadata(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, Op
     Ok(Some(partition_metadata::decode(&bytes)?))
 }
 
-/// Makes sure that the directory is this log's. The journal knows the topic id too, so a missing or damaged file is written again, and
-/// so is a missing directory.
+/// Checks that `partition.metadata` names this log's topic. The journal has the topic id too, so this recreates a missing or damaged file,
+/// and even a missing directory.
 fn check_metadata(site: &Site) -> Result<(), OpenError> {
     let (home, expected) = (&site.home, site.key.log);
     let problem = match read_metadata(&*home.fs, &home.dir) {

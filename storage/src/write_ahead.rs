@@ -6,7 +6,7 @@
 //! - An entry only extends a segment whose name, earlier bytes and leader epochs are durable ([`LogShared::extension`]).
 //! - A file is removed only after the segments of all its entries are synced.
 //! - While a file may exist, the journal has a version that earlier releases refuse.
-//! - S12: whoever cuts, replaces or hands over a log's segments calls [`release`] first, so a replay brings nothing back.
+//! - S12: code that truncates, replaces or hands over a log's segments calls [`release`] first, so a replay restores no removed record.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +30,7 @@ use coverage::Coverage;
 use file::Writer;
 pub(crate) use format::FILE_BYTES_MAX;
 
-/// A larger flush syncs its segment. Writing the bytes twice would cost more than the shared sync saves.
+/// The largest flush that uses the write-ahead log. Above this size, writing the bytes twice costs more than the shared sync saves.
 pub(crate) const EXTENSION_BYTES_MAX: u64 = 64 << 10;
 /// One sync covers about this many bytes at most, which bounds the buffer and the wait of the first log.
 pub(crate) const WRITE_BYTES_MAX: u64 = 2 << 20;
@@ -41,7 +41,7 @@ const LOGS_WORTH_A_FILE: usize = 16;
 pub(crate) struct WriteAhead {
     file_bytes_max: u64,
     threads: Threads,
-    /// Follows the cluster's feature level.
+    /// Whether the cluster's feature level allows a write-ahead log.
     is_allowed: AtomicBool,
     is_upkeep_posted: AtomicBool,
     /// Held during syncs, so a data core must never wait for it.
@@ -97,7 +97,7 @@ impl Files {
         self.old.extend(self.current.take().map(|it| it.coverage));
     }
 
-    /// Syncs a few segments of an old file, and removes the file once none is left.
+    /// Syncs a few of the segments that have entries in an old file, and removes the file once all of them are synced.
     fn retire_some(&mut self, directory: &Directory) -> Result<(), Fault> {
         let Some(old) = self.old.last_mut() else {
             return Ok(());
@@ -108,7 +108,7 @@ impl Files {
             return Err(Fault::Call(failure.source.kind().into()));
         }
         if old.is_synced() {
-            // From here on, only the recovery points show that these records were durable.
+            // Once the file is gone, only the journal's recovery points show that its records were durable, so sync them first.
             directory.journal.sync().map_err(Fault::Sync)?;
             file::remove(&*directory.fs, &directory.path, old.name)?;
             self.old.pop();
@@ -118,7 +118,7 @@ impl Files {
 
     fn drain(&mut self, directory: &Directory) -> Result<(), Fault> {
         self.close_current();
-        // All segments come first, so that they are durable even if a shortage keeps a file from being removed.
+        // Sync all segments first, so that they are durable even if a temporary error prevents the removal of a file.
         for old in &mut self.old {
             while !old.is_synced() {
                 old.sync_some(directory);
@@ -131,7 +131,7 @@ impl Files {
     }
 }
 
-/// Starts or ends the use of the write-ahead log. Its files are created and removed in the background.
+/// Enables or disables the write-ahead log. Its files are created and removed in the background.
 pub(crate) fn allow(directory: &Directory, is_allowed: bool) {
     let allowed = &directory.write_ahead.is_allowed;
     let was_allowed = allowed.swap(is_allowed, Ordering::AcqRel);
@@ -140,8 +140,8 @@ pub(crate) fn allow(directory: &Directory, is_allowed: bool) {
     }
 }
 
-/// Makes the extensions durable with one sync. Returns those that are durable now, and those that need a sync of their segment instead.
-/// On the I/O thread only.
+/// Makes the logs' new bytes durable with one sync. Returns the logs that are now durable, and the logs that must sync their own segment
+/// instead. On the I/O thread only.
 pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiting>, Vec<Waiting>) {
     if waiting.is_empty() || directory.is_offline() {
         return (Vec::new(), waiting);
@@ -162,7 +162,7 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
         .into_iter()
         .partition(|(log, extension)| current.add(directory, log, extension));
     if let Err(fault) = current.writer.commit() {
-        // A shortage here says nothing about the segments, whose bytes are already written.
+        // A temporary error is ignored. The bytes are already in the segments, so the logs can sync those instead.
         if !fault.is_passing() {
             directory.handle(fault);
         }
@@ -177,7 +177,7 @@ pub(crate) fn append(directory: &Directory, waiting: Vec<Waiting>) -> (Vec<Waiti
 }
 
 impl Current {
-    /// Returns false if the next commit will not make the extension durable.
+    /// Adds the extension to the next commit. Returns false if it does not fit or cannot be read.
     fn add(&mut self, directory: &Directory, log: &Arc<LogShared>, extension: &Extension) -> bool {
         if extension.bytes.is_empty() {
             return true;
@@ -195,8 +195,8 @@ impl Current {
     }
 }
 
-/// Makes sure that no file has an entry of this log, also after a power failure. Even after an error that passes, the log's segments
-/// are synced as far as its entries reach.
+/// Durably removes all entries of a log from the write-ahead log. Even if this fails with a temporary error, the records of those entries
+/// are synced in the log's segments.
 ///
 /// While the log has entries, only the I/O thread and its groups may call this, and they must do so before they sync the log themselves.
 pub(crate) fn release(directory: &Directory, key: LogKey) -> Result<(), Fault> {
@@ -216,7 +216,7 @@ pub(crate) fn release_up_to(
     files.drain(directory)
 }
 
-/// Leaves a stopping directory as if it had never had a write-ahead log.
+/// Removes the write-ahead log of a stopping directory, and resets the journal's version so that earlier releases accept it.
 pub(crate) fn remove(directory: &Directory) -> Result<(), Fault> {
     directory.write_ahead.files.lock().drain(directory)?;
     directory.journal.announce_write_ahead(false)

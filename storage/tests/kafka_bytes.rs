@@ -1,4 +1,4 @@
-//! Bytes that Kafka 4.4.0's own classes wrote, read and where it is possible written again.
+//! Compatibility tests with bytes that Kafka 4.4.0's own classes wrote. ottla must read them and, where possible, write the same bytes.
 //!
 //! The batches are those of `MemoryRecordsBuilder`, the snapshot is `ProducerStateManager`'s, the
 //! indexes are `OffsetIndex`'s and `TimeIndex`'s.
@@ -162,7 +162,7 @@ fn batches_are_written_as_the_java_client_writes_them() {
         view.header().attributes().timestamp_type(),
         TimestampType::LogAppendTime
     );
-    // Compressors differ in their output, but not in what it means.
+    // Compressors may produce different bytes, so the batches cannot be compared byte for byte.
     for (text, codec) in [GZIP, SNAPPY, LZ4, ZSTD]
         .into_iter()
         .zip(&Compression::ALL[1..])
@@ -196,7 +196,7 @@ fn markers_are_kafkas() {
     assert_eq!(bytes, unhex(MARKER));
 }
 
-/// A plain producer, one with an open transaction, and one after its marker.
+/// The snapshot has three producers: one without a transaction, one with an open transaction, and one that has only a marker.
 #[test]
 fn a_producer_snapshot_is_kafkas() {
     let bytes = unhex(SNAPSHOT);

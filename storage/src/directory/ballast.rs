@@ -1,8 +1,7 @@
-//! Room kept back for the time when the disk is full.
+//! The ballast: a file that reserves disk space for the time when the disk is full.
 //!
-//! When a write meets a full disk, the ballast is given up, so that the journal, deletions and coordinators can go on
-//! while produce is refused. When there is room for it again, and for as much again, it is taken back and the
-//! directory heals.
+//! When the disk fills up, the directory deletes the ballast. The journal, deletions and coordinators can then keep writing, while produce
+//! requests are refused. Once twice the ballast's size is free, the directory recreates the file and accepts appends again.
 
 use std::io;
 use std::sync::Arc;
@@ -12,14 +11,14 @@ use super::Directory;
 use crate::fs::{Fs, OpenMode, write_all_at};
 
 const FILE_NAME: &str = ".ballast";
-/// A disk that was full has room again when at least this much is free.
+/// The minimum free space with which a full disk accepts appends again, however small the ballast is.
 const ROOM_BYTES_MIN: u64 = 1 << 20;
-/// How often a full disk is looked at.
+/// How often a full disk is checked for free space.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Takes the ballast when a directory starts, and returns whether there was room for it. A directory that `is_used` starts without
-/// it, so that an operator can read and delete what has filled the disk.
+/// Creates the ballast at startup, and returns whether there was room for it. A directory that has been used before (`is_used`) may start
+/// without the ballast, so that an operator can read and delete the data that filled the disk.
 pub(crate) fn take_at_start(
     fs: &dyn Fs,
     dir: &std::path::Path,
@@ -39,7 +38,7 @@ pub(crate) fn take_at_start(
     })
 }
 
-/// The free bytes with which a full directory accepts writes again.
+/// How many bytes must be free before a full directory with a ballast of `bytes` accepts writes again.
 pub(crate) fn room_needed(bytes: u64) -> u64 {
     bytes.saturating_mul(2).max(ROOM_BYTES_MIN)
 }
@@ -49,7 +48,7 @@ fn has_room(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {
     fs.space(dir).is_ok_and(|space| space.available >= room)
 }
 
-/// Makes the ballast if it is not whole. Written, not only reserved: some file systems reserve nothing.
+/// Creates the ballast file or extends it to `bytes`. Writes zeros if the file system cannot preallocate the space.
 fn take(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     if bytes == 0 {
         return Ok(());
@@ -75,7 +74,7 @@ fn take(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     file.sync()
 }
 
-/// Gives the ballast up, and looks again and again whether there is room for it.
+/// Deletes the ballast, then polls until there is room to recreate it and to accept appends again.
 pub(super) fn heal(directory: &Arc<Directory>) {
     if directory.is_offline() || !directory.is_full() {
         return;

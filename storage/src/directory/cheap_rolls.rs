@@ -1,10 +1,10 @@
-//! Whether a directory's logs may append to their checksums and leave out producer snapshots.
+//! The switch for *cheap rolls*, which append to a log's checksum file instead of rewriting it, and may skip the producer snapshot.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Debug, Default)]
 pub(crate) struct CheapRolls {
-    /// Follows the cluster's feature level.
+    /// Whether the cluster's feature level allows cheap rolls.
     is_allowed: AtomicBool,
     includes_small_files: AtomicBool,
 }
@@ -18,7 +18,7 @@ impl CheapRolls {
         self.includes_small_files.store(true, Ordering::Relaxed);
     }
 
-    /// A small file fits a block of the disk, so writing it whole costs no more.
+    /// Whether cheap rolls apply to a file. Small files are normally excluded: they fit one disk block, so a rewrite is just as cheap.
     pub(crate) fn apply_to(&self, is_small: bool) -> bool {
         let is_included = !is_small || self.includes_small_files.load(Ordering::Relaxed);
         is_included && self.is_allowed.load(Ordering::Relaxed)

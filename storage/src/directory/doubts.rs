@@ -1,6 +1,7 @@
-//! The logs that may have lost synced records without knowing which (docs/formats/log-directory.md).
+//! Tracks the logs that are *in doubt*, because they may have lost synced records at their end (docs/formats/log-directory.md).
 //!
-//! A recovery removes the traces that raised the doubt, so it stores the doubt first. A directory does that only once it has the file.
+//! Recovery removes the evidence of such a loss, so it first records the doubt in a file. Until `begin_to_store` has created that file,
+//! doubts are kept only in memory.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -57,13 +58,13 @@ impl Doubts {
         self.keys.lock().contains(&key)
     }
 
-    /// The doubt is durable when this returns.
+    /// Marks the logs as in doubt. If the directory stores doubts, the marks are durable when this returns.
     pub(crate) fn raise(&self, keys: impl IntoIterator<Item = LogKey>) -> Result<(), Fault> {
         self.keys.lock().extend(keys);
         self.save()
     }
 
-    /// Returns whether the log was in doubt. The file follows with the next [`Self::save`].
+    /// Clears the doubt about a log, and returns whether there was one. The next [`Self::save`] updates the file.
     pub(crate) fn end(&self, key: LogKey) -> bool {
         self.keys.lock().remove(&key)
     }

@@ -1,7 +1,7 @@
-//! What a directory tells the rest of the node, and the clock it reads.
+//! The events that a data directory sends to the rest of the node, and the clock that the directory reads.
 //!
-//! - Events are sent from I/O threads; a receiver posts them into its own queue and returns at once.
-//! - An event is a hint that state has changed; the state itself is read from the log or the directory.
+//! - Events are sent from I/O threads, so a receiver must only queue them and return at once.
+//! - An event is only a hint that some state has changed. The receiver reads the current state from the log or the directory.
 
 use std::fmt::Debug;
 
@@ -9,20 +9,20 @@ use crate::ids::{DirectoryId, Offset};
 use crate::journal::LogKey;
 use crate::time::{MonoMillis, WallMillis};
 
-/// The two clocks, for the I/O threads. Cores are given the time as an argument.
+/// The source of time for the I/O threads. Code on the data cores usually receives the time as an argument instead.
 pub trait Clock: Debug + Send + Sync {
-    /// Time that never goes back.
+    /// The monotonic time, which never goes backwards.
     fn mono(&self) -> MonoMillis;
 
-    /// The calendar.
+    /// The wall-clock time.
     fn wall(&self) -> WallMillis;
 
-    /// The latest time that is known to have come. Nothing is deleted by a later one, because the calendar may be wrong.
+    /// The latest time that is known to have passed. Expiry never uses a later time, because the wall clock may be ahead.
     fn confirmed(&self) -> WallMillis {
         WallMillis::MAX
     }
 
-    /// The time by which records and other state expire.
+    /// The current time for the purpose of expiring records and other state.
     fn expiry(&self) -> WallMillis {
         self.wall().min(self.confirmed())
     }
@@ -30,32 +30,31 @@ pub trait Clock: Debug + Send + Sync {
 
 /// Receives the events of a directory.
 pub trait LogEvents: Debug + Send + Sync {
-    /// Something happened to one log.
+    /// Reports an event of one log.
     fn partition(&self, key: LogKey, event: LogEvent);
 
-    /// Something happened to the whole directory.
+    /// Reports an event of the whole directory.
     fn directory(&self, directory: DirectoryId, event: DirectoryEvent);
 }
 
-/// What can happen to one log.
+/// An event that concerns one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogEvent {
-    /// Everything below `up_to` was on stable storage when this was sent. A truncation may have come since:
-    /// [`PartitionLog::flushed_end`](crate::log::PartitionLog::flushed_end) knows.
+    /// All records below `up_to` were on stable storage when this event was sent. The log may have been truncated since, so read the
+    /// current value from [`PartitionLog::flushed_end`](crate::log::PartitionLog::flushed_end).
     Flushed {
-        /// Exclusive end.
+        /// The offset after the last flushed record.
         up_to: Offset,
     },
     /// A flush failed: the directory is offline (S7).
     FlushFailed,
     /// The files of a truncation, or of cleaned segments, are in place: appends and truncations are possible again.
     FilesReady,
-    /// The cleaner waits for the log's writer:
-    /// [`PartitionLog::serve_cleaner`](crate::log::PartitionLog::serve_cleaner).
+    /// The cleaner is waiting for the log's writer to call [`PartitionLog::serve_cleaner`](crate::log::PartitionLog::serve_cleaner).
     CleanerWaits,
     /// An unclean log was scanned and may be opened.
     Recovered {
-        /// Where it ends now.
+        /// The log end offset after recovery.
         log_end: Offset,
     },
     /// An unclean log could not be recovered; its status has the reason.
@@ -68,13 +67,13 @@ pub enum LogEvent {
     CaughtUp,
 }
 
-/// What can happen to a directory.
+/// An event that concerns a whole directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryEvent {
-    /// A call failed that must not be retried: the directory serves no more, for good (S7).
+    /// The directory is offline until a restart, because a call failed that must not be retried (S7).
     Offline,
-    /// A write met a full disk: appends are refused until there is room.
+    /// The disk is full. Appends are refused until space is freed.
     DiskFull,
-    /// There is room again.
+    /// The disk has free space again, so appends are accepted.
     SpaceBack,
 }

@@ -1,15 +1,17 @@
-//! Group flush: many logs, one sync of the journal.
+//! Flushes logs in groups, so that many logs share one sync of the journal.
 //!
 //! Logs with few new bytes go first, and share one sync of the write-ahead log. The others sync their own files.
 //!
-//! Order: data, epochs and names of every log; then the journal, if it holds a dirty mark that is not yet durable;
-//! only then is anything announced. So whatever was announced is found again by recovery (S6).
+//! A flush first syncs the data, leader epochs and directory entries of every log. It then syncs the journal, if the record that marks one
+//! of these logs as dirty is not durable yet. Only then does it report success, so recovery finds all flushed records (S6).
 //!
 //! The write-back of all logs in a group starts before the first of them is synced. That only saves time: a log counts as
 //! flushed when its own syncs have succeeded.
 //!
-//! No log is in a group twice, because a group comes either from the queue of flushes or from the settle timers, and a log has at
-//! most one entry in each. Retries take the same two ways.
+//! A dirty log also has a *settle* timer, which flushes the log and marks it clean if no write has arrived during that flush.
+//!
+//! No log is in a group twice, because a group comes either from the queue of flushes or from the settle timers, and a log has at most one
+//! entry in each. Retries also go through that queue or those timers.
 
 use std::sync::{Arc, Weak};
 
@@ -25,7 +27,7 @@ use crate::write_ahead::{self, WRITE_BYTES_MAX, Waiting};
 /// Starting a thread costs about as much CPU time as four syncs.
 pub(crate) const LOGS_PER_THREAD: usize = 8;
 
-/// Flushes the logs, one group after the other, and announces what is durable.
+/// Flushes the logs, one group after the other, and reports the outcome to each log's owner.
 pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threads: Threads) {
     let mut logs = flush_small(directory, logs).into_iter().peekable();
     while logs.peek().is_some() {
@@ -61,7 +63,7 @@ fn flush_small(directory: &Directory, logs: Vec<Arc<LogShared>>) -> Vec<Arc<LogS
     others
 }
 
-/// Flushes the logs with one sync of the write-ahead log, and returns those that it did not take.
+/// Flushes the logs with one sync of the write-ahead log. Returns the logs that must sync their own files instead.
 fn flush_extensions(directory: &Directory, group: Vec<Waiting>) -> Vec<Arc<LogShared>> {
     let (taken, refused) = write_ahead::append(directory, group);
     sync_marks(directory, taken.iter().map(|(log, _)| &**log));
@@ -71,14 +73,14 @@ fn flush_extensions(directory: &Directory, group: Vec<Waiting>) -> Vec<Arc<LogSh
     refused.into_iter().map(|(log, _)| log).collect()
 }
 
-/// Flushes a log whose timer went off, in one group with others that are due, and marks those clean that are quiet.
+/// Flushes a log whose settle timer has fired, together with other logs that are due. Marks a log clean if it gets no write meanwhile.
 pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads: Threads) {
     let (mut group, mut load, now) = (Vec::new(), Load::default(), directory.now());
     let due = std::iter::from_fn(|| directory.queue.take_settle(now));
     let timers = std::iter::once(first).chain(due);
     for log in timers.filter_map(|log| log.upgrade()) {
         if !load.admit(log.unsynced_bytes()) {
-            // It starts the next group, after other work has had its turn.
+            // This log does not fit. It starts the next group, after other work has had its turn.
             directory
                 .queue
                 .at(MonoMillis::ZERO, Later::Settle(Arc::downgrade(&log)));
@@ -98,7 +100,7 @@ fn start_syncs(directory: &Directory, logs: &[Arc<LogShared>]) {
     }
 }
 
-/// Syncs a log and returns what it held. The error says whether another try may succeed.
+/// Syncs a log, and returns the view that is now durable. The error says whether a retry may succeed.
 fn sync(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, Failed> {
     let view = log.view.load_full();
     if directory.is_offline() {
@@ -137,7 +139,7 @@ fn run(
     for (result, log) in threads.map(logs, LOGS_PER_THREAD, work) {
         match result {
             Ok(view) => synced.push((log, view)),
-            // It took nothing away: the same flush is done again.
+            // A temporary failure loses no data, so the flush is retried.
             Err(Failed::ForNow) if is_settling => {
                 let due = directory.now().saturating_add(RETRY_AFTER);
                 directory.queue.at(due, Later::Settle(Arc::downgrade(&log)));
@@ -149,7 +151,7 @@ fn run(
     sync_marks(directory, synced.iter().map(|(log, _)| &**log));
     for (log, view) in synced {
         announce(directory, &log, || {
-            // The data is safe; only the journal did not hear of it, so recovery will look at more than it must.
+            // If this fails, the data is still durable. The journal keeps an older recovery point, so recovery only scans more.
             if let Err(error) = log.finish_flush(&view, is_settling) {
                 directory.handle(Fault::of_call(error));
             }
@@ -157,7 +159,7 @@ fn run(
     }
 }
 
-/// Makes the dirty marks of the logs durable, so that recovery looks at them.
+/// Syncs the journal records that mark these logs as dirty, so that recovery scans the logs after a crash.
 fn sync_marks<'a>(directory: &Directory, mut logs: impl Iterator<Item = &'a LogShared>) {
     if logs.any(LogShared::is_mark_unsynced)
         && let Err(source) = directory.journal.sync()

@@ -1,10 +1,10 @@
-//! Work on many logs at once, so that their waits for the disk overlap (decision 0034).
+//! Runs file work for a *group* of logs in parallel, so that their waits for the disk overlap (decision 0034).
 //!
-//! - The I/O thread takes part in a group and waits for its end. No other work of the directory runs meanwhile, so the order of
-//!   the queue keeps its meaning.
+//! - The I/O thread works on the group too, and waits until the group is done. No other work of the directory runs meanwhile, which
+//!   preserves the order of the queue.
 //! - One thread does all the work on one log, in the same order as if the log were alone.
-//! - A sync may have to wait for the writes of its whole group. A group is small enough that this does not look like a disk that
-//!   hangs.
+//! - A sync may have to wait for the writes of its whole group. Groups are limited in size, so that this wait is not mistaken for a hung
+//!   disk.
 
 use std::sync::Arc;
 use std::thread;
@@ -24,7 +24,7 @@ const THREADS_MAX: usize = 8;
 /// A [`LogJob`] makes at least three syncs, so two of them are worth the start of a thread.
 pub(crate) const JOBS_PER_THREAD: usize = 2;
 
-/// What a group asks of the disk.
+/// The number of logs and unsynced bytes in a group.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     logs: usize,
@@ -32,7 +32,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Adds a log with so many unsynced bytes, and returns false if it does not fit. The first log always fits.
+    /// Adds a log to the group, or returns false if the log would exceed the group's limits. The first log always fits.
     pub(crate) fn admit(&mut self, unsynced_bytes: u64) -> bool {
         let bytes = self.bytes.saturating_add(unsynced_bytes);
         let fits = self.logs == 0 || (self.logs < LOGS_MAX && bytes <= BYTES_MAX);
@@ -49,7 +49,7 @@ impl Load {
 pub(crate) enum Threads {
     /// Only the caller, which takes the logs in order. Simulations rely on that order.
     Caller,
-    /// The caller, and threads that start for the group and end with it.
+    /// The caller, plus threads that are spawned for this group only.
     OnDemand,
 }
 
@@ -78,7 +78,7 @@ impl Threads {
     }
 }
 
-/// Runs `work` on the calling thread, and on others until there are `count`.
+/// Runs `work` on `count` threads, including the calling thread.
 fn on_threads(count: usize, work: &(dyn Fn() + Sync)) {
     if count <= 1 {
         return work();
@@ -86,7 +86,7 @@ fn on_threads(count: usize, work: &(dyn Fn() + Sync)) {
     thread::scope(|scope| {
         for _ in 1..count {
             let thread = thread::Builder::new().name("log-dir-sync".to_owned());
-            // If the process may start no more threads, those that it has do all the work.
+            // If no more threads can be spawned, the running ones do all the work.
             if thread.spawn_scoped(scope, work).is_err() {
                 break;
             }
@@ -95,27 +95,27 @@ fn on_threads(count: usize, work: &(dyn Fn() + Sync)) {
     });
 }
 
-/// Work on the files of one log. It returns the rest of the job, which the I/O thread runs in the order of the queue.
+/// Work on the files of one log. It returns a follow-up job, which the I/O thread runs afterwards in the order of the queue.
 pub(crate) type FileWork = Box<dyn FnOnce(&Arc<Directory>) -> Job + Send>;
 
 /// A job that may run at the same time as those of other logs.
 pub(crate) struct LogJob {
     pub(crate) key: LogKey,
-    /// With the partition number, it names the only subdirectory that `work` may change.
+    /// The topic's name. Together with the partition number, it identifies the only subdirectory that `work` may change.
     pub(crate) topic: Arc<str>,
     pub(crate) unsynced_bytes: u64,
     pub(crate) work: FileWork,
 }
 
 impl LogJob {
-    /// Whether both concern the same log or the same subdirectory, so that one must wait for the other. The disk may ignore case.
+    /// Whether both jobs concern the same log or subdirectory, so that one must wait for the other. The file system may ignore case.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.key.partition == other.key.partition
             && (self.key.log == other.key.log || self.topic.eq_ignore_ascii_case(&other.topic))
     }
 }
 
-/// Runs jobs that do not overlap.
+/// Runs the jobs in parallel, and then their follow-up jobs in order. No two of them may concern the same log or subdirectory.
 pub(crate) fn run(directory: &Arc<Directory>, jobs: Vec<LogJob>, threads: Threads) {
     for rest in threads.map(jobs, JOBS_PER_THREAD, |job| (job.work)(directory)) {
         rest(directory);

@@ -1,4 +1,4 @@
-//! Whether a directory serves: from the first call that must not fail and does, it never does again (S7).
+//! Tracks whether a data directory is online. The first fatal I/O error takes it offline until a restart (S7).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::ids::DirectoryId;
 pub struct DirectoryFailure {
     /// The directory.
     pub path: PathBuf,
-    /// What the failed call said.
+    /// The error of the call that failed.
     pub source: io::Error,
 }
 
@@ -24,7 +24,7 @@ pub struct DirectoryFailure {
 pub(crate) struct Health {
     path: PathBuf,
     events: Arc<dyn LogEvents>,
-    /// Known once its identity was read.
+    /// The directory id, which is set once `meta.properties` has been read.
     id: OnceLock<DirectoryId>,
     failure: OnceLock<Arc<DirectoryFailure>>,
 }
@@ -48,10 +48,10 @@ impl Health {
         self.failure.get()
     }
 
-    /// Takes the directory offline. The first failure counts.
+    /// Takes the directory offline. Only the first failure is recorded.
     pub(crate) fn fail(&self, source: io::Error) {
-        // The kernel may have dropped the dirty pages already, so another sync could lie: the directory goes
-        // offline and the partitions' other replicas take over (S7).
+        // The kernel may already have dropped the dirty pages, so a second sync could falsely report success. The directory therefore goes
+        // offline, and its partitions fail over to their other replicas (S7).
         let failure = DirectoryFailure {
             path: self.path.clone(),
             source,
@@ -67,7 +67,7 @@ impl Health {
         }
     }
 
-    /// A call failed: takes the directory offline if the error says that the disk is broken.
+    /// Takes the directory offline if `error` indicates a broken disk.
     pub(crate) fn judge(&self, error: &io::Error) {
         let errno = error.raw_os_error().map(Errno::from_raw_os_error);
         if let Some(errno) = errno.filter(|errno| is_disk_failure(*errno)) {

@@ -1,11 +1,11 @@
-//! The work of a directory's I/O thread: flushes, jobs, and jobs for later.
+//! The work queue of a directory's I/O thread. It holds flushes, jobs and timers.
 //!
-//! - Bounded: outside callers are refused above the limit. Logs may always post, and each has at most one flush
-//!   and a few jobs under way, so the queue is bounded by the number of logs that are open.
-//! - Flushes are taken together, so that one sync of the journal serves them all. They come first. After a flush, jobs and
-//!   due timers take turns for as long as it took, at least once: none of the three keeps another from the thread.
-//! - Flushes that nobody waits for join the others a few at a time, so that thousands of them delay no acknowledgement.
-//! - Jobs keep their order. Those that follow each other and concern the files of different logs are taken as one group.
+//! - The queue is bounded. Requests from outside are refused when it is at capacity. A log may always post, but has at most one flush and a
+//!   few jobs pending, so the number of open logs bounds those entries.
+//! - Flushes have priority, and are taken together so that they share one sync of the journal. After a flush, jobs and due timers alternate
+//!   for as long as the flush took, and at least one of them runs. So no kind of work can starve another.
+//! - *Unhurried* flushes, which nobody waits for, join the others a few at a time, so that thousands of them delay no acknowledgement.
+//! - Jobs keep their order. Consecutive jobs that concern the files of different logs are taken as one group.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -22,37 +22,37 @@ use crate::time::MonoMillis;
 /// How many flushes that nobody waits for are done in one turn.
 const UNHURRIED_PER_TURN: usize = 64;
 
-/// Something to be done on the I/O thread.
+/// A task that runs on the I/O thread.
 pub(crate) type Job = Box<dyn FnOnce(&Arc<Directory>) + Send>;
 
-/// What the I/O thread does next.
+/// The next unit of work for the I/O thread.
 pub(crate) enum Work {
     /// Flush these logs.
     Flush(Vec<Arc<LogShared>>),
-    /// Run this.
+    /// Run this job alone.
     Job(Job),
-    /// Run these, which do not overlap.
+    /// Run these jobs in parallel. They concern different logs and subdirectories.
     Group(Vec<LogJob>),
-    /// A timer went off: flush this log and mark it clean if it is quiet.
+    /// Flush this log because its timer has fired, and mark it clean if it gets no write meanwhile.
     Settle(Weak<LogShared>),
 }
 
 /// A job in the queue.
 pub(crate) enum Posted {
-    /// It runs while nothing else does.
+    /// A job that runs while no other job does.
     Alone(Job),
-    /// It may run in a group with its neighbours in the queue.
+    /// A job that may run in parallel with its neighbours in the queue.
     OfLog(LogJob),
 }
 
-/// What a timer starts.
+/// The action of a timer.
 pub(crate) enum Later {
     Job(Job),
-    /// Weak, so that the timer does not keep the files of a closed log open.
+    /// Flushes a dirty log. The reference is weak, so that the timer does not keep the files of a closed log open.
     Settle(Weak<LogShared>),
 }
 
-/// The queue is full, try again later; or the directory is being stopped.
+/// The I/O thread's queue refused a request. Either the queue is full and the caller should retry later, or the directory is stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the queue of the directory's I/O thread is full")]
 pub struct QueueFull;
@@ -70,11 +70,11 @@ struct State {
     jobs: VecDeque<Posted>,
     timers: BTreeMap<(MonoMillis, u64), Later>,
     timers_set: u64,
-    /// When the last work was taken, if it was a flush.
+    /// When the latest unit of work began, if it was a flush.
     flush_began: Option<MonoMillis>,
-    /// Until then, jobs and timers go before flushes.
+    /// Until this time, jobs and timers have priority over flushes.
     others_until: MonoMillis,
-    /// Of jobs and timers, a timer is next.
+    /// Jobs and timers alternate. This is true if a timer goes next.
     is_timers_turn: bool,
     /// When the I/O thread wakes by itself, if it sleeps and nobody has woken it yet.
     sleeps_until: Option<MonoMillis>,
@@ -105,16 +105,16 @@ impl Queue {
         self.state.lock()
     }
 
-    /// Wakes the I/O thread if it would sleep past `due`. A wake-up is a system call, even if nobody waits.
+    /// Wakes the I/O thread only if it would sleep past `due`, because a notification costs a system call even when no thread waits.
     fn wake_by(&self, mut state: MutexGuard<'_, State>, due: MonoMillis) {
         if state.sleeps_until.take_if(|until| due < *until).is_some() {
-            // The thread needs the lock as soon as it runs.
+            // Unlock first, because the woken thread needs the lock at once.
             drop(state);
             self.wake.notify_one();
         }
     }
 
-    /// Posts a job from outside.
+    /// Posts a job for an outside caller. Fails if the queue is full or closed.
     pub(crate) fn offer(&self, job: Posted) -> Result<(), QueueFull> {
         let mut state = self.lock();
         if state.jobs.len() >= self.capacity || state.is_closed {
@@ -125,7 +125,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Posts a job of a log.
+    /// Posts a job that runs alone, regardless of the queue's capacity.
     pub(crate) fn post(&self, job: Job) {
         self.push(Posted::Alone(job));
     }
@@ -159,7 +159,7 @@ impl Queue {
         self.wake_by(state, due);
     }
 
-    /// Takes the next timer if it is due and settles a log.
+    /// Removes the earliest timer and returns its log, if that timer is a settle timer and is due.
     pub(crate) fn take_settle(&self, now: MonoMillis) -> Option<Weak<LogShared>> {
         let mut state = self.lock();
         let timer = state.timers.first_entry()?;
@@ -171,12 +171,12 @@ impl Queue {
         Some(log)
     }
 
-    /// What is to be done now, if anything.
+    /// Takes the next work that is due, without waiting.
     pub(crate) fn take(&self, now: MonoMillis) -> Option<Work> {
         self.lock().take(now)
     }
 
-    /// Waits until there is work at the time that `now` tells, or the queue is closed and empty.
+    /// Waits for the next work, reading the time from `now`. Returns `None` once the queue is closed and empty.
     pub(crate) fn wait(&self, now: impl Fn() -> MonoMillis) -> Option<Work> {
         let mut state = self.lock();
         loop {
@@ -204,7 +204,7 @@ impl Queue {
         self.lock().is_closed
     }
 
-    /// Lets the thread end when everything posted so far is done. Timers that are not due are dropped.
+    /// Makes the I/O thread exit once all posted work is done. All pending timers are dropped.
     pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.is_closed = true;
@@ -318,8 +318,8 @@ mod tests {
         assert_eq!(sizes.collect::<Vec<_>>(), [3, 1, 2, 0, 1, 1]);
     }
 
-    /// Retention looked at one closed log after the other, each time in a job that posted the next: with many of them no
-    /// flush was done that waited for its time, and no full disk healed, for minutes.
+    /// Regression: retention checks closed logs in a chain of jobs, each of which posts the next. A long chain starved the timers for
+    /// minutes, which delayed timed flushes and the recovery from a full disk.
     #[test]
     fn jobs_that_never_end_leave_timers_their_turn() {
         let queue = Queue::new(8);

@@ -1,7 +1,7 @@
-//! How long the calls that a directory has under way have been running.
+//! Measures how long a directory's unfinished file system calls have been running.
 //!
-//! A call that does not come back tells of a disk that hangs; the broker's heartbeat vouches for the data plane with
-//! this age. Waiting for work does not count, only calls.
+//! A call that does not return indicates a hung disk. The broker's heartbeat uses the age of the oldest call to judge the health of the
+//! data plane. Time that a thread spends waiting for work does not count.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -11,7 +11,7 @@ use ottla_platform::sync::Mutex;
 
 use crate::time::MonoMillis;
 
-/// The calls under way. Only I/O threads call, so the lock is all but free.
+/// The file system calls in progress. The lock is not held during a call, so it is rarely contended.
 #[derive(Debug, Default)]
 pub(crate) struct Watch(Mutex<Calls>);
 
@@ -26,7 +26,7 @@ impl Watch {
         self.0.lock()
     }
 
-    /// Makes `call`, whose age counts from `due` on.
+    /// Runs `call` and tracks it while it runs. Its age is measured from `due`.
     pub(crate) fn during<T>(&self, due: MonoMillis, call: impl FnOnce() -> T) -> T {
         let number = {
             let mut calls = self.lock();

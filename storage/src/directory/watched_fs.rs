@@ -1,9 +1,10 @@
-//! A file system whose slow calls are known to be under way, and whose failures take the directory offline.
+//! A file system wrapper that detects a hung or broken disk. It times the slow calls, and takes the directory offline on a disk error.
 //!
-//! - Everything that may wait for a disk is watched. Reads and page-cache writes are not: the cores make them inline,
-//!   and a core that hangs in one stops publishing its own tick. Threads that read in a core's place have their reads watched.
-//! - A sync begins to age once a slow disk would have written its bytes, and a read once it would have served the reads ahead of it.
-//! - A failing disk is noticed here also when a client's read meets it: else clients would be sent back to it for ever.
+//! - Every call that may wait for the disk is timed, except reads and page-cache writes. The data cores make those inline, and a hung core
+//!   is detected because it stops publishing its tick. Reads by threads that work on a core's behalf are timed.
+//! - Syncs and reads get a grace period before their age counts. For a sync, that is the time a slow disk needs to write its bytes. For a
+//!   read, it is the time a slow disk needs to serve the reads queued ahead of it.
+//! - A disk error during a client's read also takes the directory offline. Otherwise clients would retry on the broken disk forever.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice};
@@ -19,9 +20,9 @@ use super::watch::Watch;
 use crate::fs::{DirEntry, File, FileStat, Fs, OpenMode, Space};
 use crate::time::WallMillis;
 
-/// What a disk that works is expected to write or read at least: 32 MB/s.
+/// The minimum throughput that is expected of a healthy disk: 32 MB/s.
 const BYTES_PER_MILLISECOND: u64 = 32_000;
-/// The kernel may have written most of the bytes long ago, and a disk that hangs must still be noticed.
+/// The longest grace period of a call. The kernel may have written most of the bytes long ago, and a hung disk must still be noticed.
 const ALLOWANCE_MAX: Duration = Duration::from_secs(10);
 /// A read may have to wait for those of all other watched threads: 64 reads of a megabyte each.
 const BYTES_AHEAD_OF_READ: u64 = 64_000_000;
@@ -30,7 +31,7 @@ thread_local! {
     static ARE_READS_WATCHED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// From now on, a read of the calling thread that does not return counts as a sign that its directory hangs.
+/// Starts timing the calling thread's reads, so that a read that does not return counts as a hung disk.
 pub fn watch_reads_of_this_thread() {
     ARE_READS_WATCHED.set(true);
 }
@@ -53,7 +54,7 @@ impl Watcher {
         self.while_moving(0, call)
     }
 
-    /// Watches a call that has to wait until the disk has moved so many bytes.
+    /// Times a call, with a grace period in which a slow disk can transfer `bytes` bytes.
     fn while_moving<T>(&self, bytes: u64, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND).min(ALLOWANCE_MAX);
         let due = self.clock.mono().saturating_add(allowance);

@@ -16,23 +16,23 @@ pub(super) const PLAIN: FileFormat = FileFormat {
     magic: *b"ottlaPJ\n",
     version: 1,
 };
-/// Has the same records. A release that would ignore the directory's write-ahead log refuses this version.
+/// Version 2 has the same records as version 1. It only locks out older releases, which would ignore the write-ahead log.
 pub(super) const WITH_WRITE_AHEAD: FileFormat = FileFormat {
     version: 2,
     ..PLAIN
 };
 pub(crate) const HEADER_BYTES: usize = 16;
 const PREFIX_BYTES: usize = 8;
-/// A record holds one topic name of at most 249 bytes; anything longer is not a record.
+/// A longer payload is invalid, because a record's only variable part is a topic name of at most 249 bytes.
 const PAYLOAD_BYTES_MAX: usize = 4096;
 pub(super) const RECORD_BYTES_MAX: usize = PREFIX_BYTES + PAYLOAD_BYTES_MAX;
 
-/// One record.
+/// A record of the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// The state of a log from here on.
+    /// The new state of a log.
     Put(LogKey, LogState),
-    /// The log is gone.
+    /// The log was removed.
     Removed(LogKey),
 }
 
@@ -41,7 +41,7 @@ pub enum Entry {
 pub enum DecodeError {
     /// Wrong magic or checksum.
     NotAJournal,
-    /// A later format.
+    /// A later release wrote the file in a newer format.
     Newer {
         /// The version found.
         found: u32,
@@ -79,12 +79,12 @@ pub fn header() -> [u8; HEADER_BYTES] {
 /// Checks the header and returns the bytes of the records.
 ///
 /// # Errors
-/// [`DecodeError`] if the bytes are not a journal that can be read here.
+/// [`DecodeError`] if the bytes are not a journal that this release can read.
 pub fn decode_header(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     WITH_WRITE_AHEAD.decode_header(bytes)
 }
 
-/// What a header says. The write-ahead log has the same header with another magic.
+/// The fields of a file header. The write-ahead log uses the same header with a different magic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileFormat {
     pub(crate) magic: [u8; 8],
@@ -129,7 +129,7 @@ pub(super) fn record_size(state: &LogState) -> u64 {
 }
 
 impl Entry {
-    /// The record: length, checksum, archive.
+    /// Encodes the record as its length, its checksum and an rkyv archive.
     ///
     /// # Errors
     /// `InvalidInput` if the topic name is too long for a record.
@@ -193,7 +193,7 @@ impl Entry {
     }
 }
 
-/// The length is under the checksum: a torn length can not reach into other records.
+/// The checksum covers the length too, so that a torn length cannot make a record extend into the following ones.
 fn record_crc(length: u32, payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&length.to_le_bytes());
@@ -201,7 +201,7 @@ fn record_crc(length: u32, payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// The records of a journal, up to the first that does not check.
+/// An iterator over the records of a journal. It stops at the first invalid record.
 #[derive(Debug)]
 pub struct Records<'a> {
     rest: &'a [u8],
@@ -209,7 +209,7 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// Reads what follows the header.
+    /// Iterates over `body`, the bytes after the header.
     pub fn new(body: &'a [u8]) -> Self {
         Self {
             rest: body,

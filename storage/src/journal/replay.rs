@@ -1,4 +1,4 @@
-//! Reads a journal from its start, around any damage.
+//! Reads a journal from its start, skipping any damaged parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::fs::File;
 /// Bytes that are read at once.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// What a journal says.
+/// The result of reading a journal.
 #[derive(Debug)]
 pub(crate) struct Replayed {
     pub(super) format: FileFormat,
@@ -22,7 +22,7 @@ pub(crate) struct Replayed {
     pub(crate) outdated: Option<BTreeSet<LogKey>>,
 }
 
-/// Reads every intact record. After a clean stop nothing can be torn, so a journal of another length than the stop's is damaged.
+/// Reads every intact record. A clean stop leaves no torn tail, so the journal is damaged if its length differs from the one in `stop`.
 pub(crate) fn replay(
     file: &dyn File,
     path: &Path,

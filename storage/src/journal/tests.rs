@@ -1,4 +1,4 @@
-//! Promises of the journal. (Its cuts at every byte, with logs behind them, are in `tests/logs`.)
+//! Unit tests of the journal. The tests that truncate it at every byte and then open its logs are in `tests/logs`.
 
 use std::path::Path;
 
@@ -35,7 +35,7 @@ fn state(log_end: u32, is_dirty: bool) -> LogState {
 fn golden_entries() -> Vec<Entry> {
     vec![
         Entry::Put(key(0), state(100, true)),
-        // A name of more than eight bytes lies in front of its record's fields.
+        // rkyv stores a name of more than eight bytes out of line, before the record's fields.
         Entry::Put(
             key(1),
             LogState {
@@ -96,8 +96,8 @@ fn a_record_is_synced_when_the_journal_says_so() {
     assert!(journal.is_synced(first) && !journal.is_synced(second));
 }
 
-/// A log was forgotten by a process that was killed, and made anew by the next one. With a power cut its old end came back, and
-/// the new log was taken for one that had lost records.
+/// Regression: a process removed a log and was killed, and the next process created the log again. A power failure then undid the unsynced
+/// removal, so the old log end came back and the new log seemed to have lost records.
 #[test]
 fn what_a_killed_process_wrote_is_synced_like_the_rest() {
     let dir = tempfile::tempdir().unwrap();
@@ -155,7 +155,7 @@ fn a_rewritten_journal_says_the_same_in_less_room_and_goes_on() {
     assert_eq!(open(dir.path()).logs(), before);
 }
 
-/// Records that cores put while the journal is rewritten are in whichever file a crash leaves.
+/// Records that another thread appends during a rewrite must reach the new file.
 #[test]
 fn nothing_put_during_a_rewrite_is_lost() {
     let dir = tempfile::tempdir().unwrap();
@@ -212,7 +212,7 @@ fn entry() -> impl Strategy<Value = Entry> {
 }
 
 proptest! {
-    /// S6 of the journal: every cut and every flipped byte leaves a prefix of the records.
+    /// S6 for the journal: after any truncation or flipped byte, decoding yields a prefix of the records.
     #[test]
     fn damage_leaves_a_prefix(entries in prop::collection::vec(entry(), 1..12), at in any::<prop::sample::Index>(), flip in 0..=255_u8) {
         let bytes = encoded(&entries);

@@ -1,6 +1,7 @@
-//! The `.txnindex` files of a log: the aborted transactions below its producer snapshots. On the I/O thread only.
+//! Reads and writes a log's `.txnindex` files, which list the aborted transactions below its producer snapshots. These functions block on
+//! the disk, so a data core must not call them.
 //!
-//! - The files are durable before a snapshot is written. What lies above a snapshot is found by replaying the log.
+//! - The files are durable before a snapshot is written. Transactions that were aborted after the snapshot are found by replaying the log.
 //! - S8: a log that has aborted transactions has the file [`FLAG`], and an index for every segment, empty or not. So a missing
 //!   index is noticed, and the log is replayed from its start. The same happens if an index does not match its checksum,
 //!   or if `checksums` lists the flag and the flag is missing.
@@ -45,8 +46,8 @@ pub(crate) fn read(home: &Home, base: Offset) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// One index for all segments that held `offsets`, some of which may be missing. `None` unless the checksums list their indexes and
-/// each is intact.
+/// Merges the indexes of all segments that held `offsets`, even if some of those segments are missing. Returns `None` unless the checksum
+/// file lists the indexes and all of them are intact.
 pub(crate) fn collect(
     home: &Home,
     offsets: std::ops::Range<Offset>,
@@ -77,7 +78,7 @@ pub(crate) fn collect(
     Ok(Some(AbortedTransaction::encode_all(all.into_iter())))
 }
 
-/// The offsets below `end` of each segment, from the one that holds `from` on.
+/// The base and end offset of each segment, starting with the segment that holds `from`. The ranges are clipped at `end`.
 fn segments_in(
     view: &LogView,
     from: Offset,
@@ -93,7 +94,7 @@ pub(super) fn are_in_use(home: &Home, view: &LogView) -> Result<bool, Fault> {
     Ok(!view.transactions.aborted.is_empty() || is_flagged(home).map_err(Fault::of_call)?)
 }
 
-/// Makes the files in `home` say what `view` does, durably.
+/// Durably writes the aborted transactions of `view` to the index files in `home`.
 pub(crate) fn save(home: &Home, view: &LogView) -> Result<(), Fault> {
     save_from(home, view, Offset::ZERO)
 }
@@ -163,7 +164,7 @@ pub(super) fn load(home: &Home, view: &LogView, end: Offset) -> io::Result<Optio
         let Some(entries) = bytes.and_then(|bytes| AbortedTransaction::decode_all(&bytes)) else {
             return Ok(None);
         };
-        // The file of a segment that was truncated lists more.
+        // The index of a truncated segment may also list transactions beyond the segment's end.
         let own = |entry: &AbortedTransaction| (base..end).contains(&entry.last_offset);
         entries
             .into_iter()

@@ -1,10 +1,10 @@
-//! Appending as a leader: prepare, write, commit.
+//! Appends batches on a leader. The caller collects them in an `AppendGroup`, which goes through three steps:
 //!
-//! - `prepare` changes neither the log nor its producers: what it finds is staged in the group, and later checks in
-//!   the same group see it.
-//! - `write` is one vectored write of the whole group. If it fails or falls short, the file is cut back to where it
-//!   was and the group is dead; nothing of it is visible or remembered.
-//! - `commit` cannot fail.
+//! - `prepare` checks one batch, and changes neither the log's records nor its producers. It stages the new producer state in the group,
+//!   where the checks of later batches see it.
+//! - `write` writes the whole group with one vectored write. If that fails, the file is truncated to its old size and the caller must
+//!   discard the group. No reader has seen any of it.
+//! - `commit` publishes the written batches. It cannot fail.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::producer_state::{
 use crate::time::WallMillis;
 use crate::validate::{Arrival, Policy, ValidateError, Validated, validate};
 
-/// A group is written once it has this many bytes, so that others get a turn.
+/// A group takes no further batch beyond this size, so that one partition does not delay the others for long.
 const GROUP_BYTES_MAX: u64 = 1 << 20;
 
 /// One batch that a leader is to append.
@@ -31,31 +31,31 @@ const GROUP_BYTES_MAX: u64 = 1 << 20;
 pub struct LeaderAppend<'a> {
     /// Exactly one batch, in the buffer it arrived in: offsets and epoch are stamped in place.
     pub batch: &'a mut [u8],
-    /// What the topic asks of it; not asked of a coordinator's own batches.
+    /// The topic's validation rules. They do not apply to a coordinator's own batches.
     pub policy: &'a Policy,
-    /// When it came, and with which request.
+    /// The arrival time and other properties of the request that carried the batch.
     pub arrival: Arrival,
     /// The epoch of this leader.
     pub leader_epoch: LeaderEpoch,
-    /// Who sent it.
+    /// Whether a client or a coordinator sent the batch.
     pub origin: AppendOrigin,
-    /// What is known of its transaction, if it has one.
+    /// The protocol version and verification state of the batch's transaction, if it has one.
     pub txn: TxnContext,
 }
 
-/// What became of a prepared batch. To be answered when its group is committed, not before.
+/// The outcome of preparing a batch. The producer must not get its response before the group is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prepared {
-    /// It is part of the group.
+    /// The batch was added to the group.
     Append {
-        /// Its offsets and its maximum timestamp.
+        /// The batch's offsets and maximum timestamp.
         at: AppendedBatch,
-        /// The append time, if that is what its records are timed by.
+        /// The append time, if the topic uses `LogAppendTime`.
         log_append_time: Option<WallMillis>,
     },
-    /// It is in the log already, or in this group: the producer sent it again.
+    /// The batch is a producer's retry of a batch that is already in the log or in this group.
     Duplicate {
-        /// Where the first copy is.
+        /// The offsets and timestamp of the original batch.
         at: AppendedBatch,
     },
 }
@@ -63,7 +63,7 @@ pub enum Prepared {
 /// Why a batch was not prepared. The log, its producers and the group are as before.
 #[derive(Debug, thiserror::Error)]
 pub enum PrepareError {
-    /// The group has no room for it: write and commit the group, begin a new one and prepare again.
+    /// The batch does not fit the group. Write and commit the group, then prepare the batch again in a new one.
     #[error("the group of batches for one write is full")]
     GroupFull,
     /// The files of a truncation are being put in place: try again after `LogEvent::FilesReady`.
@@ -72,16 +72,16 @@ pub enum PrepareError {
     /// The disk is full: appends are possible again after `DirectoryEvent::SpaceBack`.
     #[error("no space left on the disk")]
     DiskFull,
-    /// The disk is so far behind with file work that the log may not roll. The batch is unchanged: try again after `LogEvent::CaughtUp`.
+    /// The batch needs a new segment, but the log has too many pending file jobs. Retry the unchanged batch after `LogEvent::CaughtUp`.
     #[error("the data directory has too many pending disk operations")]
     Backlogged,
-    /// The directory is offline for good.
+    /// The directory is offline until a restart.
     #[error(transparent)]
     Offline(Arc<DirectoryFailure>),
-    /// A failed write could not be cut back, so the log accepts nothing more.
+    /// A failed write could not be undone, so the log accepts no more appends.
     #[error("the log's end is not known after a failed write")]
     Failed,
-    /// The log has a batch of a later leader (S3).
+    /// The log already has a later leader epoch (S3).
     #[error("leader epoch {found} is older than the log's latest epoch {last}")]
     StaleEpoch {
         /// The epoch in the log.
@@ -89,7 +89,7 @@ pub enum PrepareError {
         /// The epoch of the append.
         found: LeaderEpoch,
     },
-    /// The bytes are no batch.
+    /// The bytes are not a well-formed batch.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The batch is larger than a segment may be.
@@ -100,13 +100,13 @@ pub enum PrepareError {
         /// `segment.bytes`.
         segment_bytes: u32,
     },
-    /// The log is at the highest offset there is.
+    /// The batch's offsets would exceed the highest possible offset.
     #[error("no offsets left")]
     OffsetsExhausted,
-    /// A client's batch breaks a rule.
+    /// A client's batch failed validation.
     #[error(transparent)]
     Invalid(#[from] ValidateError),
-    /// A coordinator's batch is not whole.
+    /// A coordinator's batch failed its integrity check.
     #[error(transparent)]
     Check(#[from] CheckError),
     /// The producer's epoch or sequence is wrong.
@@ -114,7 +114,7 @@ pub enum PrepareError {
     Producer(#[from] ProducerError),
 }
 
-/// Why a group was not written. Nothing of it is in the log.
+/// Why a group was not written. None of its batches is in the log.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     /// The disk is full: appends are possible again after `DirectoryEvent::SpaceBack`.
@@ -128,7 +128,7 @@ pub enum WriteError {
     Io {
         /// The segment's base offset.
         base: Offset,
-        /// What it said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -140,7 +140,7 @@ pub struct AppendGroup<'a> {
     pub(super) bytes: u64,
     pub(super) next_offset: Offset,
     staged: StagedProducers,
-    /// When its last batch arrived.
+    /// When the group's last batch arrived.
     received: Received,
 }
 
@@ -151,7 +151,7 @@ pub(super) struct Entry<'a> {
     pub(super) header: BatchHeader,
 }
 
-/// The bytes to be written: the sender's buffer, or what validation made of it.
+/// The bytes to write: either the sender's buffer, or a copy that validation has rewritten.
 #[derive(Debug)]
 pub(super) enum EntryBytes<'a> {
     Borrowed(&'a [u8]),
@@ -167,19 +167,19 @@ impl EntryBytes<'_> {
     }
 }
 
-/// What a committed group did.
+/// The result of committing a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// The log end before.
+    /// The log end before the commit.
     pub first_offset: Offset,
-    /// The log end after.
+    /// The log end after the commit.
     pub log_end: Offset,
     /// The bytes appended.
     pub bytes: u64,
 }
 
 impl AppendGroup<'_> {
-    /// Whether there is nothing to write: a group of duplicates has only answers.
+    /// Whether the group has nothing to write, for example because all its batches were duplicates.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -202,10 +202,10 @@ impl PartitionLog {
         }
     }
 
-    /// Checks one batch and gives it the next offsets of the group. May begin a new segment for an empty group.
+    /// Checks one batch, assigns its offsets and adds it to the group. If the group is empty, this may first roll the log.
     ///
     /// # Errors
-    /// [`PrepareError`]; those that name a condition of the log or disk may be retried.
+    /// [`PrepareError`]. Its variants say whether and when the caller can retry.
     pub fn prepare<'a>(
         &mut self,
         group: &mut AppendGroup<'a>,
@@ -261,7 +261,7 @@ impl PartitionLog {
             .ok_or(PrepareError::OffsetsExhausted)?;
         if group.entries.is_empty() && self.is_roll_due(incoming, 0, now) {
             if self.is_backlogged() {
-                // Validation has set the timestamps, and would refuse the batch if it saw them as the client's.
+                // Restore the client's timestamp fields. Validation has overwritten them, and would reject its own values on the retry.
                 let kind = claimed.attributes().timestamp_type();
                 BatchMut::parse(batch)?.set_timestamps(kind, claimed.max_timestamp());
                 return Err(PrepareError::Backlogged);
@@ -290,7 +290,7 @@ impl PartitionLog {
         })
     }
 
-    /// On a full disk a coordinator goes on: the ballast is there for it.
+    /// Checks that the log accepts appends. A coordinator may append even on a full disk, using the space that the ballast has freed.
     pub(super) fn check_writable(&mut self, origin: AppendOrigin) -> Result<(), PrepareError> {
         if let Some(failure) = self.shared.directory.failure() {
             return Err(PrepareError::Offline(failure));
@@ -317,9 +317,9 @@ impl PartitionLog {
         }
     }
 
-    /// Refuses what cannot join the group, before anything is changed in the batch's buffer.
+    /// Rejects a batch that does not fit a segment or the group. This runs before validation changes the batch's buffer.
     ///
-    /// The header may still lie here: then the batch goes to a group of its own, where validation refuses it.
+    /// The header is not validated yet. At worst, a false header moves the batch to a new group, where validation rejects it.
     fn check_room(
         &self,
         group: &AppendGroup<'_>,
@@ -338,7 +338,7 @@ impl PartitionLog {
         if group.entries.is_empty() {
             return Ok(());
         }
-        // A batch that validation may rewrite can grow: it does not share a group whose room was counted.
+        // Recompression can make a batch grow after this size check, so such a batch never joins a non-empty group.
         let incoming = Incoming::of(claimed, group.next_offset);
         let is_full = policy.compression.is_some()
             || group.bytes + size > GROUP_BYTES_MAX
@@ -353,7 +353,7 @@ impl PartitionLog {
     /// Puts the group's bytes into the page cache at the log end. An empty group needs no write.
     ///
     /// # Errors
-    /// [`WriteError`]; the group is dead, the log is unchanged. What passes may be tried again with new groups.
+    /// [`WriteError`]. The log is unchanged, and the caller must discard the group. After a temporary error, retry with a new group.
     pub fn write(&mut self, group: &AppendGroup<'_>) -> Result<(), WriteError> {
         match group.entries.as_slice() {
             [] => Ok(()),
@@ -383,17 +383,17 @@ impl PartitionLog {
         let result = self.open_for_write(&segment).and_then(|file| {
             let written = write_slices_at(&*file, slices, position);
             if written.is_err() && file.set_len(position).is_err() {
-                // Bytes of unknown extent lie behind the log end: another append could not be told from them.
+                // The file may now have stray bytes after the log end, which could not be distinguished from a later append.
                 self.phase = Phase::Failed;
             }
             segment.mark_unsynced();
             written
         });
         result.map_err(|source| {
-            // The view counts the write, so that the log can be marked clean again.
+            // Publish the new write count even though the write failed. Otherwise the log could not be marked clean again.
             self.publish();
             if source.kind() == io::ErrorKind::NotFound {
-                // Somebody has removed the log's directory. The salvage makes it again, or finds that the whole disk is gone.
+                // The log's directory was deleted from outside. The salvage recreates it, or finds that the whole disk is gone.
                 segment.suspect(&source);
                 return WriteError::OutOfResources;
             }
@@ -446,7 +446,7 @@ impl PartitionLog {
         self.producers.date_by(group.received);
         let headers = || group.entries.iter().map(|entry| &entry.header);
         if headers().any(|header| header.attributes().is_control()) {
-            // What a marker ends, and what else is open then, depends on the order of the batches.
+            // Replay the batches one by one. Their order decides which transaction a marker ends, and which others are open then.
             let batches = group
                 .entries
                 .iter()
@@ -458,11 +458,11 @@ impl PartitionLog {
         self.finish_commit(first_offset, bytes)
     }
 
-    /// Counts a batch that was written at the end of the active segment.
+    /// Updates the index, the leader epochs and the log end for a batch that was just written to the active segment.
     pub(super) fn take_in(&mut self, header: &BatchHeader) {
         let position = u32::try_from(self.active.size).unwrap_or(u32::MAX);
         if let Err(error) = self.active.index.observe(header, position) {
-            // The segment was rolled in time, so this is a bug; the index is a cache, so the log goes on (S8).
+            // A roll should have prevented this, so it is a bug. The index is only a cache, so the log continues (S8).
             tracing::error!(log = %self.shared.key, %error, "could not update the index of the \
                 active segment; no records are affected, but please report this as a bug");
         }
@@ -488,7 +488,7 @@ impl PartitionLog {
     }
 }
 
-/// The marker that a batch holds, if it is one.
+/// Parses the transaction marker in `batch`. Returns `None` for any other kind of batch.
 fn marker_in(header: &BatchHeader, batch: &[u8], version: TxnVersion) -> Option<MarkerAppend> {
     if !header.attributes().is_control() {
         return None;
@@ -518,7 +518,7 @@ fn write_slices_at(
     Ok(())
 }
 
-/// Stamps offset and epoch into the sender's buffer, or into what validation made of it.
+/// Writes the base offset and leader epoch into `rewritten` if validation made such a copy, or else into the sender's buffer.
 fn stamped(
     batch: &mut [u8],
     rewritten: Option<Vec<u8>>,

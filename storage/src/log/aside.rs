@@ -35,7 +35,7 @@ pub(crate) fn rename(home: &Home, base: Offset, now: WallMillis) -> Result<(), F
     ignore_missing(renamed).map_err(Fault::of_call)
 }
 
-/// Sets aside a copy of what `file` holds from `position` on, which are the records from the offset `base` on.
+/// Copies the bytes of `file` from `position` on into an `.aside` file. `base` is the offset at which the copied records start.
 pub(crate) fn copy_tail(
     home: &Home,
     file: &dyn File,
@@ -53,7 +53,7 @@ pub(crate) fn copy_tail(
     Ok(())
 }
 
-/// Makes `to` a synced copy of some bytes of `from`.
+/// Replaces the contents of `to` with the range `bytes` of `from`, and syncs `to`.
 pub(crate) fn copy_bytes(
     from: &dyn File,
     bytes: std::ops::Range<u64>,
@@ -79,7 +79,7 @@ pub(crate) fn copy_bytes(
     to.sync().map_err(Fault::Sync)
 }
 
-/// Deletes each of the named files when its day has passed.
+/// Schedules the deletion of each named file for one day after it was set aside.
 pub(crate) fn expire(directory: &Directory, home: &Arc<Home>, names: Vec<String>) {
     for name in names {
         let Some(since) = name

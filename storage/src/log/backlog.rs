@@ -1,9 +1,10 @@
 //! Back-pressure from a log's outstanding file jobs: sealing segments, deleting them, truncations.
 //!
-//! The kernel lets a writer use all of a disk. Each sync of the I/O thread then takes a second, deletions fall behind, and the disk
-//! fills up whatever retention says. So writers are slowed down first, more with each job. If that does not help, a batch that would
-//! begin a segment has to wait for [`LogEvent::CaughtUp`].
-//! The same holds for writers that need another descriptor while the directory's open files wait for their flush.
+//! The kernel lets a writer saturate the disk. Each sync of the I/O thread then takes a second, deletions fall behind, and the disk fills
+//! up despite retention. So writers are throttled, more strongly with each pending job. If that does not help, a batch that would start a
+//! new segment has to wait for [`LogEvent::CaughtUp`].
+//!
+//! A writer is also throttled if it needs another descriptor while too many of the directory's open files are waiting for a flush.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,17 +15,18 @@ use crate::segment::Segment;
 use crate::segment::open_files::OpenFiles;
 use crate::view::LogView;
 
-/// A roll and a deletion may be under way at any time.
+/// The number of pending jobs that causes no throttling. One roll and one deletion are normal at any time.
 const JOBS_FREE: usize = 2;
-/// With so many jobs a log takes no append that would begin a segment.
+/// With this many pending jobs, a log refuses appends that would start a new segment.
 const JOBS_MAX: usize = 64;
-/// The pause for a byte, times the square of the jobs above [`JOBS_FREE`]: one writer gets 1 GB/s at most with one, 10 MB/s with ten.
+/// The pause per byte, which is multiplied by the square of the number of jobs above [`JOBS_FREE`]. One extra job limits a writer to 1
+/// GB/s, and ten limit it to 10 MB/s.
 const PAUSE_NANOS: u64 = 1;
-/// Far below the timeouts of clients.
+/// The longest pause. It is far below the timeouts of clients.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl PartitionLog {
-    /// Whether so much file work is outstanding that more would only pile up. [`LogEvent::CaughtUp`] announces the end of that.
+    /// Whether the log has too many pending file jobs to roll. [`LogEvent::CaughtUp`] reports when it can roll again.
     pub fn is_backlogged(&self) -> bool {
         self.shared.jobs() >= JOBS_MAX
     }
@@ -43,7 +45,7 @@ impl LogShared {
 }
 
 impl LogView {
-    /// How long a writer should wait before it appends so many bytes. It follows the jobs as they are now, not as of this view.
+    /// How long a writer should wait before it appends `bytes` bytes. This uses the current number of jobs, even on an old view.
     pub fn write_pause(&self, bytes: usize) -> Duration {
         let Some(segment) = self.active_segment() else {
             return Duration::ZERO;

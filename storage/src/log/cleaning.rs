@@ -1,9 +1,8 @@
-//! The writer's side of the cleaner: it lets rounds begin, and puts their copies in the place of the originals.
+//! The writer's part in compaction. It approves the start of a round, and replaces the original segments with the cleaner's copies.
 //!
-//! - A copy is taken only if nothing was cut off since the round began, for that may be what superseded the records that
-//!   the copy lacks, and if its originals are still the log's segments, one after the other.
-//! - S5: no byte that a reader may hold a range of is changed. Offsets below the log end keep their records, but for those
-//!   that a later record of the same key has superseded.
+//! - The writer accepts a copy only if its originals are still consecutive segments of the log, and the log was not truncated since the
+//!   round began. A truncation may have removed the newer records that allowed the cleaner to drop older ones.
+//! - S5: no byte in a reader's file range changes. The cleaner removes superseded records, and the others keep their offsets.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use crate::segment::Segment;
 use crate::time::WallMillis;
 
 impl PartitionLog {
-    /// Does what the cleaner waits for, after [`LogEvent::CleanerWaits`](crate::LogEvent). True if the view has changed.
+    /// Handles the cleaner's pending request, after [`LogEvent::CleanerWaits`](crate::LogEvent). Returns true if the view has changed.
     pub fn serve_cleaner(&mut self) -> bool {
         match self.shared.desk.take_wish() {
             Some(Turn::Asked) => {
@@ -44,14 +43,14 @@ impl PartitionLog {
     }
 
     fn begin_round(&mut self) -> Option<Box<Start>> {
-        // A hole may hold the record or the marker that decides about others.
+        // A log with a hole is not cleaned, because a missing record or marker may decide whether other records must be kept.
         if !self.is_ready()
             || !self.config.compaction.is_enabled
             || self.view().holes().next().is_some()
         {
             return None;
         }
-        // The log may have left out snapshots before it became a compacted one.
+        // Rolls may have skipped producer snapshots before compaction was enabled.
         self.post_owed_snapshot(self.bounds.log_start);
         Some(Box::new(Start {
             view: self.shared.view.load_full(),
@@ -60,7 +59,7 @@ impl PartitionLog {
         }))
     }
 
-    /// Shows the copy to readers and posts its file work.
+    /// Puts the cleaned copy into the view, and posts the job that swaps the files. Returns false if the copy is refused.
     fn swap_in(&mut self, cleaned: Cleaned) -> bool {
         let Some(at) = self.position_of(&cleaned).filter(|_| self.is_ready()) else {
             return false;
@@ -74,7 +73,7 @@ impl PartitionLog {
             index,
             ..
         } = cleaned;
-        // Before the files change: the indexes on the disk will be the copy's. Readers of an original do without.
+        // The index files will soon describe the copy, so readers of the originals must stop using them first.
         for original in &originals {
             original.disown_index_files();
         }
@@ -101,7 +100,7 @@ impl PartitionLog {
         true
     }
 
-    /// Where the originals stand among the segments, if all of them do and end where the copy ends.
+    /// The index of the first original among the log's segments. Returns `None` if the log has changed so that the copy no longer fits.
     fn position_of(&self, cleaned: &Cleaned) -> Option<usize> {
         if cleaned.generation != self.bounds.generation {
             return None;
@@ -118,15 +117,15 @@ impl PartitionLog {
         (are_same && next.base() == cleaned.end).then_some(at)
     }
 
-    /// Ends an active segment whose first record has waited for longer than `max.compaction.lag.ms`: the cleaner takes sealed
-    /// segments only, and a log that nobody appends to would never have another.
+    /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`. The cleaner processes only sealed segments, and
+    /// a log without appends would not roll in time otherwise.
     pub(super) fn roll_if_overdue(&mut self, now: WallMillis) {
         if self.roll_due().is_some_and(|due| due < now) && !self.is_backlogged() {
             self.roll(now);
         }
     }
 
-    /// The moment after which the active segment is overdue, if there is one.
+    /// When the active segment exceeds `max.compaction.lag.ms`. Returns `None` if the segment is empty or that limit does not apply.
     pub(super) fn roll_due(&self) -> Option<WallMillis> {
         let compaction = &self.config.compaction;
         let lag_max = compaction
@@ -137,16 +136,15 @@ impl PartitionLog {
             created,
             ..
         } = self.active;
-        // A record may claim to be older than it is. One that came just now has not waited for so long: without this, every
-        // pass would find another, and end another segment.
-        // One from the future would put the roll off for ever.
+        // Clients choose the timestamps. The lag never counts from before the segment's creation, or else records with old timestamps would
+        // cause a roll on every pass. A timestamp far in the future is ignored, because it would postpone the roll indefinitely.
         let latest = self.shared.directory.clock.wall().saturating_add(lag_max);
         let first_timestamp = first_timestamp.filter(|first| *first <= latest);
         Some(first_timestamp.max(created)?.saturating_add(lag_max))
     }
 
-    /// The log now ends at `end`, or begins anew: what was cleaned above has to be cleaned again, and whatever kept the log
-    /// from being cleaned may be gone.
+    /// Resets the cleaner's state after the log was truncated or restarted at `end`. Offsets from `end` on must be cleaned again, and a
+    /// batch that made the log uncleanable may be gone.
     pub(super) fn forget_cleaned_above(&self, end: Offset) {
         self.shared.desk.set_uncleanable(false);
         self.shared.desk.set_idle_end(Offset::ZERO);
@@ -157,13 +155,13 @@ impl PartitionLog {
         directory.cleaned.lower(self.shared.key, end);
     }
 
-    /// Whether files of the log are being put in place, so that no others may be taken away.
+    /// Whether the files of a cleaned segment are being swapped in. Retention and truncation must not remove files meanwhile.
     pub(super) fn is_swapping(&self) -> bool {
         self.shared.desk.is_swapping()
     }
 }
 
-/// What a copy's index begins with.
+/// Creates an empty index for a segment with the base offset `base`.
 pub(crate) fn growing_index(base: Offset, config: &SegmentConfig) -> SegmentIndex {
     Growing::new(base, config).index
 }

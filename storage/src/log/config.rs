@@ -1,4 +1,4 @@
-//! What a topic's configuration means to its logs. Names and defaults are Kafka's.
+//! The settings of a log, which come from its topic's configuration. Names and defaults follow Kafka's.
 
 use std::time::Duration;
 
@@ -7,28 +7,28 @@ use std::time::Duration;
 /// [`PartitionLog::set_config`]: super::PartitionLog::set_config
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogConfig {
-    /// When a segment ends.
+    /// When to roll a segment.
     pub segment: SegmentConfig,
-    /// What is thrown away.
+    /// When to delete old segments.
     pub retention: RetentionConfig,
     /// When appended bytes go to stable storage.
     pub flush: FlushConfig,
-    /// What is remembered of producers.
+    /// How long to remember producers.
     pub producers: ProducerConfig,
-    /// What the cleaner does.
+    /// Whether and when to compact the log.
     pub compaction: CompactionConfig,
 }
 
-/// When a segment ends.
+/// The settings that decide when a segment is rolled, and how it is indexed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentConfig {
-    /// `segment.bytes`: a segment never grows beyond, except by one larger batch of a leader's log.
+    /// `segment.bytes`: the size limit of a segment. A follower still accepts a larger batch, and gives it a segment of its own.
     pub bytes: u32,
-    /// `segment.ms`: how far apart the timestamps of a segment's first and next batch may be.
+    /// `segment.ms`: the log rolls when a new batch is more than this much newer than the segment's first batch, by their timestamps.
     pub age: Duration,
-    /// `segment.jitter.ms`, already drawn for this log: rolls come earlier by this.
+    /// This log's random share of `segment.jitter.ms`. It is subtracted from `age`.
     pub jitter: Duration,
-    /// `segment.index.bytes`: room for either index.
+    /// `segment.index.bytes`: the maximum size of the offset index, and of the time index.
     pub index_bytes: u32,
     /// `index.interval.bytes`: bytes between two index entries.
     pub index_interval_bytes: u32,
@@ -46,10 +46,10 @@ impl Default for SegmentConfig {
     }
 }
 
-/// What is thrown away.
+/// The settings that decide when old segments are deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetentionConfig {
-    /// Whether `cleanup.policy` holds `delete`; without it only segments below the log start go.
+    /// Whether `cleanup.policy` includes `delete`. If not, only segments below the log start are deleted.
     pub is_enabled: bool,
     /// `retention.bytes`; `None` is Kafka's -1.
     pub bytes: Option<u64>,
@@ -70,20 +70,20 @@ impl Default for RetentionConfig {
     }
 }
 
-/// What the cleaner does.
+/// The settings of compaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactionConfig {
-    /// Whether `cleanup.policy` holds `compact`.
+    /// Whether `cleanup.policy` includes `compact`.
     pub is_enabled: bool,
-    /// `min.cleanable.dirty.ratio`, in parts of a million: a log with a larger dirty part is cleaned.
+    /// `min.cleanable.dirty.ratio`, in parts per million: the log is cleaned when its dirty share exceeds this.
     pub dirty_ppm_min: u32,
-    /// `min.compaction.lag.ms`: younger records stay as they are.
+    /// `min.compaction.lag.ms`: records younger than this are not compacted.
     pub lag_min: Duration,
-    /// `max.compaction.lag.ms`: a log with an older dirty record is cleaned, however small its dirty part. `None` is never.
+    /// `max.compaction.lag.ms`: a dirty record older than this causes a round regardless of the dirty ratio. `None` means no limit.
     pub lag_max: Option<Duration>,
-    /// `delete.retention.ms`: how long tombstones stay after a round has met them.
+    /// `delete.retention.ms`: how long a tombstone is kept after the cleaner first processes it.
     pub delete_retention: Duration,
-    /// A batch that decompresses to more makes the log uncleanable.
+    /// The maximum decompressed size of a batch. A larger batch makes the log uncleanable.
     pub records_bytes_max: usize,
 }
 
@@ -127,10 +127,10 @@ impl Default for FlushConfig {
     }
 }
 
-/// What is remembered of producers.
+/// The settings of a log's producer state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerConfig {
-    /// `producer.id.expiration.ms`: a producer without an open transaction is forgotten after this.
+    /// `producer.id.expiration.ms`: a producer without an open transaction is forgotten when it has been idle for this long.
     pub expiry: Duration,
 }
 

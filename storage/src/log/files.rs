@@ -1,7 +1,7 @@
-//! The file work of a log that runs on the I/O thread: removal of segments, and producer state read back.
+//! File work that the I/O thread does for a log: removing segments, rebuilding the producer state, and closing the log.
 //!
-//! - A file that is already gone is no fault: a crash or an earlier attempt took it.
-//! - A removed segment keeps its bytes under a `.deleted` name for a while, for people and for slow readers.
+//! - It is not an error if a file to be removed is missing. A crash or an earlier attempt may have removed it.
+//! - A removed segment is kept under a `.deleted` name for a while, for operators and for slow readers.
 
 use std::collections::VecDeque;
 use std::io;
@@ -26,13 +26,13 @@ use crate::write_ahead;
 /// The suffix of a file that is to be removed.
 pub(crate) const DELETED: &str = "deleted";
 
-/// The size of a log that is read whole in less time than one sync takes.
+/// A log up to this size can be read completely in less time than one sync takes.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 
 /// No file says when a batch arrived. A producer that is read back from a file therefore expires by its timestamp, but no sooner
 /// than this long after the file was written. That is time enough for a retry, and too short for restarts to keep ids alive.
 const RETRY_TIME: Duration = Duration::from_hours(1);
-/// How many of the last batches of a replay get that time. A segment may hold the producers of many days.
+/// A replay grants `RETRY_TIME` only to the producers of this many most recent batches, because a segment may span many days.
 const RECENT_BATCHES_MAX: usize = 10_000;
 
 /// Whether a log is cheap to open without an index and a snapshot. It must still have its first record, because only a snapshot
@@ -41,7 +41,7 @@ pub(crate) fn is_small(log_start: Offset, segment_count: usize, active_size: u64
     log_start == Offset::ZERO && segment_count == 1 && active_size <= SMALL_BYTES_MAX
 }
 
-/// A segment whose files are to go.
+/// A segment that has left its log, and whose files are still to be deleted.
 #[derive(Debug)]
 pub(crate) struct RemovedSegment {
     base: Offset,
@@ -60,14 +60,14 @@ impl RemovedSegment {
         self.base
     }
 
-    /// Must succeed before the log file is renamed or replaced, so that its ranges go on reading it (S5).
+    /// Keeps the log file open for readers that still hold ranges of it (S5). This must succeed before the file is renamed or replaced.
     pub(crate) fn lose_name(&self) -> Result<(), Fault> {
         let file = self.file.upgrade();
         file.map_or(Ok(()), |file| file.give_up_name(Name::Lost))
             .map_err(Fault::of_call)
     }
 
-    /// Gives the segment's files their last names.
+    /// Renames the segment's files to `.deleted`.
     pub(crate) fn rename(&self, home: &Home) -> Result<(), Fault> {
         self.lose_name()?;
         for kind in FileKind::ALL {
@@ -95,8 +95,8 @@ pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Makes the file of a log's last segment, durably, if no other segment is left. It may be empty: its name says where the log
-/// ends, even if the journal is lost.
+/// Durably creates the active segment's file if the log has no other segment. Even an empty file records the log end in its name, in case
+/// the journal is lost.
 pub(crate) fn keep_end(
     home: &Home,
     segment_count: usize,
@@ -111,7 +111,7 @@ pub(crate) fn keep_end(
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)
 }
 
-/// Gives the files of segments their last names, durably.
+/// Durably renames the files of the segments to `.deleted`.
 pub(crate) fn rename_all(home: &Home, removed: &[RemovedSegment]) -> Result<(), Fault> {
     for segment in removed {
         segment.rename(home)?;
@@ -146,7 +146,7 @@ pub(crate) fn remove_later(
     });
 }
 
-/// The snapshots of a log's directory by offset, lowest first.
+/// The offsets of the producer snapshots in a log's directory, in ascending order.
 fn snapshots(home: &Home) -> io::Result<Vec<Offset>> {
     let mut found: Vec<_> = home
         .fs
@@ -159,7 +159,7 @@ fn snapshots(home: &Home) -> io::Result<Vec<Offset>> {
     Ok(found)
 }
 
-/// Removes the snapshots of states that the log no longer reaches.
+/// Deletes the producer snapshots whose offset is above `end`.
 pub(crate) fn remove_snapshots_above(home: &Home, end: Offset) -> Result<(), Fault> {
     for offset in snapshots(home)
         .map_err(Fault::of_call)?
@@ -175,7 +175,7 @@ pub(crate) fn remove_snapshots_above(home: &Home, end: Offset) -> Result<(), Fau
     Ok(())
 }
 
-/// What reading a log back finds.
+/// The producer and transaction state that was rebuilt from a log's files.
 #[derive(Debug)]
 pub(crate) struct Rebuilt {
     pub(crate) producers: ProducerStates,
@@ -184,7 +184,8 @@ pub(crate) struct Rebuilt {
     pub(crate) replayed_from: Offset,
 }
 
-/// Writes the snapshot of the producers at the end of `view`, after the aborted transactions that it takes for saved.
+/// Writes the producer snapshot for the end of `view`. Saves the aborted transactions first, because a replay from the snapshot would not
+/// find them.
 pub(crate) fn write_snapshot(home: &Home, view: &LogView, snapshot: &[u8]) -> Result<(), Fault> {
     if view.transactions.is_partial {
         return Ok(());
@@ -193,7 +194,7 @@ pub(crate) fn write_snapshot(home: &Home, view: &LogView, snapshot: &[u8]) -> Re
     write_file(home, view.log_end, FileKind::ProducerSnapshot, snapshot)
 }
 
-/// The producers of the log that `view` shows: the newest snapshot that can be used, and the batches after it.
+/// Rebuilds the producer state of `view` by loading the newest usable snapshot and replaying the batches after it.
 pub(crate) fn rebuild_producers(
     view: &LogView,
     home: &Home,
@@ -220,7 +221,7 @@ pub(crate) fn rebuild_producers(
                 break;
             }
             Err(ReadSnapshotError::Io(source)) => return Err(fault(source)),
-            // An earlier one with more to replay does as well.
+            // Fall back to an earlier snapshot, which only makes the replay longer.
             Err(error) => {
                 let dir = home.dir.display();
                 tracing::warn!(%dir, %offset, %error, "a producer snapshot can't be used, so the producers' state is rebuilt from the log");
@@ -265,7 +266,7 @@ fn read_snapshot(
     ProducerStates::read((source, stat.len), offset, received, now, expiry)
 }
 
-/// When the producers in a file count as seen, if it was last written at `modified`.
+/// The bounds for the last-seen time of producers that are read from a file with the modification time `modified`.
 fn received_in(home: &Home, modified: WallMillis, expiry: Duration) -> Received {
     Received {
         earliest: modified.saturating_sub(expiry.saturating_sub(RETRY_TIME)),
@@ -274,8 +275,8 @@ fn received_in(home: &Home, modified: WallMillis, expiry: Duration) -> Received 
     }
 }
 
-/// Removes the snapshots that no one would come back to: every stop leaves one at the log's end. Those where a segment begins
-/// go with it, and the newest stays.
+/// Deletes obsolete snapshots, which pile up because every close writes one at the log end. Keeps the snapshot at `used`, and those at a
+/// segment's base offset, which are deleted with their segment.
 fn remove_stray_snapshots(home: &Home, view: &LogView, snapshots: &[Offset], used: Offset) {
     for offset in snapshots.iter().copied() {
         if offset != used && !view.begins_a_segment(offset) {
@@ -352,20 +353,20 @@ fn replay(
 }
 
 impl PartitionLog {
-    /// Brings everything to stable storage, with what makes the next opening quick, and marks the log clean. On the
-    /// I/O thread, by the log's last owner.
+    /// Syncs the log, writes the index and snapshot that speed up the next open, and marks the log clean. On the I/O thread, or a thread of
+    /// its group.
     pub(crate) fn close(mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let result = write_ahead::release(&shared.directory, shared.key)
             .and_then(|()| shared.in_directory(|| self.write_last_state()));
-        // Even after a failure, no job that is still posted may touch the files: the log may be opened again.
+        // Even after a failure, pending jobs must not touch the files any more, because the log may be reopened.
         self.abandon();
         result
     }
 
-    /// Gives up a log that is being removed. No flush will follow, so its files must not wait for one before they are closed.
+    /// Drops a log that is being removed. No flush will follow, so its files must not wait for one before they are closed.
     pub(crate) fn discard(self) {
-        // A log that is set aside keeps its flushed records, and so does one whose removal a crash interrupts.
+        // Flushed records must be durable in the segments, because the log may only be set aside, or a crash may interrupt its removal.
         if let Err(fault) = write_ahead::release(&self.shared.directory, self.shared.key) {
             self.shared.directory.handle(fault);
         }
@@ -376,7 +377,7 @@ impl PartitionLog {
         self.abandon();
     }
 
-    /// Ends all work on the log's files. Whoever has them next may rename or remove them.
+    /// Stops all work on the log's files, so that their next owner may rename or remove them.
     fn abandon(self) {
         self.shared.close();
         for segment in self.segments.iter() {
@@ -387,7 +388,7 @@ impl PartitionLog {
     fn write_last_state(&mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let is_ready = self.is_ready();
-        // Nobody reads any more: tails of cut segments go without asking.
+        // The log has no more readers, so the files of truncated segments can be shortened at once.
         shared.take_tails_off(true)?;
         let view = shared.view.load_full();
         let snapshot = shared.home.path(view.log_end, FileKind::ProducerSnapshot);
@@ -395,14 +396,14 @@ impl PartitionLog {
         let directory = &shared.directory;
         let is_small = is_small(view.log_start, view.segments.len(), view.active.size);
         if is_small && is_ready && shared.jobs() == 0 && directory.is_crowded() {
-            // This leaves the files as the flush of a quiet log does.
+            // Write no index and no snapshot. The files are left as after the timed flush of an idle log.
             let state = directory.journal.state(shared.key);
             if state.is_none_or(|state| state.is_dirty) {
                 shared.sync(&view)?;
             }
         } else if !is_ready || shared.has_changed(&view) || !is_quick_to_open() {
             shared.sync(&view)?;
-            // With file work left undone the files are not what the view shows, and a snapshot would vouch for them.
+            // While file jobs are unfinished, the files do not match the view, and a snapshot would wrongly imply that they do.
             if is_ready && !shared.has_retries() {
                 self.write_closing_files(&view)?;
             }
@@ -417,7 +418,7 @@ impl PartitionLog {
         let home = Arc::clone(&self.shared.home);
         write_snapshot(&home, view, &self.producers.encode())?;
         if self.active.size > 0 {
-            // Batches were shown in order, so closing the index can not fail.
+            // The batches were indexed in order, so closing the index cannot fail.
             let _ = self.active.index.close();
             write_index_files(&home, view.active_base(), &self.active.index)?;
         }

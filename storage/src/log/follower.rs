@@ -1,8 +1,9 @@
-//! Appending as a follower: offsets and epochs are taken as the leader gave them.
+//! Appends fetched batches on a follower, keeping the offsets and leader epochs that the leader assigned.
 //!
-//! - What a leader accepted is never refused: only what would break the log is (CRC, order, epochs).
-//! - Rolls fall between batches, so a fetched set larger than a segment is no problem.
-//! - What was appended before a bad batch stays: the next fetch goes on behind it.
+//! - A follower does not repeat the leader's validation. It rejects only a batch that would corrupt the log: one with a wrong CRC, or with
+//!   offsets or an epoch out of order.
+//! - The log can roll between any two batches, so the fetched records may be larger than a segment.
+//! - The batches before a rejected one stay in the log, and the next fetch continues after them.
 
 use std::io::IoSlice;
 
@@ -18,55 +19,55 @@ use crate::ids::{LeaderEpoch, Offset};
 use crate::producer_state::{AppendOrigin, ProducerStates, Received};
 use crate::time::WallMillis;
 
-/// Bytes written at once, so that one partition does not keep a core from the others for long.
+/// The size limit of one write, so that one partition does not occupy a data core for long.
 const RUN_BYTES_MAX: usize = 1 << 20;
-/// The offsets that one filler in a wide gap covers.
+/// The most offsets that one filler batch covers when a wide gap is bridged.
 const BRIDGE_SPAN: u64 = i32::MAX as u64 - 1;
 /// The widest gap that is bridged, with about 500 segments. The CRC does not cover a base offset, so a wider one may be damage.
 const GAP_MAX: u64 = 1 << 40;
 
-/// What a fetched set did to the log.
+/// The result of appending fetched records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerAppend {
-    /// The log end after it: the next fetch offset.
+    /// The new log end, which is the offset of the next fetch.
     pub log_end: Offset,
-    /// The epoch of the log's last batch: the next fetch's last fetched epoch.
+    /// The log's latest leader epoch, which the next fetch sends as its last fetched epoch.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Bytes appended; a batch cut off at the end of the set is not counted.
+    /// The bytes appended. An incomplete batch at the end of the fetched records is not counted.
     pub bytes: u64,
 }
 
-/// Why a fetched set was not appended to its end. Whole batches before the fault are in the log.
+/// Why not all of the fetched records were appended. The batches before the failure are in the log.
 #[derive(Debug, thiserror::Error)]
 pub enum FollowerAppendError {
-    /// The log does not accept appends; see which of the causes may be retried.
+    /// The log does not accept appends now. The inner error says whether to retry.
     #[error(transparent)]
     NotWritable(#[from] PrepareError),
-    /// The bytes are no batch: fetch again.
+    /// The bytes are not a well-formed batch. Fetch them again.
     #[error("the fetched data after offset {log_end} is not a valid batch")]
     Batch {
         /// The log end so far.
         log_end: Offset,
-        /// What is wrong.
+        /// Why the batch could not be parsed.
         source: BatchError,
     },
-    /// The batch would break the log: fetch again.
+    /// The batch is corrupt, or its offsets or epoch are out of order. Fetch it again.
     #[error("the fetched data after offset {log_end} is not a valid batch")]
     Check {
         /// The log end so far.
         log_end: Offset,
-        /// What is wrong.
+        /// The check that failed.
         source: CheckError,
     },
     /// The file system failed.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// The log could not begin anew at a batch that its end lies inside of.
+    /// The first batch starts below the end of the empty log, and restarting the log at that batch failed.
     #[error(transparent)]
     Restart(#[from] TruncateError),
 }
 
-/// Checked batches that lie one after the other in the fetched set and go into one segment.
+/// Consecutive fetched batches that have been checked, and are written to one segment with one call.
 #[derive(Debug, Default)]
 struct Run {
     headers: Vec<BatchHeader>,
@@ -76,12 +77,12 @@ struct Run {
 impl PartitionLog {
     /// Appends whole batches as a leader sent them. A batch cut off at the end is ignored.
     ///
-    /// If the log is empty and the first batch begins below the log end (the leader's log start lies inside of it),
-    /// the log takes it as its first; it still begins where it began. Its segment has to begin with the batch, so the first try
-    /// may fail with [`PrepareError::Truncating`]; the log end stays, and the next fetch brings the batch again.
+    /// An empty log also accepts a first batch that starts below the log end. This happens when the leader's log start lies inside that
+    /// batch. The log start does not change, but the log needs a new segment at the batch's base offset. The first attempt may therefore
+    /// fail with [`PrepareError::Truncating`]. The log end is then unchanged, so the next fetch returns the batch again.
     ///
     /// # Errors
-    /// [`FollowerAppendError`]; what was appended before the fault is visible in the view.
+    /// [`FollowerAppendError`]. The batches before the failure stay in the log.
     pub fn append_as_follower(
         &mut self,
         records: &[u8],
@@ -94,7 +95,7 @@ impl PartitionLog {
     /// timestamps, so that a replica which copies a week of records does not remember a week of producers.
     ///
     /// # Errors
-    /// [`FollowerAppendError`]; what was appended before the fault is visible in the view.
+    /// [`FollowerAppendError`]. The batches before the failure stay in the log.
     pub fn append_history(
         &mut self,
         records: &[u8],
@@ -128,8 +129,7 @@ impl PartitionLog {
             let (run, fault) = self.next_run(rest, end, now);
             if run.headers.is_empty() {
                 match fault {
-                    // The next batch is good but belongs to a new segment. An empty one that begins at the log's end is
-                    // as new as any.
+                    // The next batch needs a new segment. An empty segment is not rolled, because the new one would be identical.
                     None if self.active.size > 0 && self.is_roll_pending(rest, now) => {
                         if self.is_backlogged() {
                             return Err(PrepareError::Backlogged.into());
@@ -159,8 +159,8 @@ impl PartitionLog {
         })
     }
 
-    /// The checked batches at the front of `records` that fit the active segment, and what stopped them if it is a
-    /// fault.
+    /// Checks and collects the leading batches of `records` that fit the active segment. Also returns the error if an invalid batch ended
+    /// the run.
     fn next_run(
         &self,
         records: &[u8],
@@ -220,8 +220,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// A filler for a part of the gap before `records`, if their first batch is too far ahead for the empty active segment. Kafka's
-    /// cleaner leaves such gaps between segments, and here a segment must begin where the one before it ends.
+    /// Builds a filler batch for part of the offset gap before `records`, if their first batch is too far ahead for the empty active
+    /// segment. Kafka's cleaner leaves such gaps between segments, but in ottla a segment must begin where the previous one ends.
     fn bridge_to(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
         let (batch, end) = (BatchView::parse(records).ok()?, self.bounds.log_end);
         let gap = batch.header().base_offset().since(end)?;
@@ -231,7 +231,7 @@ impl PartitionLog {
             .then(|| filler(&offsets, batch.header().leader_epoch()))
     }
 
-    /// Learns of the producers whose last batches lie below the log start, from [`ProducerStates::encode_below`] on another replica.
+    /// Adds the producers whose last batches lie below the log start. They come from [`ProducerStates::encode_below`] on another replica.
     #[expect(clippy::needless_pass_by_value, reason = "the signature is public")]
     pub fn inherit_producers(&mut self, earlier: ProducerStates) {
         let now = self.shared.directory.clock.wall();
@@ -239,7 +239,8 @@ impl PartitionLog {
         self.producers.inherit(&earlier);
     }
 
-    /// Forgets the producers of a mirror's source: those with ids below `first_id`, as far as they wrote before `first_epoch`.
+    /// Forgets the producer state that came from a mirror's source. That state comes from batches with a producer id below `first_id` and a
+    /// leader epoch below `first_epoch`.
     pub fn forget_foreign_producers(&mut self, first_epoch: i32, first_id: i64) {
         let mut epochs = self.epochs.entries().iter();
         let own = epochs.find(|it| it.epoch.get() >= first_epoch);
@@ -247,7 +248,8 @@ impl PartitionLog {
             .forget_foreign(own.map_or(self.bounds.log_end, |it| it.start), first_id);
     }
 
-    /// Where the next batch has to begin: at the log's end, or where the first batch of an empty log does that holds it.
+    /// Returns the lowest base offset that the next batch may have, which is normally the log end. If the log is empty and its end lies
+    /// inside the first batch of `records`, this starts a segment at that batch's base offset and returns that offset.
     fn make_room_for_straddling(
         &mut self,
         records: &[u8],

@@ -17,7 +17,7 @@ impl LogConfig {
 }
 
 impl PartitionLog {
-    /// Hands all records of an idle log to the cleaner.
+    /// If the log is idle, rolls it and lets the cleaner process all its records.
     pub(super) fn finish_if_idle(&mut self, now: WallMillis) {
         let confirmed = now.min(self.shared.directory.clock.confirmed());
         let is_idle = matches!(self.idle_due(), Ok(Some(due)) if due <= confirmed);
@@ -30,7 +30,7 @@ impl PartitionLog {
         self.shared.desk.set_idle_end(self.bounds.log_end);
     }
 
-    /// When the log becomes idle. `None` if that would change nothing.
+    /// When the log becomes idle. Returns `None` if the log is not compacted, or if the cleaner has already been given all its records.
     pub(super) fn idle_due(&self) -> io::Result<Option<WallMillis>> {
         if !self.config.compaction.is_enabled {
             return Ok(None);

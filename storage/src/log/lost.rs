@@ -1,4 +1,4 @@
-//! What takes the place of lost records when an operator gives them up.
+//! Builds the abort markers that replace lost records when an operator skips a hole.
 //!
 //! A `read_committed` consumer skips an aborted transaction until it meets its marker, so lost abort markers are made again. A
 //! transaction whose outcome was lost is aborted, because nobody can confirm that it was committed.
@@ -13,7 +13,7 @@ use crate::producer_state::ProducerEntry;
 use crate::time::WallMillis;
 
 impl PartitionLog {
-    /// The abort markers that belong into `hole`.
+    /// Encodes the abort markers that must be written into `hole`.
     pub(crate) fn markers_for(&self, hole: &Range<Offset>, now: WallMillis) -> Vec<u8> {
         let view = self.view();
         let known = view.transactions.aborted.ending_in(hole.start, hole.end);

@@ -1,7 +1,7 @@
-//! Recognises the retry of a batch that a producer snapshot has left out, by reading batch headers backwards.
+//! Detects a retry of one of a producer's earlier batches by reading batch headers backwards. A snapshot stores only the last batch.
 //!
-//! Opening a log reads nothing for this. A search happens at most once for each producer that came from a snapshot, and only when
-//! that producer would otherwise be refused.
+//! The search does not run when a log is opened. It runs at most once for each producer that was loaded from a snapshot, and only when that
+//! producer's batch would otherwise be rejected as out of order.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
 use crate::view::{LogView, ReadError};
 
-/// How many batches a search passes. A producer's batches in flight are only separated by those that others sent meanwhile.
+/// The most batches that a search reads. A producer's in-flight batches lie close together, with only concurrent writes between them.
 const BATCHES_MAX: usize = 10_000;
 
 impl PartitionLog {
@@ -38,7 +38,7 @@ impl PartitionLog {
     }
 }
 
-/// The headers of the batches in a range of offsets, the latest first. They end where the log cannot be read.
+/// Iterates over the batch headers in a range of offsets, newest first. The iteration stops at a read error.
 struct Backwards<'a> {
     view: &'a LogView,
     /// The offsets that have not been read yet.
@@ -56,7 +56,7 @@ impl<'a> Backwards<'a> {
         }
     }
 
-    /// Reads from the last index entry among the unread offsets to their end.
+    /// Reads the last block of unread headers, which starts at the nearest index entry.
     fn read_more(&mut self) -> Result<(), ReadError> {
         let last = self.offsets.end.saturating_sub(1);
         let Some(segment) = self.view.visible(self.view.segment_at(last)) else {

@@ -64,7 +64,7 @@ fn scan(expected: Expected<'_>, mut index: SegmentIndex) -> Result<SegmentIndex,
         let Some(batch) = reader.next()? else { break };
         observe(&mut index, None, batch.header(), position);
     }
-    // The entries of one scan rise, so closing the index cannot fail.
+    // The scan added the entries in ascending order, so closing the index cannot fail.
     let _ = index.close();
     Ok(index)
 }

@@ -1,10 +1,10 @@
-//! What is thrown away at the front of a log: what lies below the log start, what is too old, what is too much.
+//! Retention for an open log: deletes the oldest segments when they are below the log start, too old, or over the size limit.
 //!
-//! - Oldest first, whole segments only, and never past the high watermark. The active segment goes as any other, once all of
-//!   it is due: the log goes on in a new one, empty, at the offset where it ended.
-//! - The log start moves first, in the view and in the journal, then the files go. A crash in between leaves files
-//!   below the log start, which the next open removes.
-//! - Each deletion is logged with its reason: somebody will ask where the records went.
+//! - Only whole segments are deleted, oldest first, and never past the high watermark. The active segment is deleted too once all of it has
+//!   expired. The log then continues in a new, empty segment at its end offset.
+//! - The log start advances first, in the view and in the journal, and then the files are removed. A crash in between leaves files below
+//!   the log start, which the next retention pass removes.
+//! - Each deletion is logged with its reason, so that an operator can find out why records are gone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,19 +19,19 @@ use crate::segment::{Home, Segment};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 
-/// Limits the decompression of the one batch in which the retained records begin.
+/// Limits how much of a batch is decompressed in the search for the oldest record that has not expired.
 const SEARCH_WORK_MAX: usize = 16 << 20;
 
-/// What a retention pass removed.
+/// The amount of data that a retention pass removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Removed {
-    /// Segments.
+    /// The number of segments.
     pub segments: usize,
-    /// Bytes of their log files.
+    /// The total size of the segments' log files.
     pub bytes: u64,
 }
 
-/// What lets a segment go.
+/// Why retention deletes a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     BelowLogStart,
@@ -48,9 +48,9 @@ impl Reason {
 }
 
 impl PartitionLog {
-    /// Moves the log start up to `to`, which the caller bounds by the high watermark. False if it is there already.
+    /// Advances the log start to `to`, which must not exceed the high watermark. Returns false if the log start did not move.
     ///
-    /// Segments wholly below go with the next [`PartitionLog::apply_retention`].
+    /// The next [`PartitionLog::apply_retention`] deletes the segments that lie entirely below the new log start.
     pub fn advance_log_start(&mut self, to: Offset) -> bool {
         let to = to.min(self.bounds.log_end);
         if to <= self.bounds.log_start {
@@ -63,14 +63,14 @@ impl PartitionLog {
             self.transactions.start_at(&self.producers, to);
         }
         self.publish();
-        // If the journal does not take it now, the next record of this log carries it.
+        // If this write fails, the log's next journal record stores the new log start.
         if let Err(error) = self.shared.journal() {
             self.shared.directory.handle(Fault::of_call(error));
         }
         true
     }
 
-    /// Ends the active segment if all of it lies below the log start, so that retention removes it like any other.
+    /// Rolls the active segment if all of it lies below the log start, so that retention can delete it.
     pub fn roll_if_passed(&mut self, now: WallMillis) {
         let is_passed = self.bounds.log_start == self.bounds.log_end && self.active.size > 0;
         if is_passed && self.is_ready() && !self.is_swapping() && !self.is_backlogged() {
@@ -78,12 +78,12 @@ impl PartitionLog {
         }
     }
 
-    /// Removes the segments that the settings no longer keep.
+    /// Removes the segments that are below the log start, have expired or exceed the size limit, up to `high_watermark`.
     pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Removed {
         let config = Arc::clone(&self.config);
         let removed = self.remove_due(&config.retention, now, high_watermark);
         let postdated = postdated(&config.retention, &self.view(), 0, now);
-        // Such a segment never rolls by its age. Once it is sealed, it can be deleted without the records that follow.
+        // A segment with a timestamp far in the future never rolls by age. Seal it, so that it can be deleted without later records.
         let is_active = postdated.is_some() && self.segments.len() == 1;
         if is_active && self.is_ready() && !self.is_swapping() && !self.is_backlogged() {
             self.roll(now);
@@ -135,7 +135,7 @@ impl PartitionLog {
         now: WallMillis,
         high_watermark: Offset,
     ) -> Removed {
-        // While cleaned segments are put in place the names are in motion: the next pass does it.
+        // While a truncation or the cleaner is renaming files, leave the deletion to the next pass.
         if !self.is_ready() || self.shared.directory.is_offline() || self.is_swapping() {
             return Removed::default();
         }
@@ -146,7 +146,7 @@ impl PartitionLog {
         let due = removable(limits, &view, expiry, high_watermark);
         let count = due.len();
         let is_all = count == view.segments.len();
-        // The next pass finds the same.
+        // Deleting all segments needs a new active segment, so a backlogged log leaves that to the next pass.
         if count == 0 || (is_all && self.is_backlogged()) {
             return Removed::default();
         }
@@ -157,7 +157,7 @@ impl PartitionLog {
         let kept = view.segments.iter().skip(count).cloned();
         self.segments = kept.chain(next).collect();
         let start = self.segments.first().map(|first| first.base());
-        // Not earlier: until the segments go, a crash may bring an earlier log start back.
+        // Forget aborted transactions only when their segments are removed. Until then, a crash may restore an earlier log start.
         self.transactions
             .forget_aborted(Offset::ZERO, start.unwrap_or_default());
         #[expect(
@@ -175,8 +175,8 @@ impl PartitionLog {
         }
     }
 
-    /// When [`PartitionLog::apply_retention`] will next have something to do, unless the log or its settings change before.
-    /// `None` if something is left over now, for example above the high watermark, or if the moment cannot be told.
+    /// When [`PartitionLog::apply_retention`] will next have work, unless the log or its settings change first. Returns `None` if that time
+    /// is unknown, or if a segment is already due, for example one that is still above the high watermark.
     pub fn retention_due(&mut self, now: WallMillis) -> Option<WallMillis> {
         if !self.is_ready() || self.is_swapping() {
             return None;
@@ -206,7 +206,7 @@ impl PartitionLog {
     }
 }
 
-/// Why each of the segments at the front may go, as far as they may; the last one, too, unless it is empty.
+/// Finds the oldest segments that retention may delete, and returns the reason for each. An empty active segment is never included.
 pub(crate) fn removable(
     limits: &RetentionConfig,
     view: &LogView,
@@ -238,7 +238,7 @@ pub(crate) fn removable(
     due
 }
 
-/// Logs what goes, a line for each reason.
+/// Logs the deletion of segments, with one line for each reason.
 pub(crate) fn tell(home: &Home, view: &LogView, due: &[Reason]) {
     for (reason, why) in Reason::ALL {
         let of_it = || (0..due.len()).filter(|at| due.get(*at) == Some(&reason));
@@ -259,7 +259,7 @@ pub(crate) fn tell(home: &Home, view: &LogView, due: &[Reason]) {
     }
 }
 
-/// Whether a segment is too old. One whose age can't be told now may be told it later, and stays until then.
+/// Whether the segment at index `at` is older than `retention.ms`. If its age cannot be read, it is kept until a later pass.
 fn is_expired(limits: &RetentionConfig, view: &LogView, at: usize, now: WallMillis) -> bool {
     match expires_at(limits, view, at) {
         Ok(due) => due.is_some_and(|due| now >= due),
@@ -274,7 +274,7 @@ fn is_expired(limits: &RetentionConfig, view: &LogView, at: usize, now: WallMill
     }
 }
 
-/// When a segment will be too old; `None` is never.
+/// When the segment at index `at` expires by age, or `None` if it never does.
 pub(crate) fn expires_at(
     limits: &RetentionConfig,
     view: &LogView,
@@ -287,7 +287,7 @@ pub(crate) fn expires_at(
     };
     let newest = match view.max_timestamp_of(at)? {
         Some(max) => max.timestamp,
-        // No record has a timestamp: the time of the last write stands in.
+        // No record has a timestamp, so use the file's modification time.
         None => segment.modified().map_err(|source| ReadError::Segment {
             base: segment.base(),
             source: ScanError::Io {
@@ -322,7 +322,7 @@ fn take_away(
     removed: Vec<RemovedSegment>,
     delay: Duration,
 ) {
-    // What is left then lies below the log start, where retention finds it after the next start.
+    // The files that remain lie below the log start, so retention removes them after the log is next loaded.
     if directory.is_offline() || log.is_closed() {
         return;
     }
@@ -337,8 +337,10 @@ fn take_away(
     }
 }
 
-/// The journal durably first: else a crash could keep the old log start and only a part of what lies behind it. Then what says
-/// where the log ends, before the last file goes that did.
+/// Renames the files of the removed segments to `.deleted`.
+///
+/// The new log start is synced first, or else a crash could leave the old log start with some of its segments missing. The active segment's
+/// file is also created first, so that some file always shows where the log ends.
 fn rename_all(
     directory: &Directory,
     log: &LogShared,
@@ -346,9 +348,9 @@ fn rename_all(
 ) -> Result<(), Fault> {
     log.journal().map_err(Fault::of_call)?;
     directory.journal.sync().map_err(Fault::Sync)?;
-    // As it is now: what has come since is in a file, and what goes next has its own turn here.
+    // Use the current view. Records appended since the job was posted have a file, and later deletions run this function again.
     let view = log.view.load();
-    // Should the journal be damaged later, the first epoch still shows that these segments were removed on purpose.
+    // If the journal is damaged later, the start of the first epoch still shows that these segments were removed on purpose.
     log.write_epochs(&view)?;
     files::keep_end(&log.home, view.segments.len(), view.active_base())?;
     files::rename_all(&log.home, removed)

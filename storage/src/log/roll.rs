@@ -1,7 +1,7 @@
-//! When a segment ends, and what is left to do for it then.
+//! Decides when to roll a log, and seals the old segment.
 //!
-//! A roll itself is a matter of memory: the next segment's file is created by its first write, and the old one's
-//! index, snapshot and sync are a job of the I/O thread.
+//! The roll itself changes only memory. The new segment's file is created by its first write. A job on the I/O thread writes the old
+//! segment's indexes and the producer snapshot, and requests a sync.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::log::LogShared;
 use crate::segment::{Segment, write_index_files};
 use crate::time::WallMillis;
 
-/// A batch that is to be appended, as far as the segment's limits are concerned.
+/// The properties of an incoming batch that decide whether the log must roll.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Incoming {
     pub(super) size: u64,
@@ -35,13 +35,13 @@ impl Incoming {
 }
 
 impl PartitionLog {
-    /// Whether the active segment must end before `incoming`, given `pending` bytes prepared for it.
+    /// Whether the log must roll before `incoming` is appended. `pending` counts the bytes that are prepared but not yet written.
     pub(super) fn is_roll_due(&self, incoming: Incoming, pending: u64, now: WallMillis) -> bool {
         let limits = &self.config.segment;
         let size = self.active.size + pending;
         if size == 0 {
-            // An empty segment rolls only where the format leaves no choice. An index without a slot is no reason: the
-            // next segment's has none either, and its batch is found without one.
+            // An empty segment rolls only if its index cannot represent the offset. An index that is too small for any entry is no reason:
+            // the next segment's index would be as small, and a first batch is found without an entry.
             return !self.active.index.can_express(incoming.last_offset);
         }
         size + incoming.size > u64::from(limits.bytes)
@@ -61,7 +61,7 @@ impl PartitionLog {
         age > age_max
     }
 
-    /// Ends the active segment at the log end and goes on in a new one.
+    /// Seals the active segment and starts a new one at the log end.
     pub(super) fn roll(&mut self, now: WallMillis) {
         let view = self.next_view();
         let (next, old) = self.next_segment(now);
@@ -69,7 +69,7 @@ impl PartitionLog {
             return;
         };
         if segment.base() == next.base() {
-            // The old segment is empty: it never had a file, and the new one has its name.
+            // The old segment is empty and has the same base offset, so the new one simply replaces it.
             self.replace_last(next);
             return;
         }
@@ -79,7 +79,8 @@ impl PartitionLog {
         self.publish();
     }
 
-    /// A new segment at the log end, and what the writer knew of the one before. To be made the last one by the caller.
+    /// Creates an active segment at the log end, and returns it with the writer's state of the previous one. The caller must add the new
+    /// segment to `segments`.
     pub(super) fn next_segment(&mut self, now: WallMillis) -> (Arc<Segment>, Growing) {
         let base = self.bounds.log_end;
         let mut growing = Growing::new(base, &self.config.segment);
@@ -101,10 +102,10 @@ impl PartitionLog {
         self.publish();
     }
 
-    /// Ends `segment` where it is and posts the writing of its files.
+    /// Seals `segment` at its current size, and posts the job that writes its indexes and the producer snapshot.
     pub(super) fn seal(&self, segment: &Arc<Segment>, mut growing: Growing, saving: Saving) {
         if let Err(error) = growing.index.close() {
-            // Only batches shown out of order could do this; the index is a cache, so the log goes on.
+            // This can fail only if batches were indexed out of order. The index is only a cache, so the log continues.
             tracing::error!(log = %self.shared.key, %error, "could not finish the index of a \
                 segment; no records are affected, but please report this as a bug");
         }
@@ -125,24 +126,24 @@ struct Sealed {
     segment: Arc<Segment>,
     index: SegmentIndex,
     saving: Saving,
-    /// Later jobs may have run since the first try.
+    /// Whether this is a retry, in which case later jobs may already have run.
     is_retry: bool,
 }
 
 impl Sealed {
     fn finish(self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
-        // What is left of a log that was removed has another name, or is another's; so are the names of a segment whose cleaned
-        // copy came before another try.
+        // The file names may no longer belong to this segment. A closed log may have been removed and replaced by another, and the cleaner
+        // may have replaced the segment before a retry.
         if directory.is_offline() || log.is_closed() || self.segment.is_disowned() {
             return;
         }
         match log.in_directory(|| self.write_files(log)) {
             Ok(()) => {
                 self.segment.drop_index();
-                // Then the recovery point can move to the next segment's base.
+                // The sync lets the recovery point advance to the next segment's base offset.
                 log.request_sync();
             }
-            // Without its files the segment keeps its index in memory, and recovery makes new ones (S8).
+            // The segment keeps its index in memory. If the files are never written, recovery rebuilds them (S8).
             Err(fault) => {
                 if fault.is_passing() {
                     let retry = Self {

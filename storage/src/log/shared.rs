@@ -1,10 +1,10 @@
-//! The part of an open log that its I/O thread may touch: the view, and what is known to be on stable storage.
+//! The state that an open log's writer shares with the I/O thread: the current view, and how much of the log is on stable storage.
 //!
 //! - S1: `synced <= flushed <= log_end`. Everything below `synced` is durable in the log's own files, and the rest below `flushed` is
 //!   durable in the write-ahead log.
-//! - The journal says dirty before the first unsynced write ([`LogShared::begin_write`]), and clean only when every
-//!   write begun has been covered by a sync ([`LogShared::finish_flush`]). Both happen under one short lock, so no
-//!   write can slip in between.
+//! - The log is marked dirty in the journal before its first unsynced write ([`LogShared::begin_write`]). It is marked clean only when
+//!   every write that has begun is synced ([`LogShared::finish_flush`]). Both steps hold the same lock, so no write can begin between the
+//!   check and the clean mark.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -38,7 +38,7 @@ pub(crate) struct LogShared {
     pub(crate) home: Arc<Home>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) view: Arc<ArcSwap<LogView>>,
-    /// Where the writer and the cleaner meet.
+    /// The state through which the cleaner and the writer exchange requests and answers.
     pub(crate) desk: Desk,
     config: ArcSwap<LogConfig>,
     durable: Mutex<Durable>,
@@ -46,31 +46,31 @@ pub(crate) struct LogShared {
     /// Whether the next flush must sync the log's own files, instead of using the write-ahead log.
     is_sync_due: AtomicBool,
     is_unhurried_flush_queued: AtomicBool,
-    /// Whether a timer will repeat a flush that met a shortage.
+    /// Whether a timer is set to retry a flush that failed with a temporary error.
     is_flush_postponed: AtomicBool,
     are_names_unsynced: AtomicBool,
-    /// File jobs that met a shortage and wait for another try.
+    /// The number of file jobs that are waiting for a retry after a temporary error.
     retries: AtomicUsize,
-    /// Files that are longer than their segment since a truncation.
+    /// The files that still have to be shortened after a truncation.
     tails: Mutex<Vec<Tail>>,
-    /// Segments that retention took away with writes that no sync has covered.
+    /// Segments that retention has removed while they still had unsynced writes.
     leaving: Mutex<Vec<Arc<Segment>>>,
     is_closed: AtomicBool,
 }
 
-/// What lies behind the cut of a segment, to be taken off when nobody reads it any more.
+/// The bytes of a segment's file after a truncation point. They are removed once no reader uses them.
 #[derive(Debug)]
 pub(crate) struct Tail {
     pub(crate) segment: Arc<Segment>,
-    /// The segment may leave the log, and its file may lose its name, before the tail is taken off.
+    /// The file is held directly, because the segment may leave the log and the file may be renamed before the tail is removed.
     pub(crate) file: Arc<SegmentFile>,
     pub(crate) size: u64,
-    /// The segment as views before the cut know it: when it is gone, so are their ranges.
+    /// The segment as views from before the truncation see it. Once it is dropped, no reader has a range in the tail.
     pub(crate) before: Weak<Segment>,
 }
 
 impl Tail {
-    /// A file that somebody else has removed has no tail left, and must not hold up the log's flushes.
+    /// Shortens the file. A file that was deleted from outside counts as success, so that it does not block the log's flushes.
     fn take_off(&self) -> Result<(), Fault> {
         match self.file.cut(self.size) {
             Err(Fault::Call(error) | Fault::OutOfResources(error))
@@ -83,34 +83,34 @@ impl Tail {
     }
 }
 
-/// What is on stable storage, and what the journal says of it.
+/// How much of the log is on stable storage, and how much of that the journal has recorded.
 #[derive(Debug)]
 struct Durable {
-    /// What acknowledgements wait for.
+    /// How far the log is durable, in its own files or in the write-ahead log. Acknowledgements wait for this.
     flushed: Reach,
-    /// What the recovery point may say.
+    /// How far the log is durable in its own files. The recovery point never exceeds this.
     synced: Reach,
     generation: u64,
     /// Writes begun since the log was opened.
     writes: u64,
     is_dirty: bool,
-    /// A journal record that says so. It is synced before a flush is announced.
+    /// The number of a journal record that marks the log dirty. That record is synced before a flush is reported.
     dirty_mark: u64,
     /// The recovery point in the journal.
     journaled: Offset,
     high_watermark: Offset,
-    /// The end of what is decided for good: high watermark, and the first open transaction.
+    /// The lower of the high watermark and the first offset of the oldest unfinished transaction.
     stable_end: Offset,
     written_epochs: Arc<EpochCache>,
     settle_after: Duration,
     is_settling: bool,
 }
 
-/// What [`LogShared::new`] starts from.
+/// The initial state for [`LogShared::new`].
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) view: LogView,
-    /// What the checkpoint holds: not what the view does, where that had to be found in the batches.
+    /// The leader epochs in the checkpoint file. They differ from the view's if some had to be rebuilt from the batches.
     pub(crate) written_epochs: Arc<EpochCache>,
     pub(crate) flushed: Offset,
     pub(crate) high_watermark: Offset,
@@ -135,12 +135,12 @@ impl Reach {
         }
     }
 
-    /// Whether it covers some bytes of the view's active segment.
+    /// Whether the flush covered at least one byte of the view's active segment.
     fn is_inside_active(self, view: &LogView) -> bool {
         self.base == view.active_base() && self.size > 0
     }
 
-    /// What is left after the truncation that `view` shows.
+    /// Clamps this position to the end of `view`, after a truncation.
     fn within(self, view: &LogView) -> Self {
         let (base, size) = (self.base, self.size).min((view.active_base(), view.active.size));
         let end = self.end.min(view.log_end);
@@ -175,7 +175,7 @@ impl LogShared {
             dirty_mark: 0,
             journaled: opened.flushed,
             high_watermark: opened.high_watermark,
-            // The writer has not said yet what is open.
+            // Nothing counts as stable until the writer reports the high watermark and the open transactions.
             stable_end: Offset::ZERO,
             written_epochs: opened.written_epochs,
             settle_after: opened.config.flush.settle_after(),
@@ -203,17 +203,17 @@ impl LogShared {
         }
     }
 
-    /// Whether the writer is gone and the journal has its last word: nothing more may be written of this log.
+    /// Whether the log is closed. Jobs must then write neither its files nor its journal record.
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
     }
 
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
-        // Where no cleaner runs, nobody else would take it off the list.
+        // Unregister the log here, because the list of compacted logs is pruned only if a cleaner runs.
         self.directory.remove_compacted(self.key);
         self.directory.holdups.forget_log(self.key);
-        // A queued job may keep this value for a while, and these would keep their descriptors.
+        // A queued job may keep `self` alive for a while. Clear these lists now, so that their file descriptors are closed.
         self.tails.lock().clear();
         self.leaving.lock().clear();
     }
@@ -222,24 +222,24 @@ impl LogShared {
         self.tails.lock().push(tail);
     }
 
-    /// These segments leave the log's front. To be called before the view shows it.
+    /// Registers segments that retention removes, so that the next sync still covers them. Call this before publishing the new view.
     pub(crate) fn add_leaving(&self, segments: &[Arc<Segment>]) {
         let unsynced = segments.iter().filter(|segment| segment.is_unsynced());
         self.leaving.lock().extend(unsynced.cloned());
     }
 
-    /// Shortens the files that nobody reads as they were before a cut; all of them if the log is being closed.
+    /// Shortens the truncated files whose tails no reader uses any more. With `is_closing`, shortens all of them.
     pub(crate) fn take_tails_off(&self, is_closing: bool) -> Result<(), Fault> {
         let mut tails = self.tails.lock();
         while let Some(at) = tails
             .iter()
             .position(|tail| is_closing || tail.before.strong_count() == 0)
         {
-            // In order: a longer cut that comes after a shorter one would make the file longer again.
+            // Apply the cuts oldest first. An older cut has a larger size, so applying it last would extend the file again.
             if let Some(tail) = tails.get(at) {
                 tail.take_off()?;
             }
-            // Only now: one that passes is done again.
+            // Remove the entry only after success, so that the cut is retried after a temporary error.
             tails.remove(at);
         }
         Ok(())
@@ -249,7 +249,7 @@ impl LogShared {
         self.durable.lock()
     }
 
-    /// Everything below is on stable storage.
+    /// The offset below which all records are on stable storage.
     pub(crate) fn flushed(&self) -> Offset {
         self.lock().flushed.end
     }
@@ -260,8 +260,7 @@ impl LogShared {
         durable.stable_end = stable_end;
     }
 
-    /// The end of what the cleaner may look at: what is decided for good, and what no recovery would scan again, as far as
-    /// the journal has heard.
+    /// The offset below which the cleaner may work: the lower of the last stable offset and the journal's recovery point.
     pub(crate) fn stable_end(&self) -> Offset {
         let durable = self.lock();
         durable.stable_end.min(durable.journaled)
@@ -281,7 +280,7 @@ impl LogShared {
         }
     }
 
-    /// A name in the log's directory was made or changed: the next flush syncs the directory.
+    /// Notes that a file in the log's directory was created or renamed, so that the next flush syncs the directory.
     pub(crate) fn names_changed(&self) {
         self.are_names_unsynced.store(true, Ordering::Release);
     }
@@ -300,7 +299,7 @@ impl LogShared {
         }
     }
 
-    /// Must succeed before the first byte of a write; returns the number of writes begun.
+    /// Marks the log dirty and counts a write. This must succeed before any byte is written. Returns the number of writes begun so far.
     pub(crate) fn begin_write(self: &Arc<Self>) -> io::Result<u64> {
         let mut durable = self.lock();
         if !durable.is_dirty {
@@ -313,7 +312,7 @@ impl LogShared {
         Ok(durable.writes)
     }
 
-    /// Sees to it that a dirty log is flushed some time.
+    /// Starts the timer that flushes a dirty log, unless it is already running.
     fn arm(self: &Arc<Self>, durable: &mut Durable) {
         if !durable.is_settling {
             durable.is_settling = true;
@@ -324,10 +323,10 @@ impl LogShared {
         }
     }
 
-    /// The log now ends at `end`, and what was flushed above is void. `generation` is that of the next view.
+    /// Records a truncation, and lowers the flushed and synced offsets to the new log end. `view` is the new view, not yet published.
     ///
-    /// Journaled as dirty: the record is synced before any file is touched. Nothing has changed if the journal does not take
-    /// it; otherwise [`LogShared::post_counted`] must follow.
+    /// This marks the log dirty in the journal, and the truncation's job syncs that record before it touches a segment. On an error nothing
+    /// has changed. On success the caller must post the job with [`LogShared::post_counted`].
     pub(crate) fn begin_truncation(self: &Arc<Self>, view: &LogView) -> io::Result<()> {
         let mut durable = self.lock();
         let before = durable.synced;
@@ -346,12 +345,12 @@ impl LogShared {
         durable.journaled = durable.synced.end;
         durable.is_dirty = true;
         self.arm(&mut durable);
-        // Counted before the view is shown: a timer must not mark the log clean while its job is not posted yet.
+        // Count the job before the view is published, so that a timer cannot mark the log clean before the job is posted.
         self.home.jobs.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
 
-    /// Writes the current positions to the journal, dirty or clean as they are.
+    /// Writes the log's current offsets to the journal, without changing its dirty flag.
     pub(crate) fn journal(&self) -> io::Result<()> {
         let durable = self.lock();
         let state = self.state(&durable, &self.view.load(), durable.is_dirty);
@@ -379,7 +378,7 @@ impl LogShared {
         }
     }
 
-    /// Turns that request into an ordinary one. Returns whether the caller has to queue it.
+    /// Turns an unhurried flush request into an ordinary one. Returns whether the caller has to queue the log.
     pub(crate) fn promote_unhurried_flush(&self) -> bool {
         self.is_unhurried_flush_queued
             .store(false, Ordering::Release);
@@ -401,12 +400,12 @@ impl LogShared {
     /// Begins a flush, and returns whether it must sync the log's own files. Requests that come later queue another flush, so the
     /// log must have left the queue, and the flush must load its view afterwards.
     pub(crate) fn take_for_flush(&self) -> bool {
-        // A swap, so that the view of every request that found this flush queued is seen.
+        // Unlike a store, a swap makes this thread see the view of every requester that found the flush already queued.
         self.is_flush_queued.swap(false, Ordering::AcqRel);
         self.is_sync_due.swap(false, Ordering::AcqRel)
     }
 
-    /// About how many bytes a sync would have to write. After a roll, that includes all of every segment that is not synced.
+    /// Estimates how many bytes a sync would have to write. After a roll, every unsynced segment counts with its full size.
     pub(crate) fn unsynced_bytes(&self) -> u64 {
         let synced = self.lock().synced;
         let view = self.view.load();
@@ -425,13 +424,13 @@ impl LogShared {
         active.map_or(Ok(()), |segment| segment.lasting_file().start_sync())
     }
 
-    /// Brings everything in `view` to stable storage: segments, names, epochs. On the I/O thread, or a thread of its group.
+    /// Syncs the segments, leader epochs and directory entries of `view`. On the I/O thread, or a thread of its group.
     pub(crate) fn sync(&self, view: &LogView) -> Result<(), Fault> {
         self.in_directory(|| self.sync_files(view))
     }
 
-    /// Does some file work. If somebody has removed the log's directory, it makes the directory again, marks every segment as suspect
-    /// and repeats the work, so that the other logs on the disk stay online. On the I/O thread only.
+    /// Runs `work` on the log's files. If the log's directory was deleted from outside, this recreates it, marks every segment as suspect
+    /// and runs `work` again, so that the other logs on the disk stay online. On the I/O thread, or a thread of its group.
     pub(crate) fn in_directory(
         &self,
         mut work: impl FnMut() -> Result<(), Fault>,
@@ -440,7 +439,7 @@ impl LogShared {
         let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
         let is_removed = matches!(&result, Err(Fault::Call(error) | Fault::Sync(error)) if is_missing(error))
         && fs.list(&self.home.dir).is_err_and(|error| is_missing(&error))
-        // Otherwise the whole disk is gone.
+        // If the journal is missing too, the whole disk is gone.
         && fs.open(&self.directory.path.join(journal::FILE_NAME), OpenMode::Read).is_ok();
         if !is_removed || self.is_closed() {
             return result;
@@ -456,7 +455,8 @@ impl LogShared {
 
     fn sync_files(&self, view: &LogView) -> Result<(), Fault> {
         self.take_tails_off(false)?;
-        // A power cut may bring back what retention took. With a hole at its end, recovery would take all behind it for lost.
+        // Also sync the segments that retention has removed, because a power failure may bring them back. If one came back incomplete,
+        // recovery would discard all later segments.
         let leaving = std::mem::take(&mut *self.leaving.lock());
         for segment in leaving.iter().chain(view.segments.iter()) {
             segment.sync().map_err(Fault::Sync)?;
@@ -471,7 +471,8 @@ impl LogShared {
         Ok(())
     }
 
-    /// Epochs reach the file before the recovery point passes them; recovery finds later ones in the batches.
+    /// Writes the leader epoch checkpoint if it has changed. This must happen before the recovery point passes a new epoch, because
+    /// recovery reads only the later epochs from the batches.
     pub(super) fn write_epochs(&self, view: &LogView) -> Result<(), Fault> {
         let written = Arc::clone(&self.lock().written_epochs);
         if Arc::ptr_eq(&written, &view.epochs) || *written == *view.epochs {
@@ -491,13 +492,13 @@ impl LogShared {
         Ok(())
     }
 
-    /// Whether the mark that makes recovery look at this log is not yet on stable storage.
+    /// Whether the journal record that marks this log dirty is still unsynced.
     pub(crate) fn is_mark_unsynced(&self) -> bool {
         let durable = self.lock();
         durable.is_dirty && !self.directory.journal.is_synced(durable.dirty_mark)
     }
 
-    /// Takes note that everything in `view` is synced.
+    /// Records that everything in `view` is synced, and advances the recovery point in the journal.
     ///
     /// With `is_settling`, marks the log clean in the journal if nothing was written meanwhile.
     pub(crate) fn finish_flush(
@@ -518,14 +519,15 @@ impl LogShared {
         let is_segment_done = active_base <= durable.synced.end
             && (durable.journaled < active_base || self.is_behind(&durable, active_base));
         let mut noted = Ok(());
-        // Recovery must know of every sync to tell damage from a torn tail, because an acknowledgement may rest on it.
+        // Record every sync, because an acknowledgement may depend on it. Recovery needs the record to tell damage from a torn tail.
         if is_clean || is_segment_done || durable.journaled < durable.synced.end {
             let is_dirty = durable.is_dirty && !is_clean;
             let state = self.state(&durable, &now, is_dirty);
             noted = self.directory.journal.put(self.key, state).map(|record| {
                 durable.journaled = durable.synced.end;
                 durable.is_dirty = is_dirty;
-                // A replay needs this record to tell that the segment's entries do not precede a truncation.
+                // This record must be synced too. Without it, the journal shows an empty active segment, and a replay of the write-ahead
+                // log must assume that the segment was truncated.
                 if is_first_of_segment && self.directory.write_ahead.is_allowed() {
                     durable.dirty_mark = record;
                 }
@@ -540,15 +542,15 @@ impl LogShared {
         noted
     }
 
-    /// Whether the journal names an earlier segment as the active one, although it has heard of all below `active_base`: an
-    /// idle log, clean as it is, has begun another. The cleaner may change what the journal still describes.
+    /// Whether the journal has the right recovery point but an outdated active segment. That happens when a clean, idle log rolls. The
+    /// record then needs an update, because the cleaner may rewrite the segment that it describes.
     fn is_behind(&self, durable: &Durable, active_base: Offset) -> bool {
         let is_idle = durable.journaled == active_base;
         let journaled = || self.directory.journal.state(self.key);
         is_idle && journaled().is_some_and(|state| state.active_base < active_base)
     }
 
-    /// Whether the log's files say less than `view`. A leader epoch without a record is in the journal, too.
+    /// Whether the log's files may lag behind `view`. A leader epoch without records is ignored, because the journal stores it.
     pub(crate) fn has_changed(&self, view: &LogView) -> bool {
         let durable = self.lock();
         let is_written = durable.is_dirty || durable.writes > 0 || durable.generation > 0;
@@ -563,7 +565,7 @@ impl LogShared {
             || self.are_names_unsynced.load(Ordering::Acquire)
     }
 
-    /// The writer's last word: everything is on stable storage. Not clean if file work is left undone.
+    /// Writes the log's final journal record, after everything was synced. The log stays dirty if file work is unfinished.
     pub(crate) fn finish_close(&self, view: &LogView, is_ready: bool) -> io::Result<()> {
         let mut durable = self.lock();
         durable.synced = Reach::of(view);
@@ -595,7 +597,7 @@ impl LogShared {
         }));
     }
 
-    /// Does a job that may be done again some time later; until then it counts as not done.
+    /// Schedules the retry of a job. The job counts as pending until the retry has run.
     pub(crate) fn post_again(
         self: &Arc<Self>,
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
@@ -610,7 +612,7 @@ impl LogShared {
         });
     }
 
-    /// Whether a job waits for another try that was posted before the one that asks. On the I/O thread only.
+    /// Whether an earlier job of this log is waiting for its retry. On the I/O thread only.
     pub(crate) fn has_retries(&self) -> bool {
         self.retries.load(Ordering::Acquire) > 0
     }
@@ -619,7 +621,7 @@ impl LogShared {
         self.jobs() == 0 && self.tails.lock().is_empty()
     }
 
-    /// File jobs posted and not done.
+    /// The number of pending file jobs.
     pub(crate) fn jobs(&self) -> usize {
         self.home.jobs.load(Ordering::Acquire)
     }

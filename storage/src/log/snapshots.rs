@@ -1,10 +1,10 @@
-//! Which producer snapshots a running log writes.
+//! Decides when an open log writes producer snapshots.
 //!
 //! - A snapshot holds all producers. A roll writes a large one only when the log has grown by several times its size since the last,
 //!   so the snapshots that are written and kept are a fraction of the log, and a replay is bounded.
 //! - A snapshot that a roll has left out is *owed*. It is written before the log start passes the last written one, because only a
 //!   snapshot remembers the producers of deleted records.
-//! - A compacted log leaves out none. A replay from an old snapshot could miss a marker that the cleaner has removed since.
+//! - A compacted log skips no snapshot. A replay from an old snapshot could miss a marker that the cleaner has removed since.
 //! - The writer only clones the producers. The I/O thread encodes them.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::view::LogView;
 
 /// A snapshot that fits a block of the disk is always written.
 const SMALL_BYTES_MAX: u64 = 4096;
-/// The bytes of log that pay for one byte of a larger snapshot.
+/// A large snapshot is written once the log has grown by this multiple of the snapshot's size.
 const LOG_BYTES_PER_BYTE: u64 = 4;
 
 /// The producers of the log below `offset`.
@@ -36,18 +36,18 @@ impl Snapshot {
     }
 }
 
-/// What the writer knows of its log's snapshots.
+/// The writer's record of which snapshot was last written, and which was skipped.
 #[derive(Debug)]
 pub(super) struct Snapshots {
-    /// Where a replay would begin.
+    /// The offset at which a replay would begin, which is normally that of the last written snapshot.
     written: Offset,
-    /// The bytes of the segments that have ended since. If they are not known, the next roll writes a snapshot.
+    /// The size of the segments that were sealed since the last snapshot. If it is unknown, the next roll writes a snapshot.
     bytes_since: Option<u64>,
     owed: Option<Box<Snapshot>>,
 }
 
 impl Snapshots {
-    /// Of a log whose `producers` were just read back, with a replay from `written` on.
+    /// Creates the state for a log whose `producers` were just rebuilt by a replay from the offset `written`.
     pub(super) fn new(view: &LogView, producers: &ProducerStates, written: Offset) -> Self {
         let is_owed = written < view.active_base() && !producers.is_empty();
         Self {
@@ -57,7 +57,7 @@ impl Snapshots {
         }
     }
 
-    /// The owed snapshot must not keep expired producers in memory.
+    /// Expires producers in the owed snapshot too, so that it does not keep them in memory.
     pub(super) fn expire_some(&mut self, now: WallMillis, expiration: Duration) {
         if let Some(owed) = &mut self.owed {
             owed.producers.expire_some(now, expiration);
@@ -75,17 +75,17 @@ impl Snapshots {
 pub(super) struct Saving {
     view: LogView,
     snapshot: Option<Box<Snapshot>>,
-    /// Freeing it may take long, so the I/O thread does that.
+    /// A superseded snapshot. Dropping it may be slow, so the I/O thread does that.
     _outdated: Option<Box<Snapshot>>,
 }
 
 impl Saving {
-    /// With `is_retry`, later jobs may have run since the first try. The caller sees to the sync of the directory.
+    /// Writes the files. `is_retry` means that later jobs may already have run. The caller must sync the directory.
     pub(super) fn write(&self, log: &LogShared, is_retry: bool) -> Result<(), Fault> {
         let view = &self.view;
         let home = &log.home;
-        // Out of order, this view would overwrite what later jobs have saved of aborted transactions, or vouch for a swap that has not
-        // happened. An earlier snapshot does as well.
+        // A job that runs out of order could overwrite newer transaction indexes, or save a state that depends on an unfinished swap of
+        // cleaned segments. Skipping it is safe, because a replay can start from an earlier snapshot.
         let is_out_of_order = is_retry
             || log.has_retries()
             || view.segments.iter().any(|segment| segment.is_disowned());
@@ -103,7 +103,7 @@ impl Saving {
 }
 
 impl PartitionLog {
-    /// Decides about the snapshot at the end of `view`, whose active segment is being sealed.
+    /// Decides whether to write or skip the snapshot at the end of `view`, whose active segment is being sealed.
     pub(super) fn snapshot_at_roll(&mut self, view: LogView) -> Saving {
         let size = self.producers.snapshot_size();
         let cheap_rolls = &self.shared.directory.cheap_rolls;
@@ -140,7 +140,7 @@ impl PartitionLog {
         self.post_owed_snapshot(offset.max(self.bounds.log_start));
     }
 
-    /// Does nothing if the snapshot lies below `log_start`, because no replay would use it.
+    /// Posts the job that writes the owed snapshot. Does nothing if that snapshot lies below `log_start`, where no replay would use it.
     pub(super) fn post_owed_snapshot(&mut self, log_start: Offset) {
         let Some(owed) = self.snapshots.owed.take_if(|it| it.offset >= log_start) else {
             return;
@@ -156,7 +156,7 @@ impl PartitionLog {
             if directory.is_offline() || log.is_closed() {
                 return;
             }
-            // The next job may remove the segments.
+            // The snapshot must be durable at once, because the next job may remove the segments that it covers.
             let write_durably = || {
                 saving.write(log, false)?;
                 let synced = log.home.fs.sync_dir(&log.home.dir);

@@ -1,1 +1,1 @@
-//! Promises of the log.
+//! The tests of the log are in `storage/tests/logs`.

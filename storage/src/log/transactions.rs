@@ -1,8 +1,8 @@
-//! What a log knows of its transactions besides the producers' state: which were aborted, and how far it is stable.
+//! Tracks a log's aborted transactions and its last stable offset.
 //!
-//! - R7: the last stable offset is below every transaction that is open, or whose marker is not committed.
-//! - A view lists every aborted transaction that has records in it, and none whose marker is gone: a consumer skips a
-//!   producer's batches until it meets the marker.
+//! - R7: the last stable offset never passes the start of a transaction that is open, or whose marker is not below the high watermark.
+//! - A view lists every aborted transaction that has records in the view. It lists none whose marker has been removed, because a consumer
+//!   skips the producer's batches until it reads that marker.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::index::{AbortedIndex, AbortedSnapshot, AbortedTransaction};
 use crate::producer_state::{CompletedTxn, ProducerStates, ReplayError};
 
-/// Producers with an open transaction and its epoch, ascending. `None` if there are none.
+/// The ids and epochs of the producers with an open transaction, in ascending order. `None` if there are none.
 type Open = Option<Arc<[(ProducerId, ProducerEpoch)]>>;
 
 /// The transactions of a log as readers see them.
@@ -50,21 +50,21 @@ impl Doubt {
     }
 }
 
-/// The writer's knowledge.
+/// The writer's state of a log's transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     aborted: AbortedIndex,
-    /// Those whose markers the high watermark has not passed, in the order of the markers.
+    /// The completed transactions whose markers the high watermark has not passed yet, in the order of the markers.
     ending: VecDeque<CompletedTxn>,
     first_unstable: Option<Offset>,
     open: Open,
-    /// Where the log ended when the producers were read back. A verification that began before can't be trusted.
+    /// The log end when the producer state was last rebuilt. A transaction verification that began earlier cannot be trusted.
     known_from: Offset,
     doubts: Vec<Doubt>,
 }
 
 impl Transactions {
-    /// Of a log that was just read back.
+    /// Creates the state for a log whose producers were just rebuilt from its files.
     pub(crate) fn new(
         aborted: AbortedIndex,
         producers: &ProducerStates,
@@ -80,7 +80,7 @@ impl Transactions {
         transactions
     }
 
-    /// Takes a batch of the log into `producers`, and into `aborted` if it aborts a transaction.
+    /// Applies a batch to `producers`. If the batch aborts a transaction, also adds that transaction to `aborted`.
     pub(crate) fn replay_into(
         aborted: &mut AbortedIndex,
         producers: &mut ProducerStates,
@@ -99,7 +99,7 @@ impl Transactions {
         Ok(completed)
     }
 
-    /// Takes over a batch that was appended. [`Self::appended`] follows the last one.
+    /// Applies an appended batch. Call [`Self::appended`] after the last batch of the append.
     pub(super) fn replay(
         &mut self,
         producers: &mut ProducerStates,
@@ -110,7 +110,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// `producers` have taken these batches over.
+    /// Updates the list of open transactions, after the batches of `headers` were applied to `producers`.
     pub(super) fn appended<'a>(
         &mut self,
         producers: &ProducerStates,
@@ -149,13 +149,13 @@ impl Transactions {
         self.find_first_unstable(producers);
     }
 
-    /// The producers whose transactions may have ended in `hole` without this log knowing how.
+    /// The producers that had an open transaction at the start of `hole`. Their markers may be among the lost records.
     pub(super) fn open_before(&self, hole: &std::ops::Range<Offset>) -> Vec<ProducerId> {
         let doubt = self.doubts.iter().find(|doubt| doubt.hole_end == hole.end);
         doubt.map(|doubt| doubt.open.clone()).unwrap_or_default()
     }
 
-    /// Everything below `high_watermark` is committed; whether that has made more of the log stable.
+    /// Marks the transactions with markers below `high_watermark` as stable. Returns whether the first unstable offset has changed.
     pub(super) fn committed(&mut self, producers: &ProducerStates, high_watermark: Offset) -> bool {
         let count = self
             .ending
@@ -168,7 +168,7 @@ impl Transactions {
         self.first_unstable != before
     }
 
-    /// What is known of the log once it is cut at `end`, until it is read back: a transaction that loses its marker is open again.
+    /// The provisional state after a truncation at `end`, until the state is rebuilt. A transaction that loses its marker is open again.
     pub(super) fn truncated(&self, end: Offset) -> Self {
         let all = self.aborted.snapshot();
         let reopened = all.ending_from(end).map(|txn| txn.first_offset);
@@ -184,7 +184,7 @@ impl Transactions {
         }
     }
 
-    /// Forgets the aborted transactions whose markers are in `from..to`: retention or the cleaner has taken their records.
+    /// Forgets the aborted transactions whose markers are in `from..to`, after retention or the cleaner has removed their records.
     pub(super) fn forget_aborted(&mut self, from: Offset, to: Offset) {
         self.aborted.remove(from, to);
     }

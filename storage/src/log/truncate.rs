@@ -1,12 +1,11 @@
-//! Cutting the end of a log off, or all of it.
+//! Truncates a log, or empties it and restarts it at another offset. The writer changes the view, and the I/O thread changes the files.
 //!
 //! - The new end is visible at once; appends wait until the files are in place ([`PartitionLog::is_ready`]).
-//! - A batch is removed whole or not at all, and no byte of a file that a reader may hold a range of is rewritten:
-//!   the segment that holds the cut is sealed there, and the log goes on in a new file. What lies behind the cut is
-//!   taken from the old file when no reader is left.
-//! - The journal says "dirty" and where the log ends, durably, before a file is touched. A crash in between leaves
-//!   files that recovery cuts at the next segment's base offset.
-//! - Segments go from the last to the first, so that what a crash leaves is always a prefix.
+//! - Only whole batches are removed, and no byte in a reader's file range is overwritten. The segment that contains the cut is sealed
+//!   there, and the log continues in a new file. The old file is shortened once it has no readers left.
+//! - The dirty mark and the new log end are durable in the journal before any segment is touched. If a crash leaves a file too long,
+//!   recovery cuts it at the next segment's base offset.
+//! - Segments are removed from last to first, so that a crash always leaves a prefix of the log.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -30,7 +29,7 @@ use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 use crate::write_ahead;
 
-/// Where the I/O thread leaves what a truncation needs to be finished.
+/// Passes the result of a truncation's file work from the I/O thread to the writer.
 #[derive(Debug, Default)]
 pub(crate) struct TruncationSlot {
     pub(crate) is_done: AtomicBool,
@@ -48,12 +47,12 @@ impl TruncationSlot {
     }
 }
 
-/// A segment that goes on being read below the cut.
+/// The segment that contains the truncation point. Its batches before that point stay in the log.
 #[derive(Debug)]
 struct CutSegment {
     segment: Arc<Segment>,
     index: SegmentIndex,
-    /// The segment as views before the cut know it.
+    /// The segment as views from before the truncation see it.
     before: Weak<Segment>,
     size: u64,
 }
@@ -84,29 +83,30 @@ pub enum TruncateError {
     /// The disk is full, or there are no descriptors or no memory left: try again later.
     #[error("out of disk space, file descriptors or memory")]
     Shortage,
-    /// The batch at the cut can not be found.
+    /// Reading the segment that contains the truncation point failed.
     #[error("cannot read segment {base}")]
     Segment {
         /// The segment's base offset.
         base: Offset,
-        /// What was found.
+        /// The read error.
         source: ScanError,
     },
-    /// The journal did not take the new positions.
+    /// Writing the new offsets to the journal failed.
     #[error("cannot write to the partition journal")]
     Journal {
-        /// What it said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }
 
 impl PartitionLog {
-    /// Removes every batch that holds an offset at or above `target`, and forgets the leader epochs that begin there.
-    /// Returns the new log end, which is the end of the last batch that is left: `target`, or less where a batch held it or
-    /// compaction has removed what lay before it.
+    /// Removes every batch that contains an offset at or above `target`, and the leader epochs that start in the removed range.
     ///
-    /// At or above the log end no batch is removed, but epochs are: a leader that failed at once may have left one.
-    /// Below the log start everything goes.
+    /// Returns the new log end, which is the end of the last remaining batch. It is below `target` if `target` lay inside a batch, or if
+    /// compaction had removed the records just before it.
+    ///
+    /// A `target` at or above the log end removes no batch. It still removes epochs, because a leader that failed at once may have left an
+    /// epoch without records. A `target` below the log start empties the log.
     ///
     /// # Errors
     /// [`TruncateError`]; the log is then unchanged.
@@ -163,7 +163,7 @@ impl PartitionLog {
         };
         let (position, new_end) = find_cut(view.expected(at, visible), target).map_err(fault)?;
         if new_end <= self.bounds.log_start {
-            // Nothing that may be read is left: the batch at the cut holds the log start too.
+            // No batch at or above the log start remains, so the log restarts empty.
             let start = self.bounds.log_start;
             self.begin_anew(start, start, now, sets_aside)?;
             return Ok(start);
@@ -188,7 +188,7 @@ impl PartitionLog {
         Ok(new_end)
     }
 
-    /// Removes everything; the log is empty and begins at `start`.
+    /// Removes all records, and restarts the empty log at the offset `start`.
     ///
     /// # Errors
     /// [`TruncateError`]; the log is then unchanged.
@@ -208,7 +208,7 @@ impl PartitionLog {
         self.begin_anew(start, start, now, true)
     }
 
-    /// Removes everything; the log is empty and begins at `start`, in a segment that begins at `base` or above.
+    /// Removes all records, and restarts the empty log at `start`. The new segment has the base offset `base`, which may be lower.
     pub(super) fn begin_anew(
         &mut self,
         base: Offset,
@@ -228,7 +228,7 @@ impl PartitionLog {
             })
     }
 
-    /// Tells a shortage, which passes and which the directory hears of, from what is wrong with the log.
+    /// If `error` was caused by a shortage, reports it to the directory and returns `Shortage`. Returns any other error unchanged.
     fn judged(&self, error: TruncateError) -> TruncateError {
         match error {
             TruncateError::Segment {
@@ -254,7 +254,7 @@ impl PartitionLog {
         }
     }
 
-    /// The segment as it is below the cut: the same file, a smaller size, and an index of what is left.
+    /// Builds the shortened version of a segment. It shares the original's file, and has a smaller size and its own index.
     fn cut_segment(
         &self,
         view: &LogView,
@@ -288,8 +288,8 @@ impl PartitionLog {
         })
     }
 
-    /// Makes `end` the log end, with `kept` before it and a segment from `base` on behind them, and posts the removal of
-    /// the rest.
+    /// Publishes the truncated log, which ends at `end` and consists of `kept` and a new active segment at `base`. Posts the job that
+    /// deletes `removed`.
     fn go_on_behind(
         &mut self,
         (base, end): (Offset, Offset),
@@ -299,7 +299,7 @@ impl PartitionLog {
         (now, sets_aside): (WallMillis, bool),
     ) -> Result<(), TruncateError> {
         if let Some(cut) = &mut cut {
-            // Rising entries of a prefix of a good index: closing it can not fail.
+            // The entries are a prefix of a valid index, so they ascend and closing the index cannot fail.
             let _ = cut.index.close();
             cut.segment.seal(cut.size, &cut.index);
         }
@@ -308,7 +308,7 @@ impl PartitionLog {
         let mut active = Growing::new(base, &self.config.segment);
         active.created = Some(now);
         let next = Arc::new(Segment::growing(base, Arc::clone(&self.shared.home), None));
-        // A log that begins anew keeps nothing, even of what lay below its new start.
+        // A restarted log keeps no transactions, not even those below its new start.
         let kept_end = if kept.is_empty() { Offset::ZERO } else { end };
         let transactions = self.transactions.truncated(kept_end);
         let view = Arc::new(LogView {
@@ -361,8 +361,8 @@ impl PartitionLog {
 
 /// The position of the first batch that holds `target` or a later offset, and the offset at which the batch before it ends.
 ///
-/// That offset is not where the batch begins, because compaction may have removed what lay before it. The next segment must
-/// begin where this one ends, since anything else would look like lost records.
+/// The offset can be lower than the found batch's base offset, because compaction leaves gaps. The new segment must start exactly where the
+/// remaining batches end, since a gap between segments would look like lost records.
 fn find_cut(expected: Expected<'_>, target: Offset) -> Result<(u64, Offset), ScanError> {
     let segment = expected.segment;
     if segment.segment.is_hole() || target <= segment.base() {
@@ -383,7 +383,7 @@ fn find_cut(expected: Expected<'_>, target: Offset) -> Result<(u64, Offset), Sca
     }
 }
 
-/// Shows a batch to an index that was taken over up to the entry `indexed`.
+/// Adds a batch to an index that is being rebuilt. `indexed` is the last entry that the index already had.
 pub(crate) fn observe(
     index: &mut SegmentIndex,
     indexed: Option<OffsetEntry>,
@@ -394,7 +394,7 @@ pub(crate) fn observe(
     if indexed.is_some_and(|entry| position <= entry.position) {
         index.observe_tail(header);
     } else if let Err(error) = index.observe(header, position) {
-        // A full index still answers: what lies behind its last entry is scanned.
+        // A full index still works, because lookups scan the batches after its last entry.
         tracing::debug!(%error, "rebuilding an index");
         index.observe_tail(header);
     }
@@ -403,18 +403,18 @@ pub(crate) fn observe(
 impl Truncation {
     fn run(mut self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
         drop(self.outdated.take());
-        // A log that was removed meanwhile has no files here any more, and those of its name may be another's.
+        // The log may have been removed meanwhile, and its file names may now belong to another log.
         if directory.is_offline() || log.is_closed() {
             return;
         }
-        // What was to be done before this must not come after it: the log goes on in files whose names an earlier job knows.
+        // Wait for the retries of earlier jobs. The truncated log may reuse the names of files that those jobs write or delete.
         if log.has_retries() {
             log.post_again(move |directory, log| self.run(directory, log));
             return;
         }
         let cut = self.cut.take();
         if let Err(fault) = self.put_in_place(directory, log, cut.as_ref()) {
-            // Nothing was taken away that is not to go: the same work can be done again.
+            // The steps so far removed only files that must go, so the job can safely be repeated.
             self.cut = cut;
             if fault.is_passing() {
                 log.post_again(move |directory, log| self.run(directory, log));
@@ -439,7 +439,7 @@ impl Truncation {
         self.finish(directory, log);
     }
 
-    /// Finds out what the log that is left says of its producers, and lets appends go on.
+    /// Rebuilds the producer state of the truncated log, and allows appends again.
     fn finish(self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
         if directory.is_offline() || log.is_closed() {
             return;
@@ -509,7 +509,7 @@ impl Truncation {
     ) -> Result<(), Fault> {
         write_ahead::release(directory, log.key)?;
         if self.view.log_start == self.view.log_end {
-            // The log begins anew, and a snapshot at this offset may describe another history.
+            // The log restarts empty, and an old snapshot at this offset may describe a different history.
             files::remove_snapshot(&log.home, self.view.log_end);
         }
         directory.journal.sync().map_err(Fault::Sync)?;

@@ -1,11 +1,11 @@
-//! The copy of a log in another directory of the same node, which takes its place once it is whole: Kafka's future replica.
+//! Moves a log to another data directory of the same node. The copy is called a future log, like Kafka's future replica.
 //!
-//! - While the log is in use, [`FutureLog::catch_up`] copies what its views show. A segment that a later view does not share
-//!   with the one that was copied has been cut or cleaned since, and is copied anew.
-//! - Once the log is closed, [`FutureLog::finish`] copies the rest and gives the copy the log's name. Then both directories
-//!   hold the same log, and a crash may leave it so. The old one must be removed before the new one is written to.
-//! - An unfinished copy has a name that ends in `-future`, by which the next start finds it. What it holds is compared then,
-//!   and only what differs is written again.
+//! - While the log is in use, [`FutureLog::catch_up`] copies the segments of its current view. A segment that was truncated or cleaned
+//!   since the last call is copied again.
+//! - Once the log is closed, [`FutureLog::finish`] copies the rest and gives the copy the log's name. Both directories then hold the same
+//!   log, and a crash may leave both in place. The old log must be removed before the new one is written to.
+//! - An unfinished copy has a name that ends in `-future`, so the next start finds it. The move then resumes by comparing the copy with the
+//!   log, and rewrites only the chunks that differ.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,16 +28,16 @@ use crate::view::LogView;
 
 /// Bytes that are read and written at once.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// A copy is synced after so many bytes: the sync of a whole segment would take so long that the disk counts as hanging.
+/// A copy is synced after this many bytes, because one sync of a whole segment could be mistaken for a hung disk.
 const SYNC_BYTES: u64 = 16 << 20;
-/// No index or producer snapshot is larger.
+/// An upper bound for the size of an index or a producer snapshot.
 const SMALL_FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Called after so many bytes, with an offset below which everything is copied: waits if they came too fast, and says whether to
-/// go on.
+/// The callback that throttles a copy. It receives the size of the last chunk and an offset below which everything is copied. It may sleep,
+/// and returns false to stop the copy.
 pub type Pace<'a> = &'a mut dyn FnMut(u64, Offset) -> bool;
 
-/// Why a copy did not go on.
+/// Why copying a log to another directory stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MoveError {
     /// The disk is full, or there are no descriptors or no memory left: try again later.
@@ -46,16 +46,16 @@ pub enum MoveError {
     /// The copy would fill its disk, which other logs need.
     #[error("the log does not fit on the other disk")]
     NoRoom,
-    /// Files of an earlier log have the name that the copy is to get: try again later.
+    /// An earlier log still has the name that the copy needs. Retry later.
     #[error("an earlier log of this name is still being removed")]
     NameTaken,
     /// One of the two directories is offline.
     #[error("a directory is offline")]
     Offline,
-    /// The log's files are not those of the view: try again with a newer one.
+    /// The log's files no longer match the view. Retry with a newer view.
     #[error("the log has changed while it was copied")]
     NotAsShown,
-    /// The caller did not want to go on.
+    /// The caller's `Pace` callback stopped the copy.
     #[error("stopped")]
     Stopped,
 }
@@ -70,19 +70,19 @@ pub struct FutureLog {
     copied: BTreeMap<Offset, Copied>,
 }
 
-/// What the copy has of one segment.
+/// The progress of copying one segment.
 #[derive(Debug)]
 struct Copied {
-    /// Not kept alive: files of segments that nobody reads are cut and removed.
+    /// The source segment. The reference is weak, because a segment's file is shortened or released only when nothing refers to it.
     of: Weak<Segment>,
     file: Arc<dyn File>,
     size: u64,
-    /// The files beside the log file were copied; they are written when a segment is sealed.
+    /// Whether the segment's indexes and producer snapshot have been copied. That happens once the segment is sealed.
     is_indexed: bool,
 }
 
 impl LogDir {
-    /// Begins the copy of a log of `from` here, or goes on with one that a stop has cut short. `None` if `from` has no such log.
+    /// Starts copying a log from `from` to this directory, or resumes an interrupted copy. Returns `None` if `from` has no such log.
     ///
     /// # Errors
     /// [`MoveError`].
@@ -94,7 +94,7 @@ impl LogDir {
         if to.is_offline() || from.directory.is_offline() {
             return Err(MoveError::Offline);
         }
-        // A kept log of a deleted topic may have the name that the copy is to get.
+        // The retained log of a deleted topic may still have the name that the copy will need.
         let (catalog, topic) = (Arc::clone(&self.catalog), Arc::clone(&state.topic));
         to.queue.post(Box::new(move |to| {
             if !to.is_offline()
@@ -118,7 +118,7 @@ impl LogDir {
         }))
     }
 
-    /// Makes the directory of a copy, by which the next start knows of the move. Returns its path.
+    /// Creates the copy's subdirectory and returns its path. The subdirectory shows the next start that a move was in progress.
     ///
     /// # Errors
     /// [`MoveError`].
@@ -134,10 +134,10 @@ impl LogDir {
         Ok(dir)
     }
 
-    /// The unfinished copies here.
+    /// The logs that have an unfinished copy in this directory.
     ///
     /// # Errors
-    /// What the file system says.
+    /// The file system failed.
     pub fn futures(&self) -> io::Result<Vec<LogKey>> {
         let entries = self.directory.fs.list(&self.directory.path)?;
         let entries = entries.iter().filter(|entry| entry.is_dir);
@@ -145,10 +145,10 @@ impl LogDir {
         Ok(keys.collect())
     }
 
-    /// Removes an unfinished copy, if there is one. Takes as long as its files do.
+    /// Removes the unfinished copy of a log, if there is one. Blocks until its files are deleted.
     ///
     /// # Errors
-    /// What the file system says.
+    /// The file system failed.
     pub fn remove_future(&self, key: LogKey) -> io::Result<()> {
         let entries = self.directory.fs.list(&self.directory.path)?;
         let is_it = |name: &str| names::parse_renamed(name, names::FUTURE) == Some(key);
@@ -160,7 +160,7 @@ impl LogDir {
     }
 }
 
-/// Tells the directory of a fault. Returns what it means for the copy.
+/// Reports a fault to the directory, and converts it to a `MoveError`.
 fn judged(directory: &Directory, fault: Fault) -> MoveError {
     let is_passing = fault.is_passing();
     directory.handle(fault);
@@ -172,24 +172,24 @@ fn judged(directory: &Directory, fault: Fault) -> MoveError {
 }
 
 impl FutureLog {
-    /// Whether it copies from this directory.
+    /// Whether `dir` is the source of the copy.
     pub fn is_from(&self, dir: &LogDir) -> bool {
         Arc::ptr_eq(&self.from, &dir.directory)
     }
 
-    /// Bytes that the copy has.
+    /// The number of bytes copied so far.
     pub fn size_bytes(&self) -> u64 {
         self.copied.values().map(|copied| copied.size).sum()
     }
 
-    /// Copies what `view` shows and the copy lacks. Returns how many bytes that was: what was written to the log meanwhile is
-    /// left for the next time.
+    /// Copies the parts of `view` that the copy lacks, and returns their size in bytes. Records appended after `view` are left for the next
+    /// call.
     ///
     /// # Errors
-    /// [`MoveError`]; what was copied is kept.
+    /// [`MoveError`]. The bytes copied so far are kept.
     pub fn catch_up(&mut self, view: &LogView, pace: Pace<'_>) -> Result<u64, MoveError> {
         let first = view.segments.first().map_or(view.log_end, |one| one.base());
-        // Retention has taken them; their files go at the end.
+        // Forget the segments that retention has deleted. `finish` removes their copies.
         self.copied.retain(|base, _| *base >= first);
         let mut bytes = 0;
         for at in 0..view.segments.len() {
@@ -237,7 +237,7 @@ impl FutureLog {
         let path = self.home.path(segment.base(), FileKind::Log);
         let opened = self.home.fs.open(&path, OpenMode::Create);
         let opened = opened.and_then(|file| {
-            // What an earlier copy left may be longer.
+            // A file left by an earlier copy may be longer than the segment.
             if file.stat()?.len > size {
                 file.set_len(size)?;
             }
@@ -251,7 +251,7 @@ impl FutureLog {
         })
     }
 
-    /// Makes the copy of a segment as long as `size`, and syncs it.
+    /// Copies a segment up to the position `size`, and syncs the copy.
     fn copy_bytes(
         &self,
         segment: &Segment,
@@ -261,16 +261,16 @@ impl FutureLog {
     ) -> Result<(), MoveError> {
         let reading = |error| judged(&self.from, Fault::of_call(error));
         let writing = |error| judged(&self.to, Fault::of_call(error));
-        // A cleaned segment is read through the file that its writer has: the name may still be the originals'. Other files are
-        // not kept open for this.
+        // Prefer the segment's open file, because the path of a freshly cleaned segment may still lead to the original. Otherwise open the
+        // file only for this call.
         let source = if let Some(file) = segment.opened_file() {
             file
         } else {
             let path = segment.path(FileKind::Log);
             match segment.home().fs.open(&path, OpenMode::Read) {
-                // Retention took it after the view was made; the next one does not show it.
+                // Retention has deleted the segment since the view was taken, so the next view will not contain it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-                // The same holds for the cleaner, whose copy may have the name by now.
+                // The cleaner has replaced the segment, so the path may already lead to the cleaned copy.
                 Ok(_) if segment.is_disowned() => return Ok(()),
                 file => file.map_err(reading)?,
             }
@@ -305,12 +305,12 @@ impl FutureLog {
                 return Err(MoveError::Stopped);
             }
         }
-        // Retention goes by it where records have no timestamps.
+        // Preserve the modification time, which retention uses for records without timestamps.
         let modified = source.stat().map_err(reading)?.modified;
         copied.file.set_modified(modified).map_err(writing)
     }
 
-    /// Whether so many bytes fit, and leave as much free as a full disk needs to take writes again.
+    /// Checks that `bytes` more bytes fit on the target disk, and still leave the free space that a full disk needs to accept writes again.
     fn check_room(&self, bytes: u64) -> Result<(), MoveError> {
         let needed = bytes + 2 * self.to.ballast_bytes;
         let space = self.to.fs.space(&self.to.path);
@@ -320,7 +320,7 @@ impl FutureLog {
         Ok(())
     }
 
-    /// Copies a segment's indexes and the producers at its start. What is missing is made again when the log is opened.
+    /// Copies a segment's indexes and the producer snapshot at its base offset. Missing files are rebuilt when the log is opened.
     fn copy_files_beside(&self, segment: &Segment) -> Result<(), MoveError> {
         for kind in FileKind::ALL {
             if kind != FileKind::Log {
@@ -334,7 +334,7 @@ impl FutureLog {
         let read = from.checksums.read(&kind.name(base), SMALL_FILE_BYTES_MAX);
         let copied = match read {
             Ok(bytes) => write_file(&self.home, base, kind, &bytes),
-            // One that was copied earlier belongs to a segment that is no more.
+            // The source has no usable file. Remove any earlier copy, which would describe an older version of the segment.
             Err(error) if error.kind() == io::ErrorKind::NotFound || is_damage(&error) => {
                 let removed = self.home.fs.remove(&self.home.path(base, kind));
                 ignore_missing(removed).map_err(Fault::of_call)
@@ -344,11 +344,11 @@ impl FutureLog {
         copied.map_err(|fault| judged(&self.to, fault))
     }
 
-    /// Copies the rest of the log, which was closed as `view` shows it, and gives the copy the log's name. Returns with all of it
-    /// on stable storage.
+    /// Copies the rest of the closed log, and gives the copy the log's name. `view` must be the log's final view. The copy is durable when
+    /// this returns.
     ///
     /// # Errors
-    /// [`MoveError`]: the log is where it was, and nothing here has its name.
+    /// [`MoveError`]. The log stays in its old directory. Unless the target directory has failed, the copy does not have the log's name.
     pub fn finish(mut self, view: &LogView) -> Result<(), MoveError> {
         self.catch_up(view, &mut |_, _| true)?;
         let has_all_of = |at| {
@@ -363,7 +363,7 @@ impl FutureLog {
         let last = last.filter(|_| (0..view.segments.len()).all(has_all_of));
         let last = last.ok_or(MoveError::NotAsShown)?;
         self.copy_files_beside(last)?;
-        // The producers at the end, which closing the log has written.
+        // Closing the log has written a producer snapshot at the log end.
         self.copy_file(last.home(), view.log_end, FileKind::ProducerSnapshot)?;
         let state = self.from.journal.state(self.key);
         let state = state.ok_or(MoveError::NotAsShown)?;
@@ -404,7 +404,7 @@ impl FutureLog {
         if to.is_offline() {
             return Err(MoveError::Offline);
         }
-        // The same log may have been here before: its end would be taken for this one's.
+        // This directory may have held the same log before. If a crash undid that removal, the old log end would apply to the copy.
         let synced = to.journal.sync_removals();
         synced.map_err(|error| judged(to, Fault::Sync(error)))?;
         let path = to
@@ -426,7 +426,7 @@ impl FutureLog {
         let noted = to.fs.sync_dir(&to.path).map_err(Fault::of_sync_dir);
         let noted = noted.and_then(|()| to.journal.put(self.key, state).map_err(Fault::of_call));
         if let Err(fault) = noted {
-            // A log that the journal does not know must not stand there.
+            // Undo the rename, because a copy that the journal does not list must not have the log's name.
             let undone = to.fs.rename(&path, &self.home.dir);
             undone.map_err(|error| judged(to, Fault::of_call(error)))?;
             return Err(judged(to, fault));
@@ -435,7 +435,7 @@ impl FutureLog {
         synced.map_err(|error| judged(to, Fault::Sync(error)))?;
         if let Some(end) = self.from.cleaned.get(self.key) {
             to.cleaned.set(self.key, end, || true);
-            // What passes is written after the next round, and until then costs only work.
+            // A temporary error is harmless. The cleaner's next round writes the checkpoint, and losing it only repeats some cleaning.
             if let Err(fault) = to.cleaned.write(to)
                 && judged(to, fault) == MoveError::Offline
             {

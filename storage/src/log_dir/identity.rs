@@ -1,7 +1,7 @@
-//! Whose directory it is: `meta.properties`, in Kafka's format.
+//! The identity of a data directory: its own id and those of its node and cluster. They are stored in Kafka's `meta.properties` format.
 //!
-//! - A directory is given its identity once and keeps it; the cluster's id is added when the cluster has one.
-//! - A directory without one is given one; keys that are not known are kept.
+//! - A directory gets its identity at its first start, and keeps it. The cluster id is added once it is known.
+//! - Unknown keys in the file are preserved.
 //! - A damaged or missing file is restored from its copy.
 
 use std::io;
@@ -19,7 +19,7 @@ use crate::meta_properties::{MetaProperties, MetaPropertiesError};
 /// Why a directory can not be used by this node.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// Another node's.
+    /// The directory belongs to another node.
     #[error(
         "{path} belongs to node {found}, not {expected}: start with --id {found}, or use another --data directory"
     )]
@@ -31,17 +31,17 @@ pub enum IdentityError {
         /// This node.
         expected: i32,
     },
-    /// Another cluster's.
+    /// The directory belongs to another cluster.
     #[error("{path} belongs to cluster {found}, not {expected}: use another --data directory")]
     ForeignCluster {
         /// The directory.
         path: PathBuf,
         /// The cluster in the file.
         found: String,
-        /// The cluster asked for.
+        /// This node's cluster.
         expected: String,
     },
-    /// A later version's.
+    /// The file has a format version that this release does not read.
     #[error("{path} was written with format version {version}: use the newer ottla that wrote it")]
     Newer {
         /// The directory.
@@ -49,14 +49,14 @@ pub enum IdentityError {
         /// The version in the file.
         version: i32,
     },
-    /// The file can not be understood.
+    /// The file cannot be parsed.
     #[error(
         "{path} is invalid: restore the file, or move the directory away to start with an empty one"
     )]
     Damaged {
         /// The directory.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The parse error.
         source: MetaPropertiesError,
     },
     /// The file system failed.
@@ -64,12 +64,12 @@ pub enum IdentityError {
     Io {
         /// The directory.
         path: PathBuf,
-        /// What it said.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
-/// What the file says.
+/// The contents of `meta.properties`.
 #[derive(Debug)]
 pub(super) struct Identity {
     pub(super) id: DirectoryId,
@@ -77,7 +77,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// What the file says, if there is one; it must be this node's.
+    /// Reads `meta.properties`, and fails if it names another node. A missing file yields empty properties.
     pub(super) fn read(
         fs: &dyn Fs,
         dir: &Path,
@@ -163,7 +163,7 @@ impl LogDir {
     /// Binds the directory to a cluster, durably. Blocks for a sync if it was not bound before.
     ///
     /// # Errors
-    /// [`IdentityError::ForeignCluster`] if it belongs to another.
+    /// [`IdentityError::ForeignCluster`] if the directory belongs to another cluster.
     pub fn bind_to_cluster(&self, cluster_id: &str) -> Result<(), IdentityError> {
         let path = self.directory.path.clone();
         let mut properties = self.identity.lock();
@@ -183,18 +183,18 @@ impl LogDir {
         }
     }
 
-    /// What the file says under a key that means nothing here.
+    /// The value of an extra key in `meta.properties`, which the storage layer does not interpret.
     pub fn note(&self, key: &str) -> Option<String> {
         self.identity.lock().other.get(key).cloned()
     }
 
-    /// Reads `meta.properties` of a directory that is not started. Returns `None` if it cannot, and leaves the reason to [`LogDir::start`].
+    /// Reads `meta.properties` of a directory that is not started. Returns `None` on any error, which [`LogDir::start`] reports later.
     pub fn peek(fs: &dyn Fs, dir: &Path) -> Option<MetaProperties> {
         let stored = Stored::read(fs, dir).ok()?;
         MetaProperties::decode(&stored.restored().or(stored.file)?).ok()
     }
 
-    /// Writes such a key, durably. Blocks for a sync unless it says so already.
+    /// Durably sets an extra key in `meta.properties`. Blocks for a sync, unless the key already has this value.
     ///
     /// # Errors
     /// [`IdentityError::Io`].

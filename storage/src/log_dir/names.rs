@@ -1,4 +1,4 @@
-//! The names of things in a data directory.
+//! Builds and parses the names of the subdirectories in a data directory.
 
 use uuid::Uuid;
 
@@ -6,16 +6,16 @@ use crate::ids::LogId;
 use crate::journal::LogKey;
 
 pub(crate) const LOCK: &str = ".lock";
-/// A directory that is being removed ends with this.
+/// The suffix of a log's directory that is waiting to be deleted.
 pub(super) const DELETE: &str = "-delete";
-/// A directory that belongs to no log we know ends with this; it is kept for people to look at.
+/// The suffix of a log's directory that was set aside. It is kept for an operator to inspect.
 pub(super) const STRAY: &str = "-stray";
-/// The copy of a log that is to move here from another directory ends with this.
+/// The suffix of the unfinished copy of a log that is moving here from another data directory.
 pub(super) const FUTURE: &str = "-future";
 
-/// No file system we know takes more.
+/// The longest file name that common file systems accept.
 const NAME_BYTES_MAX: usize = 255;
-/// This much of a topic's name leaves room for its id and any partition number.
+/// A parked name shortens the topic's name to this length, to leave room for the topic id and any partition number.
 const PARKED_TOPIC_BYTES_MAX: usize = 200;
 
 /// The directory of a log: the topic's name and the partition's number.
@@ -23,7 +23,7 @@ pub(crate) fn log_dir_name(topic: &str, partition: u32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// Takes the name of a log's directory apart.
+/// Splits the name of a log's directory into the topic and the partition number.
 pub(crate) fn parse_log_dir_name(name: &str) -> Option<(&str, u32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     let is_number = !partition.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());
@@ -31,7 +31,7 @@ pub(crate) fn parse_log_dir_name(name: &str) -> Option<(&str, u32)> {
     (!topic.is_empty()).then_some((topic, partition))
 }
 
-/// The name under which a log's directory waits for its removal, or for a person; unique by the topic's id.
+/// The directory name of a deleted, stray or future log, depending on `suffix`. It includes the topic id, which makes it unique.
 pub(super) fn renamed(topic: &str, key: LogKey, suffix: &str) -> String {
     let tail = format!("-{}.{}{suffix}", key.partition, key.log.uuid().simple());
     let room = NAME_BYTES_MAX.saturating_sub(tail.len());
@@ -43,18 +43,18 @@ pub(super) fn renamed(topic: &str, key: LogKey, suffix: &str) -> String {
     format!("{topic}{tail}")
 }
 
-/// What stands for the topic in the name of a log that has made way for another. No topic's name has a `~`.
+/// The substitute topic name of a log whose real name another log uses. It cannot clash, because no topic's name contains a `~`.
 pub(super) fn parked(topic: &str, log: LogId) -> String {
     let (topic, _) = topic.split_at(topic.floor_char_boundary(PARKED_TOPIC_BYTES_MAX));
     format!("{topic}~{}", log.uuid().simple())
 }
 
-/// The topic's name in what [`parked`] may have made of it.
+/// Strips the suffix that [`parked`] adds, if `topic` has one.
 pub(super) fn unparked(topic: &str) -> &str {
     topic.split_once('~').map_or(topic, |(name, _)| name)
 }
 
-/// The name that a directory had before it was set aside, if it was. A second stray of one log has a number behind its name.
+/// The original name of a stray directory, or `None` if `name` is not a stray's. Further strays of the same log end with a number.
 pub(super) fn before_stray(name: &str) -> Option<&str> {
     let (renamed, number) = name.rsplit_once(STRAY)?;
     let is_last = number.is_empty() || number.strip_prefix('.')?.parse::<u32>().is_ok();
@@ -67,7 +67,7 @@ pub(super) fn is_renamed(name: &str, suffix: &str) -> bool {
     parse_renamed(name, suffix).is_some()
 }
 
-/// The log to whose directory [`renamed`] gave this name.
+/// Extracts the log's key from a name that [`renamed`] has built.
 pub(super) fn parse_renamed(name: &str, suffix: &str) -> Option<LogKey> {
     let (log, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');

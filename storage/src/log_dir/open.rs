@@ -1,4 +1,4 @@
-//! Making and opening logs, on the I/O thread and in its groups.
+//! Creates and opens logs. This runs on the I/O thread, or in parallel on the threads of a group.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,10 +17,10 @@ use crate::log::{Found, LogShared, Opened, PartitionLog, aside};
 use crate::partition_metadata;
 use crate::recovery::{self, OpenError, Site};
 
-/// The bytes that opening a large log counts as in its group. Flushes wait for the whole group.
+/// The most bytes that opening one log counts towards a group's size limit. The limit matters because flushes wait for the whole group.
 const WEIGHT_MAX: u64 = 2 << 20;
 
-/// What the journal and the files of a closed log say.
+/// A loaded log: its location, its state in the journal, and the state read from its files.
 type Loaded = (Site, LogState, Found);
 
 impl LogDir {
@@ -32,8 +32,8 @@ impl LogDir {
         self.submit(Posted::Alone(job), &answer);
     }
 
-    /// Opens a log, making it first if there is none. The topic's id is on stable storage before this is done. The log's
-    /// subdirectory is named after `topic`; a closed log that has this name makes way.
+    /// Opens a log, and creates it first if it does not exist. The topic id is durable before `done` is called. The log's subdirectory is
+    /// named after `topic`. If another closed log has that name, the other log is renamed.
     pub fn create(&self, key: LogKey, topic: &str, config: Config, done: OpenDone) {
         let (catalog, topic) = (Arc::clone(&self.catalog), Arc::<str>::from(topic));
         let (answer, name) = (Answer::new(done), Arc::clone(&topic));
@@ -133,7 +133,7 @@ fn create(
             make(directory, key, topic)?;
         }
         Some(state) if state.topic != *topic => {
-            // A log cannot be renamed during its scan, and it would stay open under a name that another log may need.
+            // A log cannot be renamed during its scan. Do not open it under its old name, which another log may need.
             if matches!(catalog.status(key), LogStatus::Unrecovered) {
                 return Err(OpenError::Unrecovered);
             }
@@ -144,8 +144,8 @@ fn create(
     open(directory, catalog, key, config)
 }
 
-/// Loads a log that has this name already, or can be made with it. That concerns no other log, so it may run in a group. Returns `None`
-/// in all other cases, which [`create`] handles.
+/// Loads a log that already has the right name, or creates it if the name is free. Neither affects another log, so this may run in a group.
+/// Returns `None` in all other cases, which [`create`] handles.
 fn load_in_group(
     directory: &Arc<Directory>,
     catalog: &Catalog,
@@ -163,7 +163,7 @@ fn load_in_group(
         .transpose()
 }
 
-/// Makes a new log if nothing has its name.
+/// Creates the log if it does not exist and its directory name is unused.
 fn make_if_free(
     directory: &Arc<Directory>,
     key: LogKey,
@@ -179,7 +179,7 @@ fn make_if_free(
     }
 }
 
-/// A failed call takes the directory offline, a full disk is a state, a limit passes; a damaged log concerns only itself.
+/// Reports an error to the directory if it concerns the disk or a resource limit. Damage to a single log does not affect the directory.
 pub(super) fn draw_consequence(directory: &Directory, error: &OpenError) {
     match error {
         OpenError::DiskFull => directory.met_full_disk(),
@@ -189,16 +189,16 @@ pub(super) fn draw_consequence(directory: &Directory, error: &OpenError) {
     }
 }
 
-/// Makes the directory of a new log. In the journal last: what the journal knows of, the disk has.
+/// Creates the directory of a new log. The journal record is written last, so that every log in the journal exists on disk.
 fn make(directory: &Arc<Directory>, key: LogKey, topic: &Arc<str>) -> Result<(), OpenError> {
-    // The same log may have been here before: its end would be taken for the new one's.
+    // This directory may have held the same log before. If a crash undid that removal, the old log end would apply to the new log.
     directory.journal.sync_removals().map_err(Fault::Sync)?;
     let name = names::log_dir_name(topic, key.partition);
     let dir = directory.path.join(&name);
     directory.fs.create_dir(&dir).map_err(Fault::of_call)?;
     match recovery::read_metadata(&*directory.fs, &dir)? {
         Some(log) if log != key.log => {
-            // A topic that was deleted and made again before the old one's files were renamed.
+            // The topic was deleted and recreated, and the old log's directory has not been renamed yet.
             let owner = LogKey {
                 log,
                 partition: key.partition,
@@ -276,7 +276,7 @@ fn load_if_closed(
     })
 }
 
-/// Whether another try can not help.
+/// Whether the error lies in the log's own files, so that a retry cannot help.
 pub(super) fn is_about_the_log(error: &OpenError) -> bool {
     matches!(
         error,
@@ -289,7 +289,7 @@ pub(super) fn is_about_the_log(error: &OpenError) -> bool {
     )
 }
 
-/// Loads a log, and recovers it first for as long as its files are not what the journal says.
+/// Loads a log. If its files are damaged or do not match the journal, recovers the log and tries again.
 fn load(
     directory: &Arc<Directory>,
     catalog: &Catalog,
@@ -329,17 +329,17 @@ pub(super) fn open_closed(
     assemble(directory, load(directory, catalog, key, config)?)
 }
 
-/// This changes files that all logs share, so only the I/O thread may call it.
+/// Builds the writer of a loaded log. This updates the cleaner's checkpoint, which all logs share, so it must not run in a group.
 fn assemble(
     directory: &Arc<Directory>,
     (site, state, mut found): Loaded,
 ) -> Result<PartitionLog, OpenError> {
     let (key, config) = (site.key, &site.config);
-    // As long as records are missing, a damaged file may be the last trace of them.
+    // Keep the files that were set aside while the log has holes, because they may hold the last copy of the missing records.
     if found.view().holes().next().is_none() {
         aside::expire(directory, &site.home, std::mem::take(&mut found.set_aside));
     }
-    // A crash may have come between a truncation and the file. Once the log has grown, nobody could tell.
+    // A crash during a truncation can leave the cleaner's checkpoint above the log end. Correct it now, before the log grows past it.
     directory.cleaned.lower(key, found.log_end);
     directory.cleaned.write(directory)?;
     let opened = Opened {

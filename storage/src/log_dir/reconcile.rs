@@ -1,4 +1,4 @@
-//! Makes the journal describe the logs that are on the disk, when a directory starts.
+//! Reconciles the journal with the logs that are on the disk, at startup.
 //!
 //! S11: no log is deleted or shortened because a record about it is missing. Where the journal is lost or damaged, the files say
 //! where a log starts, and a scan says where it ends.
@@ -16,7 +16,7 @@ use crate::journal::{FILE_NAME, LogKey, LogState};
 use crate::recovery::{OpenError, epochs, is_garbled, read_metadata};
 use crate::segment::{FileKind, Home};
 
-/// A line for each of a million logs with the longest names.
+/// Enough for one line for each of a million logs with the longest names.
 const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 
 /// Kafka's text checkpoints. After a clean stop they are a second copy of the journal's offsets.
@@ -48,7 +48,7 @@ pub(super) fn reconcile(
                 after a power failure or a fault of the disk: it is rebuilt from the logs, which \
                 are scanned");
         }
-        // The damage stays in the file until the rewrite at the end, so that a crash before it leaves the same work.
+        // Leave the damage in the file until the rewrite at the end, so that the next start repeats this work after a crash.
         false
     } else {
         journal.cut_torn_tail()?
@@ -88,7 +88,7 @@ fn by_name(directory: &Directory) -> BTreeMap<String, BTreeSet<LogKey>> {
     known
 }
 
-/// Tells the journal of the renames that it has missed, and returns whether there were any.
+/// Updates the journal for logs that were renamed just before a crash, and returns whether there were any.
 fn follow_renames(
     directory: &Directory,
     entries: &[DirEntry],
@@ -133,7 +133,7 @@ fn holds_another_log(directory: &Directory, name: &str, keys: &BTreeSet<LogKey>)
     found.is_ok_and(|log| log.is_some_and(is_other))
 }
 
-/// Writes a record for the log in the subdirectory `name`. `keys` are the logs that the journal has under this name.
+/// Builds a journal record from the files in the subdirectory `name`. `keys` are the logs that the journal lists under this name.
 fn take_up(
     directory: &Arc<Directory>,
     name: &str,
@@ -151,7 +151,7 @@ fn take_up(
             .find(|key| is_garbled(log, key.log))
             .or(Some(LogKey { log, partition })),
         Err(OpenError::DamagedMetadata(_)) if is_unknown => {
-            // Nothing says whose log this is. Left in place, it would keep the partition from making a new one.
+            // The log's topic id is unknown. If the directory kept its name, the partition could not create a new log.
             tracing::error!(dir = %dir.display(), "setting aside a log whose partition.metadata is \
                 damaged and that the journal does not know");
             let log = LogId::new(uuid::Uuid::nil());
@@ -184,8 +184,8 @@ fn take_up(
     let was_retained =
         || epochs::start_after_retention(&home, first).is_ok_and(|start| start.is_some());
     if first > Offset::ZERO && directory.journal.was_there() && !was_retained() {
-        // An intact journal hears of a log, durably, before anything is flushed or removed. So this log lost its beginning in a
-        // power failure. Taken up as it is, it would claim that the beginning was deleted.
+        // An intact journal durably lists a log before any of its segments is flushed or deleted. So a power failure must have lost the
+        // first segments. Adopting the log would wrongly imply that they were deleted on purpose.
         tracing::error!(dir = %dir.display(), start = %first, "setting a log aside, because its \
             first segments are missing; a power failure probably lost them before they were \
             synced");
@@ -199,8 +199,8 @@ fn take_up(
         topic: topic.to_owned(),
         partition,
     };
-    // A power failure can take the log's first segment, and a damaged or missing journal cannot tell that from a deletion. Missing
-    // segments then become a hole, because a replica that took them for deleted would have the other replicas delete them too.
+    // A power failure can lose the log's first segments. Without an intact journal, that looks like a deletion. Treat the missing segments
+    // as a hole, because a replica that considered them deleted would make the other replicas delete them too.
     let may_lack_beginning = !was_clean && !was_retained();
     let deleted_below = if may_lack_beginning {
         Offset::ZERO
@@ -210,7 +210,8 @@ fn take_up(
     let log_start = deleted_below
         .max(of_old(|old| old.log_start))
         .max(checkpoints.starts.get(&line).copied().unwrap_or_default());
-    // A record that is lost may have told of a truncation, which always begins a new segment.
+    // A lost journal record may have been a truncation, which always starts a new segment. So trust the old recovery point only up to the
+    // base offset of the last segment.
     let synced = checkpoints
         .recovery_points
         .get(&line)

@@ -1,7 +1,6 @@
-//! Scanning the logs of an unclean stop, on threads of their own, while the others are served.
+//! Scans the dirty logs after an unclean stop. The scans run on their own threads, while the clean logs are already served.
 //!
-//! - A scan that meets a full disk, or finds no descriptors, has found nothing wrong: it is done again, and until then the log
-//!   waits.
+//! A scan that runs out of disk space, descriptors or memory is retried later. The log stays unrecovered until then.
 
 use std::collections::VecDeque;
 use std::io;
@@ -48,11 +47,11 @@ fn active_size(directory: &Directory, key: LogKey) -> Option<u64> {
 }
 
 impl LogDir {
-    /// Scans every unrecovered log. A [`LogEvent`] tells the outcome of each; a directory without threads scans them
+    /// Starts scanning every unrecovered log. A [`LogEvent`] reports the outcome of each scan. A directory without threads scans the logs
     /// before this returns.
     ///
     /// # Errors
-    /// The operating system has no more threads.
+    /// A thread could not be spawned.
     pub fn recover(&self, config: &Config) -> io::Result<()> {
         let keys = self.unrecovered();
         if keys.is_empty() {
@@ -101,10 +100,9 @@ fn work_off(
     }
 }
 
-/// Scans one log and tells the outcome, unless there was no room for what a scan writes: then it is scanned again later.
+/// Scans one log and reports the outcome. After a temporary error, schedules another scan instead.
 fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config: &Config) {
-    // Of a log that is being removed, or was, there is nothing to scan and nothing to report. One of the same name may have been
-    // made and opened since.
+    // Skip a log that is being removed or is already gone. A new log with the same key may even have been created and opened since.
     let Some(_claim) = catalog.claim(key) else {
         return;
     };
@@ -132,7 +130,7 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
     directory.events.partition(key, event);
 }
 
-/// Scans a log once a shortage has passed. Few logs need this, so the I/O thread does it.
+/// Schedules a scan for after a delay, and for when the disk has space. Few logs need this, so the I/O thread runs it.
 pub(super) fn scan_later(
     directory: &Arc<Directory>,
     catalog: &Arc<Catalog>,
@@ -152,14 +150,14 @@ pub(super) fn scan_later(
     });
 }
 
-/// Recovers a closed log, salvaging the segments at `suspects`, and tells the journal the result.
+/// Recovers a closed log, salvaging the segments at `suspects`, and records the result in the journal.
 pub(super) fn recover(
     directory: &Arc<Directory>,
     catalog: &Catalog,
     (key, config): (LogKey, &Config),
     suspects: &[Offset],
 ) -> Result<LogState, OpenError> {
-    // The log still has entries if a shortage kept it from being closed in order.
+    // The write-ahead log may still have entries of this log, if a temporary error prevented a clean close.
     write_ahead::release(directory, key)?;
     let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);

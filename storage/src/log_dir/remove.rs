@@ -1,9 +1,10 @@
-//! Taking logs out of a directory: deletion, and setting strangers aside.
+//! Removes logs from a data directory, either by deleting them or by setting them aside as strays.
 //!
-//! - The rename is what counts: after it the log is gone, even if the process ends; the bytes go later.
-//! - A log is never taken away while it is scanned: the removal comes after the scan.
-//! - A removal that meets a full disk, or finds no descriptors, is done again until it is done. Until then the log is not opened
-//!   again. A topic made anew may have its log under the old name by then: that one stays.
+//! - A removal takes effect when the log's subdirectory is renamed, even if the process exits right afterwards. The files are deleted
+//!   later.
+//! - If the log is being scanned, the removal waits for the scan.
+//! - A removal that runs out of disk space or descriptors is retried until it succeeds, and the log cannot be opened meanwhile. If a
+//!   recreated topic has taken the old name by then, the retry leaves that new log alone.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ pub enum RemoveError {
     /// The queue of the I/O thread is full: try again later.
     #[error(transparent)]
     Busy(#[from] QueueFull),
-    /// The log is open and was not handed over.
+    /// The log is open, and the caller did not pass its writer.
     #[error("the log is open")]
     Open,
     /// The directory is offline.
@@ -48,8 +49,7 @@ impl LogDir {
         }));
     }
 
-    /// Removes a log, which is handed over if it is open. Its files go after `delay`. A log that is not there is
-    /// removed already.
+    /// Removes a log, and deletes its files after `delay`. If the log is open, pass its writer as `log`. Removing an unknown log succeeds.
     pub fn delete(
         &self,
         key: LogKey,
@@ -60,7 +60,7 @@ impl LogDir {
         self.take_away(key, log, Some(delay), done);
     }
 
-    /// Removes a log and its files as soon as it is closed. A log that is not there is removed already.
+    /// Deletes a log and its files as soon as the log is closed, and deletes its strays too. An unknown log is not an error.
     pub fn purge(&self, key: LogKey) {
         self.purge_strays(key);
         let catalog = Arc::clone(&self.catalog);
@@ -69,7 +69,7 @@ impl LogDir {
             .post(Box::new(move |directory| purge(directory, catalog, key)));
     }
 
-    /// Sets a log aside that no metadata knows of. It is kept under a name that ends in `-stray`.
+    /// Sets aside a log that the cluster's metadata does not place here. It is kept under a name that ends in `-stray`.
     pub fn set_aside(
         &self,
         key: LogKey,
@@ -97,7 +97,7 @@ impl LogDir {
             is_renamed: false,
             done,
         };
-        // Posted, not offered: the log was handed over, so there is no one left who could try again.
+        // Bypass the queue's limit. The caller has given up the log's writer, and so could not retry.
         self.directory.queue.post(Box::new(move |directory| {
             if let Some(log) = log {
                 log.discard();
@@ -116,19 +116,19 @@ fn purge(directory: &Arc<Directory>, catalog: Arc<Catalog>, key: LogKey) {
         delay: Some(Duration::ZERO),
         catalog,
         is_renamed: false,
-        // If it fails, the directory is offline and says so.
+        // The result is not needed: a removal fails only if the directory is offline, which is reported separately.
         done: Box::new(drop),
     };
     removal.begin(directory);
 }
 
-/// A log on its way out.
+/// A removal in progress.
 struct Removal {
     key: LogKey,
-    /// `None`: it is set aside, and kept.
+    /// The delay before the files are deleted. `None` means that the log is set aside and kept.
     delay: Option<Duration>,
     catalog: Arc<Catalog>,
-    /// Its directory has its last name. What stands under the old one since is another's.
+    /// Whether the log's directory has been renamed. A directory under the old name then belongs to another log.
     is_renamed: bool,
     done: Done<Result<(), RemoveError>>,
 }
@@ -144,7 +144,7 @@ impl Removal {
     }
 
     fn run(mut self, directory: &Arc<Directory>) {
-        // A scan would find its files gone in the middle, and hold the disk for broken.
+        // Wait for a running scan, which would mistake the disappearance of its files for a broken disk.
         let Some(claim) = self.catalog.claim(self.key) else {
             return self.run_later(directory);
         };
@@ -180,7 +180,7 @@ impl Removal {
             return Ok(());
         };
         write_ahead::release(directory, self.key)?;
-        // While the name is taken: a log that is made under it would take the line for its own.
+        // The cleaner's checkpoint lists logs by name. Remove the entry before the name is free, or a new log would inherit it.
         directory.cleaned.forget(self.key);
         directory.cleaned.write(directory)?;
         directory.holdups.forget_log(self.key);
@@ -210,8 +210,8 @@ impl Removal {
     }
 }
 
-/// Whether the directory belongs to another log than `key`. One that can't be told, because what would tell it is damaged, is
-/// taken for its own; one that can't be told now is asked again.
+/// Whether `dir` belongs to a log other than `key`. Returns false if its `partition.metadata` is missing or damaged, and an error if
+/// reading that file fails.
 fn is_anothers(directory: &Directory, dir: &Path, key: LogKey) -> Result<bool, Fault> {
     match recovery::read_metadata(&*directory.fs, dir) {
         Ok(found) => Ok(found.is_some_and(|log| log != key.log)),
@@ -222,8 +222,8 @@ fn is_anothers(directory: &Directory, dir: &Path, key: LogKey) -> Result<bool, F
     }
 }
 
-/// Gives a log's directory its last name. An earlier copy of the same log may have it, as the replica was away and back since: that
-/// one goes at once.
+/// Renames a log's directory to its `-delete` name. If the replica was moved away and back, an earlier copy may still have that name. That
+/// copy is deleted at once.
 fn rename_to_delete(directory: &Directory, from: &Path, to: &Path) -> io::Result<()> {
     match directory.fs.rename(from, to) {
         Err(error) if is_taken(&error) => {
@@ -234,7 +234,7 @@ fn rename_to_delete(directory: &Directory, from: &Path, to: &Path) -> io::Result
     }
 }
 
-/// Whether a directory was not renamed because another one has the name.
+/// Whether a rename failed because the target directory exists.
 pub(super) fn is_taken(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -242,7 +242,7 @@ pub(super) fn is_taken(error: &io::Error) -> bool {
     )
 }
 
-/// Gives a directory a name that no log has. What was set aside earlier stays, too: nobody knows which copy is wanted.
+/// Renames a log's directory to an unused `-stray` name. Earlier strays of the log are kept, because an operator may need any of them.
 pub(super) fn set_aside(
     directory: &Directory,
     dir: &Path,
@@ -260,7 +260,7 @@ pub(super) fn set_aside(
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Removes a log's directory, its segments one by one: a single call for a large log would count as a disk that hangs.
+/// Deletes a log's directory, one segment at a time. A single call for a large log could be mistaken for a hung disk.
 pub(super) fn remove_files(directory: &Directory, dir: &Path) -> io::Result<()> {
     for entry in directory.fs.list(dir).unwrap_or_default() {
         if matches!(FileKind::parse(&entry.name), Some((_, FileKind::Log))) {
@@ -273,7 +273,7 @@ pub(super) fn remove_files(directory: &Directory, dir: &Path) -> io::Result<()> 
 /// Removes the files of a deleted log when `delay` has passed.
 pub(super) fn remove_later(directory: &Directory, dir: PathBuf, delay: Duration) {
     directory.after(delay, move |directory| {
-        // Else a power cut could bring the log back into the journal, and its files would be missed.
+        // Sync the removal first. Otherwise a power failure could restore the log's journal record after its files are gone.
         if let Err(error) = directory.journal.sync_removals() {
             return directory.handle(Fault::Sync(error));
         }
@@ -281,7 +281,7 @@ pub(super) fn remove_later(directory: &Directory, dir: PathBuf, delay: Duration)
             return;
         };
         tracing::warn!(path = %dir.display(), %error, "could not remove the files of a deleted log");
-        // Anything else is left to the next start: the name is out of the way.
+        // After a permanent error, leave the files to the next start. Their name blocks no other log.
         if Fault::of_call(error).is_passing() {
             remove_later(directory, dir, RETRY_AFTER);
         }

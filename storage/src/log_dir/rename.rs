@@ -1,11 +1,11 @@
-//! Gives the subdirectory of a closed log another name.
+//! Renames the subdirectory of a closed log.
 //!
-//! The log of a deleted topic may be kept, so a new log can find its name taken. The closed log is then *parked* under a name that
-//! no topic can have, and it gets the name that its caller gives when it is opened again.
+//! The log of a deleted topic may be kept, so a new log can find its name taken. The old log is then *parked*: it gets a name that no topic
+//! can have. When it is opened again, it is renamed after the topic that the caller passes.
 //!
-//! - On a disk that ignores case, `Orders` finds its name taken by `orders`. Its log then works under the parked name.
-//! - The journal says where a log is. It hears of a rename, durably, before the old name can be used again.
-//! - A start after a crash between the rename and the journal finds the log by its `partition.metadata`.
+//! - On a file system that ignores case, the topics `Orders` and `orders` clash. The later log then runs under its parked name.
+//! - The journal records each log's name. A rename is durable in the journal before the old name can be reused.
+//! - If a crash comes between the rename and its journal record, the next start identifies the log by its `partition.metadata`.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::directory::{Directory, Fault};
 use crate::journal::{LogKey, LogState};
 use crate::recovery::{self, OpenError};
 
-/// Returns the other log that has the subdirectory which `key` would have under `topic`, and that log's name.
+/// If another log occupies the subdirectory for `topic` and the partition of `key`, returns that log's key and topic name.
 fn holder(
     directory: &Directory,
     key: LogKey,
@@ -28,7 +28,7 @@ fn holder(
     let log = match recovery::read_metadata(&*directory.fs, &dir) {
         Ok(Some(log)) if log != key.log => log,
         Err(OpenError::OutOfResources { source }) => return Err(Fault::OutOfResources(source)),
-        // Whoever wants the name meets any other error again.
+        // Other errors are ignored here, because the caller gets them again when it uses the subdirectory.
         Ok(_) | Err(_) => return Ok(None),
     };
     let owner = LogKey { log, ..key };
@@ -38,7 +38,7 @@ fn holder(
         .map(|state| (owner, state.topic)))
 }
 
-/// Returns `topic`, or its parked name if the disk takes it for the name of another topic.
+/// Returns `topic`, or its parked name if it clashes with another topic on a file system that ignores case.
 pub(super) fn distinct_name(
     directory: &Directory,
     key: LogKey,
@@ -52,7 +52,7 @@ pub(super) fn distinct_name(
     })
 }
 
-/// Parks the log that has the name which `key` would have under `topic`, if that log is closed.
+/// Frees the subdirectory for `topic` and the partition of `key`. If another log occupies it and is closed, that log is parked.
 pub(super) fn free_name(
     directory: &Directory,
     catalog: &Catalog,
@@ -65,7 +65,7 @@ pub(super) fn free_name(
     Ok(())
 }
 
-/// Names a closed log after `topic`. If another log cannot give that name up, this one is parked, so that it holds no topic's name.
+/// Renames a closed log after `topic`. If that name cannot be freed, parks the log instead, so that it does not block its old name.
 pub(super) fn take_name(
     directory: &Directory,
     catalog: &Catalog,
@@ -79,7 +79,7 @@ pub(super) fn take_name(
     Ok(())
 }
 
-/// Returns false if the log is in use or the name is taken.
+/// Durably renames a log after `topic`. Returns false if the log is in use or missing, or if the name is taken.
 fn rename(
     directory: &Directory,
     catalog: &Catalog,
@@ -90,7 +90,7 @@ fn rename(
         catalog.status(key),
         LogStatus::Closed | LogStatus::Offline(_)
     );
-    // A scan has finished with the files before it changes the status, and removals run on this thread.
+    // No claim is needed: a scan has finished with the files before it changes the status, and removals run on this thread.
     let state = directory.journal.state(key);
     let Some(state) = state.filter(|_| is_at_rest && !catalog.is_leaving(key)) else {
         return Ok(false);
@@ -98,10 +98,10 @@ fn rename(
     if *state.topic == *topic {
         return Ok(true);
     }
-    // The cleaner's checkpoint goes by names: the next log under the old name would take the line for its own.
+    // The cleaner's checkpoint lists logs by name, so the next log with the old name would inherit this entry.
     directory.cleaned.forget(key);
     directory.cleaned.write(directory)?;
-    // After a power failure, the journal must not name a removed log where this one is.
+    // Sync pending removals first, so that a power failure cannot restore the record of a removed log that had the new name.
     directory.journal.sync().map_err(Fault::Sync)?;
     let path = |topic| {
         directory

@@ -1,4 +1,4 @@
-//! Repairs of a log's files: the log is closed, its files are changed on a thread of their own, and it is opened again.
+//! Repairs a log's files. A repair closes the log, changes its files on a separate thread, and reopens it.
 //!
 //! The log counts as open throughout, so nothing else touches it. Readers keep using their views of the old files (S5).
 
@@ -23,10 +23,10 @@ use crate::verify::stored_view;
 use crate::view::Scrubbed;
 use crate::write_ahead;
 
-/// How often a log is opened again after a shortage of space or descriptors before it is given up.
+/// How often a repair tries to reopen the log while disk space or descriptors are short.
 const OPEN_ATTEMPTS: u32 = 10;
 
-/// What is to be done to a log. Each kind also salvages the segments that are suspect.
+/// A kind of repair. Every kind also salvages the segments that are suspect.
 #[derive(Clone, Debug)]
 pub enum Repair {
     /// Keep the intact batches of the suspect segments, and make holes of the rest.
@@ -35,21 +35,21 @@ pub enum Repair {
     Patch {
         /// The offsets to fill.
         offsets: Range<Offset>,
-        /// All batches that another replica has within them.
+        /// All batches that another replica has within `offsets`.
         records: Bytes,
     },
-    /// Give up the records of all holes, so that readers pass them.
+    /// Give up the records of all holes, so that readers can continue past them.
     Skip,
     /// Move the log start back to this offset. The records that the log no longer has become a hole.
     StartEarlier(Offset),
 }
 
-/// The end of a repair.
+/// The result of a repair.
 #[derive(Debug)]
 pub struct Repaired {
     /// The log, open again. An error means that it is offline.
     pub log: Result<PartitionLog, OpenError>,
-    /// False if the repair does not fit the log, or if the disk has no room for it now.
+    /// Whether the repair was applied. It is false if the repair does not match the log, lacks disk space, or fails.
     pub is_done: bool,
 }
 
@@ -65,11 +65,11 @@ struct Job {
 }
 
 impl LogDir {
-    /// Repairs an open log, which is handed over. `done` is called on one of the directory's threads.
+    /// Repairs an open log. `done` gets the log back, and is called on one of the directory's threads.
     pub fn repair(&self, log: PartitionLog, repair: Repair, done: Done<Repaired>) {
         let (catalog, has_threads) = (Arc::clone(&self.catalog), self.tuning.threads > 0);
         self.directory.queue.post(Box::new(move |directory| {
-            // The repair goes on even if closing the log fails, so it cannot leave this to that step.
+            // Release the write-ahead log here. Closing the log does that too, but the repair continues even if the close fails.
             let is_released = || {
                 write_ahead::release(directory, log.key())
                     .map_err(|fault| directory.handle(fault))
@@ -84,7 +84,7 @@ impl LogDir {
             let view = log.view();
             let mut suspects = Vec::new();
             for segment in view.segments.iter().filter(|segment| segment.is_suspect()) {
-                // Readers of earlier views must not open another file under this name.
+                // Open the file now, so that readers of earlier views do not later open its replacement under the same name.
                 let _ = segment.file();
                 segment.give_up_name(Name::Lost);
                 segment.disown_index_files();
@@ -151,7 +151,7 @@ fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Ve
         }
     };
     let space = directory.fs.space(&directory.path);
-    // If the disk does not answer, the repair finds out why.
+    // If the free space cannot be read, go ahead. The repair then runs into the underlying error.
     let has_room = space
         .ok()
         .is_none_or(|space| space.available > bytes + directory.ballast_bytes);
@@ -159,7 +159,7 @@ fn plan(directory: &Directory, log: &PartitionLog, repair: &Repair) -> Option<Ve
 }
 
 impl Job {
-    /// Copying a segment or replaying the log takes seconds, which the I/O thread must not spend on one log.
+    /// Runs the repair on a new thread. Copying a segment or replaying the log takes seconds, which would block the I/O thread too long.
     fn start(self, directory: &Arc<Directory>, has_threads: bool) {
         let job = Arc::new(Mutex::new(Some(self)));
         let directory = Arc::clone(directory);
@@ -190,7 +190,7 @@ impl Job {
         let name = names::log_dir_name(&state.topic, self.key.partition);
         let site = Site::new(directory, self.key, &name, Arc::clone(&self.config));
         for patch in &self.patches {
-            // The records may be ones that this replica's cleaner had already dropped.
+            // The patch must be cleaned again, because it may contain records that this replica's cleaner had already dropped.
             directory.cleaned.lower(self.key, patch.start());
             directory.cleaned.write(directory)?;
             patch.apply(&site)?;

@@ -1,10 +1,9 @@
-//! Retention of logs that nobody has opened: they expire as any others, and stay closed.
+//! Applies retention to closed logs without opening them.
 //!
-//! - One log after the other, each in a job of its own, so that whoever needs the I/O thread waits for one at most.
-//! - What was found of a closed log holds: it is looked at once, and again when its oldest segment is due or its settings
-//!   have changed.
-//! - The log start is durable in the journal before a file goes. A crash in between leaves files below it, which the next
-//!   look finds.
+//! - Each log is checked in a separate job, one after the other, so other work on the I/O thread waits for at most one check.
+//! - The result of a check is cached. The log is checked again only when its oldest segment is due or its settings have changed.
+//! - The new log start is durable in the journal before any file is removed. A crash in between leaves files below the log start, which the
+//!   next check removes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -24,17 +23,18 @@ use crate::segment::FileKind;
 use crate::time::WallMillis;
 use crate::view::LogView;
 
-/// Called if the log has something to lose that is not known to be committed: only its leader knows, once it is open.
+/// Called if retention needs the log to be opened. Either the log needs recovery, or it has expired records above its recorded high
+/// watermark, and only the leader knows whether they are committed.
 pub type NeedsLeader = Box<dyn FnOnce() + Send>;
 
-/// The closed logs that wait for a look.
+/// The closed logs that are waiting for a retention check.
 #[derive(Debug, Default)]
 pub(super) struct Waiting(Mutex<Line>);
 
 #[derive(Default)]
 struct Line {
     logs: BTreeMap<LogKey, (Config, NeedsLeader)>,
-    /// A job is posted that takes the next one.
+    /// Whether a job is posted that will check the next log.
     is_moving: bool,
 }
 
@@ -44,12 +44,12 @@ impl std::fmt::Debug for Line {
     }
 }
 
-/// What a look at a closed log has found.
+/// The result of a closed log's retention check.
 #[derive(Clone, Debug)]
 pub(super) struct Looked {
-    /// The settings that it was looked at with.
+    /// The settings that the check used.
     config: Config,
-    /// With them there is nothing to take before.
+    /// The earliest time at which a segment expires under those settings.
     due: WallMillis,
 }
 
@@ -60,8 +60,7 @@ impl Waiting {
 }
 
 impl LogDir {
-    /// Takes from a closed log what the settings no longer keep. Returns at once; a log that is open, or waits for its scan,
-    /// is left alone.
+    /// Queues a retention check of a closed log, and returns at once. Does nothing if the log is open or is waiting for its scan.
     pub fn retain(&self, key: LogKey, config: Config, needs_leader: NeedsLeader) {
         if !matches!(self.status(key), LogStatus::Closed)
             || self.retention_due(key, &config).is_some()
@@ -76,8 +75,8 @@ impl LogDir {
         }
     }
 
-    /// The future moment at which [`LogDir::retain`] will next take something from a closed log. `None` if the log is not closed,
-    /// or needs a look with these settings.
+    /// When [`LogDir::retain`] will next have a segment to delete from a closed log. Returns `None` if the log is not closed, or if it
+    /// needs a check with these settings now.
     pub fn retention_due(&self, key: LogKey, config: &Config) -> Option<WallMillis> {
         if !matches!(self.status(key), LogStatus::Closed) {
             return None;
@@ -89,7 +88,8 @@ impl LogDir {
         (used == *config && self.directory.clock.expiry() < due).then_some(due)
     }
 
-    /// When a closed compacted log with one segment becomes idle, and has to be opened for the cleaner. `None` if its file does not say.
+    /// When a closed compacted log with one segment becomes idle, and has to be opened for the cleaner. Returns `None` if the segment's
+    /// modification time cannot be read.
     pub fn idle_at(&self, key: LogKey, config: &Config) -> Option<WallMillis> {
         let state = self.directory.journal.state(key)?;
         let home = self
@@ -124,7 +124,7 @@ fn look(
     (key, config): (LogKey, Config),
     needs_leader: NeedsLeader,
 ) {
-    // Somebody may have opened it or taken it away since.
+    // The log may have been opened or removed since the check was queued.
     let state = directory.journal.state(key);
     let is_closed = matches!(catalog.status(key), LogStatus::Closed) && !catalog.is_leaving(key);
     let Some(state) = state.filter(|_| is_closed) else {
@@ -144,7 +144,7 @@ fn look(
     }
 }
 
-/// Takes what is due, and says when more will be. `None`: the log has to be opened first.
+/// Deletes the segments that are due, and returns when the next one expires. Returns `None` if the log has to be opened first.
 fn retain(
     directory: &Arc<Directory>,
     key: LogKey,
@@ -196,7 +196,7 @@ fn retain(
     Ok(Some(due.unwrap_or(WallMillis::MAX)))
 }
 
-/// The log without its first segments; without any, it is empty and goes on where it ended.
+/// The log's state after its first `count` segments are deleted. If no segment remains, the log is empty and keeps its end offset.
 fn without(state: &LogState, view: &LogView, count: usize) -> LogState {
     let first = view.segments.get(count).map(|first| first.base());
     let mut state = state.clone();

@@ -1,4 +1,7 @@
-//! Starting a directory: refuse what is not ours, take the marker away, read the journal, replay the write-ahead log, look for strangers.
+//! Starts a data directory.
+//!
+//! Startup locks the directory, checks its identity, and reconciles the journal with the logs on disk. It then removes the marker of a
+//! clean stop, replays the write-ahead log, and determines which logs need recovery.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,13 +25,13 @@ use crate::fs::{DirEntry, File, Fs};
 use crate::journal::{Journal, JournalError};
 use crate::write_ahead::{WriteAhead, replay, upkeep};
 
-/// How often the journal is looked at for old records.
+/// How often the directory checks whether its journal needs a rewrite.
 const TIDY_EVERY: Duration = Duration::from_mins(1);
 
-/// Why a directory did not start. Nothing in it was changed but what a retry does again.
+/// Why a directory did not start. It is safe to retry the start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Another process has it.
+    /// Another process has locked the directory.
     #[error(
         "{path} is in use by another process: stop that process, or use another --data directory"
     )]
@@ -36,7 +39,7 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
-    /// Apache Kafka has its logs there.
+    /// The directory holds data of Apache Kafka.
     #[error(
         "{path} holds data of Apache Kafka ({found}), on which ottla does not start: give --data \
          an empty directory. To bring the data along, first run \
@@ -45,10 +48,10 @@ pub enum StartError {
     OfKafka {
         /// The directory.
         path: PathBuf,
-        /// Some of what is there.
+        /// The names of a few of Kafka's files and subdirectories.
         found: String,
     },
-    /// Somebody's directories are there, which would be taken for logs.
+    /// The directory has foreign subdirectories that would be mistaken for logs.
     #[error(
         "{path} is not ottla's data directory, and has subdirectories that would be mistaken for partitions ({found}): \
          give --data an empty directory"
@@ -56,28 +59,28 @@ pub enum StartError {
     OfOthers {
         /// The directory.
         path: PathBuf,
-        /// Some of what is there.
+        /// The names of a few of those subdirectories.
         found: String,
     },
-    /// Something else has the name.
+    /// The path is a file or a broken link.
     #[error(
         "{path} is a file, or a link that leads nowhere: give --data a directory, and mount the disk that it is on"
     )]
     NotADirectory {
-        /// What was given.
+        /// The configured path.
         path: PathBuf,
     },
-    /// There is no room even for the ballast.
+    /// The disk is too full for the directory to start.
     #[error(
         "the disk that holds {path} is full: free up space or use a larger disk, because the node needs more than {needed} bytes to start"
     )]
     DiskFull {
         /// The directory.
         path: PathBuf,
-        /// What is needed.
+        /// The minimum free space, in bytes.
         needed: u64,
     },
-    /// It is not ours.
+    /// `meta.properties` is unusable, or names another node or cluster.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The journal can not be read.
@@ -88,9 +91,9 @@ pub enum StartError {
         "cannot use the data directory {path}; check that its disk is mounted and that the node's user may write to it"
     )]
     Io {
-        /// What was touched.
+        /// The directory.
         path: PathBuf,
-        /// What it said.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The file system failed while the write-ahead log was replayed.
@@ -101,7 +104,7 @@ pub enum StartError {
     Replay {
         /// The file that could not be read or written, or its directory.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -158,17 +161,17 @@ impl LogDir {
         let entries = directory.fs.list(&path).map_err(at)?;
         reconcile(&directory, &entries, stop.is_some()).map_err(at)?;
         if stop.is_some() {
-            // It is gone, durably, before anything is served: the next crash must not look clean.
+            // Remove the marker durably before serving anything, so that the next crash does not look like a clean stop.
             directory
                 .fs
                 .remove(&path.join(clean_shutdown::FILE))
                 .map_err(at)?;
         }
-        // A killed process may also have removed a file of the write-ahead log, which must not return with a power failure.
+        // Sync even if there was no marker. A killed process may have removed a write-ahead file, which a power failure must not restore.
         directory.fs.sync_dir(&path).map_err(at)?;
         replay_write_ahead_log(&directory, &entries)?;
         let is_complete = judge(&directory, &catalog, &entries);
-        // A directory that may have lost records cannot prove to the controller that it has lost none.
+        // Do not report a clean stop to the controller if the directory may have lost records.
         let clean_epoch = stop
             .and_then(|stop| stop.broker_epoch)
             .filter(|_| is_complete && directory.journal.outdated().is_none());
@@ -204,7 +207,8 @@ impl LogDir {
     }
 }
 
-/// A power failure frees the space of unsynced records, so the replay may need that of the ballast.
+/// Replays the write-ahead log, and deletes the ballast if the disk is full. The replay needs new space, because a power failure frees the
+/// blocks of unsynced records.
 fn replay_write_ahead_log(directory: &Directory, entries: &[DirEntry]) -> Result<(), StartError> {
     let mut replayed = replay::at_start(directory, entries);
     if matches!(&replayed, Err(JournalError::Io { source, .. }) if is_full(source)) {
@@ -246,7 +250,7 @@ pub(super) fn lock(
         })
 }
 
-/// Says of every log in the journal what can be said from the outside. Returns false if the directory of a log is missing.
+/// Sets the initial status of every log in the journal, without opening any. Returns false if a log's directory is missing.
 fn judge(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) -> bool {
     let mut is_complete = true;
     let there: BTreeSet<&str> = entries
@@ -257,13 +261,13 @@ fn judge(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) -> bool
     for (key, state) in directory.journal.logs() {
         let name = names::log_dir_name(&state.topic, key.partition);
         let is_taken_away = [names::DELETE, names::STRAY].iter().any(|suffix| {
-            // A second stray has a number behind its name.
+            // Match by prefix, because further strays of the same log end with a number.
             let renamed = names::renamed(&state.topic, key, suffix);
             let first = there.range(renamed.as_str()..).next();
             first.is_some_and(|first| first.starts_with(&renamed))
         });
         if is_taken_away && !there.contains(name.as_str()) {
-            // The process ended between the rename and the journal. Should this fail, the next start does it.
+            // The process exited after the rename, before it recorded the removal. If this write fails, the next start repeats it.
             let _ = directory.journal.remove(key);
         } else if !there.contains(name.as_str()) {
             tracing::error!(%key, name, "the log's directory is missing: its records have to come from another replica");
@@ -276,7 +280,7 @@ fn judge(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) -> bool
     is_complete
 }
 
-/// Reads how far the logs that are there were cleaned.
+/// Loads the cleaner's checkpoint, and drops the entries of logs that no longer exist.
 fn load_cleaned(directory: &Directory, entries: &[DirEntry]) -> io::Result<()> {
     let there: BTreeSet<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
     let mut logs = directory.journal.logs();
@@ -290,7 +294,7 @@ fn load_cleaned(directory: &Directory, entries: &[DirEntry]) -> io::Result<()> {
         .map_err(Fault::into_source)
 }
 
-/// Posts the removal of what was being removed when the process ended.
+/// Schedules the deletion of the `-delete` directories that the previous process left behind.
 fn remove_leftovers(directory: &Directory, entries: &[DirEntry]) {
     for entry in entries
         .iter()
@@ -300,7 +304,7 @@ fn remove_leftovers(directory: &Directory, entries: &[DirEntry]) {
     }
 }
 
-/// Rewrites the journal when that pays, from time to time.
+/// Rewrites the journal if most of its records are obsolete, and schedules the next check.
 fn tidy(directory: &Arc<Directory>) {
     if directory.is_offline() {
         return;

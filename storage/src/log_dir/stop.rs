@@ -1,7 +1,7 @@
-//! Closing logs in order, and the clean stop of the whole directory.
+//! Closes logs, and stops a data directory cleanly.
 //!
-//! Order of a stop: every log flushed and closed, the write-ahead log removed, checkpoints written, journal synced, and the marker last. A marker
-//! is a promise that nothing needs to be scanned; it is not written if any log is still dirty.
+//! The owner first closes every log. The stop then removes the write-ahead log, writes the checkpoints, syncs the journal, and finally
+//! writes a marker. The marker guarantees that no log needs a scan, so it is not written if any log is still dirty.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::journal::{LogKey, LogState};
 use crate::log::PartitionLog;
 use crate::write_ahead;
 
-/// Why a log was not closed in order. It is scanned when the shortage has passed, or else at the next start.
+/// Why a log was not closed cleanly. The log is scanned once a temporary error has cleared, or else at the next start.
 #[derive(Debug, thiserror::Error)]
 pub enum CloseError {
     /// The disk is full.
@@ -41,7 +41,7 @@ pub enum StopError {
     /// Logs are open or were not recovered: the marker was not written.
     #[error("{count} logs were not closed cleanly")]
     Unclean {
-        /// How many.
+        /// The number of such logs.
         count: usize,
     },
     /// The file system failed: the marker was not written.
@@ -50,7 +50,7 @@ pub enum StopError {
 }
 
 impl LogDir {
-    /// Flushes a log, writes what makes its next opening quick, and marks it clean.
+    /// Flushes a log, writes the index and snapshot that speed up its next open, and marks it clean.
     pub fn close(&self, log: PartitionLog, done: Done<Result<(), CloseError>>) {
         let catalog = Arc::clone(&self.catalog);
         let (key, topic) = (log.key(), Arc::clone(&log.shared().topic));
@@ -73,7 +73,7 @@ impl LogDir {
                 if result.is_ok() {
                     catalog.set(key, LogStatus::Closed);
                 } else {
-                    // Until its scan, the log can neither be opened nor give up its name.
+                    // The log can be neither opened nor renamed until it has been scanned.
                     catalog.set(key, LogStatus::Unrecovered);
                     scan_later(directory, &catalog, key, &config);
                 }
@@ -88,10 +88,10 @@ impl LogDir {
         }));
     }
 
-    /// Ends the directory in order. All logs must have been closed; blocks until the marker is on the disk.
+    /// Stops the directory cleanly, and blocks until the marker of the clean stop is durable. All logs must have been closed.
     ///
     /// # Errors
-    /// [`StopError`]: the directory is released all the same, and the next start scans what it must.
+    /// [`StopError`]. The directory's lock is still released, and the next start scans the dirty logs.
     pub fn stop(&self, broker_epoch: i64) -> Result<(), StopError> {
         self.end_threads();
         let result = self.stop_files(broker_epoch);
@@ -142,7 +142,8 @@ impl LogDir {
     }
 }
 
-/// Writes the checkpoints, unless the journal still ends with the record `written`, which they were last made from.
+/// Writes the checkpoints if the journal has changed, and schedules the next run. `written` is the number of the journal's last record when
+/// they were last written.
 fn checkpoint(directory: &Arc<Directory>, every: Duration, mut written: Option<u64>) {
     if directory.is_offline() {
         return;
@@ -172,7 +173,7 @@ fn write_marker(directory: &Directory, broker_epoch: i64) -> Result<(), Fault> {
         .map_err(Fault::of_sync_dir)
 }
 
-/// Kafka's three text checkpoints, from the journal. Nothing here reads them; Kafka's tools do.
+/// Writes Kafka's three text checkpoints from the journal. They are for Kafka's tools, and for rebuilding a damaged journal.
 fn write_checkpoints(directory: &Directory) -> Result<(), Fault> {
     let logs = directory.journal.logs();
     write_checkpoint(directory, RECOVERY_POINT_FILE, &logs, |state| {
@@ -181,7 +182,7 @@ fn write_checkpoints(directory: &Directory) -> Result<(), Fault> {
     write_checkpoint(directory, REPLICATION_FILE, &logs, |state| {
         Some(state.high_watermark)
     })?;
-    // Kafka lists a log start only where it is not simply the first segment's.
+    // Kafka omits a log start that equals the first segment's base offset. This omits only a log start of 0.
     let log_start = |state: &LogState| (state.log_start > Offset::ZERO).then_some(state.log_start);
     write_checkpoint(directory, LOG_START_FILE, &logs, log_start)?;
     directory

@@ -1,4 +1,4 @@
-//! The data directory of a node that does not run, for tools. Opening it takes the node's lock, and repairs and removes nothing.
+//! Gives offline tools access to the data directory of a stopped node. Opening it takes the node's lock, but repairs and removes nothing.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,15 +34,15 @@ pub struct StoredLog {
     pub key: LogKey,
     /// The topic's name.
     pub topic: String,
-    /// The size of its segments.
+    /// The total size of the log's segments.
     pub bytes: u64,
-    /// The last leader epoch in its checkpoint, its batches or the journal.
+    /// The latest leader epoch found in the log's checkpoint, its batches or the journal.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Whether it was set aside.
+    /// Whether the log was set aside.
     pub is_stray: bool,
-    /// Whether it gave its name up to the log of another topic.
+    /// Whether the log has a substitute name, because another topic's log needed the real one.
     pub is_parked: bool,
-    /// Its directory.
+    /// The log's directory.
     pub dir: PathBuf,
 }
 
@@ -61,12 +61,12 @@ impl StoppedDir {
         })
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// What `meta.properties` said when the directory was opened.
+    /// The contents of `meta.properties` when the directory was opened.
     pub fn properties(&self) -> &MetaProperties {
         &self.properties
     }
@@ -79,7 +79,7 @@ impl StoppedDir {
         guard::write(&*self.fs, &self.path, properties).map_err(at(&self.path))
     }
 
-    /// Gives the segments the records that a power failure has left only in the write-ahead log.
+    /// Copies the write-ahead log's records into their segments, which may lack them after a power failure.
     ///
     /// # Errors
     /// The file system failed, or a later release wrote the files.
@@ -179,7 +179,7 @@ impl StoppedDir {
         Ok(last)
     }
 
-    /// Gives a stray the name of a log again, so that the next start scans it and takes it up.
+    /// Renames a stray back to a regular log, so that the next start adopts and scans it.
     ///
     /// # Errors
     /// The file system failed.

@@ -22,7 +22,8 @@ impl Directory {
 }
 
 impl LogDir {
-    /// The strays and the names of their subdirectories. It reads no disk, so it also lists those that an operator has removed.
+    /// The stray logs and the names of their subdirectories. The list comes from memory, so it includes strays that an operator has
+    /// deleted.
     pub fn strays(&self) -> Vec<(LogKey, String)> {
         self.directory.strays().iter().cloned().collect()
     }

@@ -1,8 +1,9 @@
-//! What a directory holds, before anything in it is touched.
+//! Checks whether a directory is safe to use as a data directory, before anything in it is changed.
 //!
-//! - A directory with a journal is ottla's. Without one it is taken if nothing there has a name that ottla gives, or if ottla
-//!   wrote its `meta.properties`: then a first start was cut short there, or the journal was lost.
-//! - Apache Kafka gives its files the same names. Taken for ours, its logs would be renamed, and its deleted ones removed.
+//! - A directory with a journal belongs to ottla.
+//! - A directory without a journal is accepted if none of its entries has a name that ottla uses. It is also accepted if ottla wrote its
+//!   `meta.properties`, which means that a first start was interrupted or that the journal was lost.
+//! - A directory of Apache Kafka is refused. Kafka uses the same names, so ottla would rename its logs and remove its deleted ones.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use crate::meta_properties::{self, MetaProperties, MetaPropertiesError};
 use crate::segment::FileKind;
 use crate::{clean_shutdown, partition_metadata};
 
-/// Files of Kafka in a directory in which it may have no log yet.
+/// The files that identify a directory of Apache Kafka, even if it has no log yet.
 const OF_KAFKA: [&str; 7] = [
     meta_properties::FILE,
     clean_shutdown::FILE,
@@ -27,15 +28,15 @@ const OF_KAFKA: [&str; 7] = [
     "replication-offset-checkpoint",
     "cleaner-offset-checkpoint",
 ];
-/// So many names say what a directory is.
+/// The most file names that an error message lists.
 const SHOWN_COUNT_MAX: usize = 3;
 
 impl LogDir {
-    /// Reads whether a node may take a directory, and changes nothing. Returns the cluster that it belongs to, if one is known.
-    /// `all` are the node's data directories: one may lie in another.
+    /// Checks whether the node may use a directory, without changing it. Returns the directory's cluster id, if it has one. `all` lists the
+    /// node's data directories, because one may be nested in another.
     ///
     /// # Errors
-    /// What [`LogDir::start`] would refuse, and directories of others.
+    /// [`LogDir::start`] would refuse the directory, or the directory holds another program's data.
     pub fn survey(
         fs: &dyn Fs,
         path: &Path,
@@ -65,7 +66,7 @@ fn refuse_of_others(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), Sta
     if identity.as_deref().is_some_and(MetaProperties::is_of_ottla) {
         return Ok(());
     }
-    // The next start would rename or remove what is named like a log of ottla's that it does not know.
+    // A start would rename or remove any unknown entry that is named like a log.
     let is_endangered = |entry: &&DirEntry| {
         let is_named_like_a_log = names::is_renamed(&entry.name, names::DELETE)
             || names::parse_log_dir_name(&entry.name).is_some();
@@ -86,7 +87,7 @@ fn refuse_of_others(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), Sta
             path: path.to_owned(),
             found: shown(endangered),
         }),
-        // The file alone may be damaged, or a later ottla's: that has a better answer.
+        // A lone unreadable `meta.properties` may be damaged or come from a later ottla. The identity check gives a better error.
         ([_], [_]) if identity.as_deref().is_some_and(is_unreadable) => Ok(()),
         (of_kafka, _) => Err(StartError::OfKafka {
             path: path.to_owned(),
@@ -95,7 +96,7 @@ fn refuse_of_others(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), Sta
     }
 }
 
-/// Whether a directory is named like a partition's, and has a file of one.
+/// Whether a subdirectory is named like a partition and contains a segment file or `partition.metadata`.
 fn holds_a_log(fs: &dyn Fs, path: &Path, entry: &DirEntry) -> bool {
     let is_of_log = |file: &DirEntry| {
         file.name == partition_metadata::FILE || FileKind::parse(&file.name).is_some()
@@ -106,7 +107,7 @@ fn holds_a_log(fs: &dyn Fs, path: &Path, entry: &DirEntry) -> bool {
             .is_ok_and(|files| files.iter().any(is_of_log))
 }
 
-/// Kafka's own file says version 1, or 0 where it had a `ZooKeeper`.
+/// Whether `meta.properties` is invalid for Kafka too. Kafka writes version 1, or version 0 in `ZooKeeper` mode.
 fn is_unreadable(identity: &[u8]) -> bool {
     !matches!(
         MetaProperties::decode(identity),

@@ -1,10 +1,10 @@
-//! What needs no disk; the rest is in `tests/logs/directory.rs`.
+//! The tests that need no disk. The others are in `tests/logs/directory.rs`.
 
 use super::*;
 use crate::LogId;
 
-/// A removal that found a scan under way ended the scan's claim by asking. Its next try renamed the log under the scan, which took
-/// the whole directory offline (`ottla-fault run random --nodes 5 --seed 5`, after 28 minutes).
+/// Regression: a removal's failed attempt to claim a log released the claim of a running scan. The removal's retry then renamed the log
+/// during the scan, which took the whole directory offline.
 #[test]
 fn a_claim_that_is_refused_leaves_the_one_that_stands() {
     let catalog = Arc::new(Catalog::default());

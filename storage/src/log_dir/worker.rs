@@ -1,4 +1,4 @@
-//! The I/O thread: one after the other, what the queue has.
+//! The I/O thread of a data directory, which runs the work from the directory's queue.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::directory::group::{self, Threads};
 use crate::directory::queue::Work;
 use crate::directory::{Directory, flush};
 
-/// Starts the directory's I/O thread; it ends when the queue is closed and empty.
+/// Starts the directory's I/O thread, which exits when the queue is closed and empty.
 pub(super) fn spawn(directory: &Arc<Directory>) -> io::Result<JoinHandle<()>> {
     let directory = Arc::clone(directory);
     thread::Builder::new()
@@ -20,7 +20,7 @@ pub(super) fn spawn(directory: &Arc<Directory>) -> io::Result<JoinHandle<()>> {
         })
 }
 
-/// Does what is due now, and what that makes due.
+/// Runs all due work on the calling thread, including any work that is posted meanwhile.
 pub(super) fn run_pending(directory: &Arc<Directory>) {
     while let Some(work) = directory.queue.take(directory.now()) {
         run(directory, work, Threads::Caller);

@@ -1,7 +1,6 @@
-//! The leader epochs of a log: from their checkpoint, or from the batches where that says nothing.
+//! Loads a log's leader epochs from their checkpoint, and rebuilds missing ones from the batches.
 //!
-//! - R6: a log that holds records knows their epochs. A follower without any would not be told where its log parts from
-//!   the leader's.
+//! R6: a log must know the epochs of all its records. Without them, a follower could not find where its log diverges from the leader's.
 
 use std::io;
 
@@ -13,7 +12,7 @@ use crate::fs::OpenMode;
 use crate::log::files::ignore_missing;
 use crate::segment::scan::HeaderScan;
 
-/// One line an election; a log of a century has fewer. A larger file says nothing, as any damaged one.
+/// The checkpoint has one line per election, so it never reaches this size. A larger file is treated as damaged.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 const DAMAGED: &str = "the checkpoint of leader epochs is damaged: they are read from the batches";
@@ -22,13 +21,14 @@ const DAMAGED: &str = "the checkpoint of leader epochs is damaged: they are read
 #[derive(Debug)]
 pub(super) struct Epochs {
     pub(super) all: EpochCache,
-    /// What the checkpoint holds of them.
+    /// The epochs that the checkpoint file holds.
     pub(super) written: EpochCache,
 }
 
-/// The epochs of a log that starts at `log_start`: what the checkpoint says, and before its first entry what the batches
-/// in `segments` (base offset and size) say. That is nothing, unless the checkpoint was lost or damaged, or a crash took
-/// the log start back to where it was before the checkpoint was shortened.
+/// Loads the epochs from the checkpoint. If its first entry is above `log_start`, reads the earlier epochs from the batches in `segments`,
+/// which yields each segment's base offset and size.
+///
+/// That is needed only if the checkpoint was lost or damaged, or if a crash restored an older log start after the checkpoint was shortened.
 pub(super) fn find(
     site: &Site,
     log_start: Offset,
@@ -46,7 +46,7 @@ pub(super) fn find(
     Ok(Epochs { all, written })
 }
 
-/// What the checkpoint says; a damaged one says nothing.
+/// Reads the checkpoint. A missing or damaged file yields no epochs.
 pub(crate) fn read(home: &Home) -> Result<EpochCache, OpenError> {
     let path = home.dir.join(LEADER_EPOCH_FILE);
     match home.checksums.read(LEADER_EPOCH_FILE, FILE_BYTES_MAX) {
@@ -55,7 +55,8 @@ pub(crate) fn read(home: &Home) -> Result<EpochCache, OpenError> {
             EpochCache::new()
         })),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(EpochCache::new()),
-        // A crash between the two writes leaves a mismatch too, and so does a release that writes no checksums.
+        // This is not always damage. A crash between writing the file and its checksum causes a mismatch too, and so does a release that
+        // writes no checksums.
         Err(error) if is_damage(&error) => {
             tracing::info!(path = %path.display(), %error, "the leader epochs are read from the batches instead of their checkpoint");
             Ok(EpochCache::new())
@@ -88,7 +89,8 @@ pub(crate) fn note_start(home: &Home, start: Offset) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Makes the checkpoint hold `epochs`. A file that does so already was synced before it got its name. The caller syncs the directory.
+/// Writes `epochs` to the checkpoint if they differ. An unchanged file needs no sync, because it was synced before its rename. The caller
+/// syncs the directory.
 pub(crate) fn write_if_changed(home: &Home, epochs: &EpochCache) -> Result<(), Fault> {
     let text = encode_epochs(epochs);
     let files = [(LEADER_EPOCH_FILE, text.as_bytes())];
@@ -123,7 +125,7 @@ fn scan(
             if header.base_offset() >= end {
                 break;
             }
-            // The epoch of a placeholder may be a guess that is too low.
+            // Ignore a falling epoch. The placeholder batch of a hole has a guessed epoch, which may be too low.
             let is_rising = |epoch: &_| epochs.latest().is_none_or(|latest| latest.epoch <= *epoch);
             if let Some(epoch) = header.leader_epoch().filter(is_rising) {
                 epochs.assign(epoch, header.base_offset());

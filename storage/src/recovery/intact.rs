@@ -18,7 +18,7 @@ use crate::segment::{FileKind, Home, Segment};
 
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// What is known of a segment without reading it.
+/// The facts about a segment that are known without reading it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outline<'a> {
     pub(crate) base: Offset,
@@ -38,14 +38,14 @@ pub(crate) struct Piece {
 /// Lost offsets, and the epoch of the batch before them.
 pub(crate) type Hole = (Range<Offset>, Option<LeaderEpoch>);
 
-/// What a segment's file really holds.
+/// The intact pieces and the holes that were found in a segment's file.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) pieces: Vec<Piece>,
     pub(crate) holes: Vec<Hole>,
     /// Whether several batches in a row contradict the log's epochs. Then the epochs are wrong, and not the batches.
     pub(crate) are_epochs_wrong: bool,
-    /// Whether a torn tail was dropped, with any batches behind it.
+    /// Whether a torn tail was dropped, together with any batches after it.
     pub(crate) has_cut_tail: bool,
 }
 
@@ -56,13 +56,13 @@ struct Run {
     offsets: Range<Offset>,
     epoch: Option<LeaderEpoch>,
     is_single: bool,
-    /// Whether zeros precede it, which may have reached into its base offset.
+    /// Whether the run directly follows a zeroed range, which may have overwritten part of its base offset.
     is_exposed: bool,
     /// Whether a neighbour, the index or an end of the segment confirms the offsets.
     is_confirmed: bool,
 }
 
-/// Reads the whole of `file`, which has `size` bytes. A segment without a file is given as `None`.
+/// Reads a whole segment, and finds its intact pieces and its holes. `file` is the file with its size, or `None` if it is missing.
 pub(crate) fn survey(
     home: &Arc<Home>,
     outline: Outline<'_>,
@@ -102,7 +102,7 @@ fn read_runs(
         index: None,
     });
     let index_crc = home.checksums.of(&FileKind::OffsetIndex.name(base));
-    // An index without a checksum may be the damaged one of the two.
+    // Only an index with a checksum can overrule a batch. Without one, the index itself may be damaged.
     let is_index_guarded = index_crc
         .map_err(|source| ScanError::Io {
             position: 0,
@@ -136,7 +136,8 @@ fn read_runs(
         if is_index_guarded && is_as_indexed == Some(false) {
             continue;
         }
-        // What a truncation has left behind the segment's end must not spoil the run before it.
+        // A truncation can leave batches after the segment's end. Start a new run there, so that the valid batches are not dropped with
+        // them.
         match runs.last_mut().filter(|_| Some(offsets.start) != next) {
             Some(run)
                 if (run.bytes.end, run.offsets.end, run.epoch)
@@ -156,7 +157,7 @@ fn read_runs(
     }
 }
 
-/// Whether the bytes before `position` are all zero, as they are at the end of a zeroed sector.
+/// Whether the eight bytes before `position` are zero, as they are at the end of a zeroed sector.
 fn follows_zeros(file: &dyn File, position: u64) -> Result<bool, ScanError> {
     let mut before = [1; 8];
     file.read_at(&mut before, position.saturating_sub(8))
@@ -240,7 +241,7 @@ fn confirm(runs: &mut [Run], outline: Outline<'_>) {
 
 impl Outline<'_> {
     fn has_other_epoch(&self, run: &Run) -> bool {
-        // The checkpoint does not describe what lies above the recovery point.
+        // The checkpoint is reliable only below the recovery point.
         let known = self
             .epochs
             .epoch_for_offset(run.offsets.start)
@@ -252,7 +253,7 @@ impl Outline<'_> {
     fn has_room_for(&self, run: &Run, before: Option<&Run>) -> bool {
         let is_inside =
             run.offsets.start >= self.base && self.next.is_none_or(|next| run.offsets.end <= next);
-        // Some batch of the last segment ends exactly at the recovery point, so no gap can lead across it.
+        // Some batch of the last segment ends exactly at the recovery point, so an offset gap cannot span that point.
         let (position, offset) = before.map_or((0, self.base), |before| {
             (before.bytes.end, before.offsets.end)
         });
@@ -264,7 +265,7 @@ impl Outline<'_> {
     }
 }
 
-/// Adds a run. Where it contradicts the one before, whichever of the two is not confirmed is dropped.
+/// Appends `run` to `kept`. If its offsets or its epoch contradict the previous run, drops the less credible of the two, or both.
 fn keep(kept: &mut Vec<Run>, run: Run) {
     while let Some(last) = kept.last() {
         let overlaps = run.offsets.start < last.offsets.end;

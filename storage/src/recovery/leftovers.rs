@@ -1,4 +1,4 @@
-//! What a crash leaves between two steps, and the segments that are left.
+//! Lists a log's files, after completing or removing the leftovers of operations that a crash interrupted.
 
 use super::{Fault, FileKind, Home, Offset, OpenError, ReadError};
 use crate::compact::swap::{CLEANED, INDEX_KINDS, SWAP};
@@ -7,7 +7,7 @@ use crate::log::aside;
 use crate::log::files::{DELETED, ignore_missing};
 use crate::segment::scan::HeaderScan;
 
-/// The log files of a directory, lowest base offset first.
+/// The segment files in a log's directory, in ascending order of base offset.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     pub(super) bases: Vec<Offset>,
@@ -27,8 +27,7 @@ impl Listing {
     }
 }
 
-/// Lists a log's directory, finishing what was begun: cleaned segments that are whole take their originals' place,
-/// everything else half-done is removed.
+/// Lists a log's directory. First replaces segments with their complete `.swap` copies, and deletes all other temporary files.
 pub(super) fn tidy(home: &Home) -> Result<Listing, OpenError> {
     let entries = home.fs.list(&home.dir).map_err(Fault::of_call)?;
     let mut files = Vec::new();
@@ -66,9 +65,9 @@ fn remove(home: &Home, name: &str) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.dir.join(name))).map_err(Fault::of_call)
 }
 
-/// Puts a whole copy in the place of the segments that it was made of, in the order in which `compact::swap` does.
+/// Replaces the original segments with their complete copy, in the same order of steps as `compact::swap`.
 ///
-/// A copy ends where its originals end, so those that begin inside of it are what is left of them.
+/// A copy ends where its last original ended, so every segment that starts within the copy's offsets is one of its originals.
 fn finish_swap(
     home: &Home,
     base: Offset,

@@ -1,5 +1,7 @@
-//! Opening a log that the journal calls clean: sizes and positions are trusted, nothing is scanned but the tail
-//! behind the last index entry of each segment. That shows whether a segment is missing, or shorter than it was sealed.
+//! Loads a log that the journal marks as clean.
+//!
+//! The recorded sizes and offsets are trusted. Only the batches after the last index entry of each segment are read, which is enough to
+//! detect a missing or shortened segment.
 
 use std::sync::Arc;
 
@@ -16,7 +18,7 @@ use crate::segment::scan::{HeaderScan, ScanError, first_timestamp};
 use crate::segment::{Segment, write_index_files};
 use crate::view::LogView;
 
-/// The log, or `None` if its files are not what the journal says: then it is to be recovered.
+/// Loads a clean log. Returns `None` if its files do not match the journal, in which case the log needs recovery.
 pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenError> {
     let Some(mut found) = load_segments(site, state)? else {
         return Ok(None);
@@ -29,7 +31,7 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
     let Epochs { mut all, written } = epochs::find(site, log_start, sizes)?;
     all.truncate_from_end(state.log_end.next());
     all.truncate_from_start(log_start);
-    // A leader epoch without a record may stand in the journal only.
+    // A leader epoch without records may be stored only in the journal.
     if let Some(last) = state.last_epoch
         && all.latest().is_none_or(|latest| latest.epoch < last)
     {
@@ -38,7 +40,7 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
     found.epochs = all;
     found.written_epochs = written;
     check_ends(&found.view())?;
-    // Until here, an entry without its file was evidence of a missing segment.
+    // Drop the checksums of segments that no longer exist. Until the check above had passed, they were evidence of a missing segment.
     let has_segment = |base| {
         found
             .segments
@@ -70,11 +72,11 @@ pub(crate) fn load_segments(site: &Site, state: &LogState) -> Result<Option<Foun
     };
     let first = sealed.first().map_or(state.active_base, |(base, _)| *base);
     if sealed.is_empty() && active.is_none() {
-        // Without a file nothing but the journal would say where the log ends.
+        // Create an empty segment file, so that the journal is not the only record of the log end.
         files::keep_end(&site.home, 1, state.active_base)?;
     }
     let mut segments = Vec::with_capacity(sealed.len() + 1);
-    // Segments below the log start, whose removal a crash kept from being finished, go with the next retention.
+    // A crash during retention can leave segments below the log start. They are loaded too, and the next retention pass deletes them.
     for (base, size) in sealed {
         let is_indexed =
             listing.has(base, FileKind::OffsetIndex) && listing.has(base, FileKind::TimeIndex);
@@ -122,7 +124,7 @@ fn check_ends(view: &LogView) -> Result<(), ReadError> {
                 }
             })
         } else if segment.size > 0 {
-            // The writer's index and timestamps come from the headers of these batches.
+            // Verify the active segment's last batches in full, because the writer's index and timestamps come from their headers.
             segment.file().and_then(|file| {
                 let mut reader = CheckedReader::new(
                     view.expected(at, segment),
@@ -141,7 +143,7 @@ fn check_ends(view: &LogView) -> Result<(), ReadError> {
     Ok(())
 }
 
-/// The offset after a sealed segment's last batch. It reads only the last entry of the index, and keeps no file open.
+/// The offset after a sealed segment's last batch. This scans only from the last index entry on, and keeps no file open.
 fn sealed_end(segment: &Segment, size: u64) -> Result<Offset, ScanError> {
     let open = |kind| segment.home().fs.open(&segment.path(kind), OpenMode::Read);
     let last_entry = || {
@@ -191,7 +193,7 @@ fn split(site: &Site, state: &LogState, listing: &Listing) -> Result<Option<Spli
         match base.cmp(&state.active_base) {
             std::cmp::Ordering::Less => sealed.push((*base, size)),
             std::cmp::Ordering::Equal if size == state.active_size => active = Some(file),
-            // A longer file, or one behind: writes that the journal had not heard of when the power went.
+            // The active segment has another size, or a later segment exists. The journal may have missed writes before a power failure.
             _ => return Ok(None),
         }
     }
@@ -211,13 +213,13 @@ pub(super) fn rebuild_index(site: &Site, base: Offset, size: u64) -> Result<(), 
         .map_err(Fault::of_call)?;
     let mut growing = Growing::new(base, &site.config.segment);
     scan_into(&mut growing, &*file, base, size, None)?;
-    // Entries of one scan rise, so closing the index can not fail.
+    // The scan added the entries in ascending order, so closing the index cannot fail.
     let _ = growing.index.close();
     write_index_files(&site.home, base, &growing.index)?;
     Ok(())
 }
 
-/// The writer's knowledge of the active segment: its index files, and a scan of what they do not reach.
+/// Rebuilds the writer's state of the active segment from its index files, and from the batches after the last index entry.
 fn open_active(
     site: &Site,
     state: &LogState,
@@ -273,7 +275,7 @@ fn scan_into(
     let mut scan = HeaderScan::new(file, from, size);
     let mut next = base;
     while let Some((position, header)) = scan.next().map_err(fault)? {
-        // S9: a salvage believes the index, which therefore must not take over a damaged base offset.
+        // S9: a salvage trusts the index, so a damaged base offset must not get into it.
         if header.base_offset() < next {
             return Err(fault(ScanError::Corrupt { position }).into());
         }

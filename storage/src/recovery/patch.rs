@@ -1,7 +1,7 @@
-//! Fills a hole, or a part of it, with batches, on a closed log.
+//! Fills all or part of a hole in a closed log with batches. On disk, a hole is a segment with a single *placeholder* batch.
 //!
-//! The batches become a segment of their own, so no other segment is read or written. What is left of the hole on either side stays
-//! a hole. A crash between the steps leaves a placeholder that overlaps the next segment, and the next opening shortens it.
+//! The batches become a segment of their own, so no other segment is read or written. Any unfilled offsets on either side remain a hole. A
+//! crash between the steps leaves a placeholder that overlaps the next segment, and the next open shortens it.
 
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ use crate::ids::LeaderEpoch;
 use crate::log::files::remove_snapshots_above;
 use crate::view::LogView;
 
-/// Batches that were checked against the hole that they are for.
+/// Batches that have been checked to fit a hole.
 #[derive(Debug)]
 pub(crate) struct Patch {
     /// The offsets of the placeholder, and its epoch.
@@ -23,13 +23,13 @@ pub(crate) struct Patch {
     bytes: Vec<u8>,
     /// Whether the batches belong to other epochs than the log had assumed for the hole.
     has_other_epochs: bool,
-    /// The epoch in which the patch ends. What is left of the hole after it has no lower one.
+    /// The leader epoch at the end of the patch. Any remaining hole after the patch gets at least this epoch.
     last_epoch: Option<LeaderEpoch>,
 }
 
 impl Patch {
-    /// `records` are all the batches that exist within `offsets`. Returns `None` if no hole contains these offsets, or if a batch is
-    /// damaged, out of order or outside of them.
+    /// Builds a patch from `records`, which must be all the batches within `offsets`. Returns `None` if no hole contains these offsets, or
+    /// if a batch is damaged, out of order or outside of them.
     pub(crate) fn new(view: &LogView, offsets: Range<Offset>, records: &[u8]) -> Option<Self> {
         let at = view.segment_at(offsets.start);
         let hole = view
@@ -61,7 +61,7 @@ impl Patch {
         let mut order = LogOrder::new(patch.offsets.start, None);
         for batch in Batches::new(records) {
             let batch = batch.ok()?;
-            // Fillers only say where another replica's segments end, and they may reach beyond the hole.
+            // Drop filler batches. They only mark where the other replica's segments end, and may reach beyond the hole.
             if !is_filler(batch.header()) {
                 order.check(&batch).ok()?;
                 patch.has_other_epochs |= batch.header().leader_epoch() != epoch;
@@ -98,7 +98,7 @@ impl Patch {
             epochs::discard(home)?;
         }
         if site.config.compaction.is_enabled {
-            // The other replica's cleaner may have dropped more or fewer aborted transactions than this one's.
+            // Force a replay of the patched range, because the other replica's cleaner may have dropped different aborted transactions.
             remove_snapshots_above(home, hole.start)?;
         }
         if offsets.end < hole.end {

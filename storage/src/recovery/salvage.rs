@@ -2,7 +2,7 @@
 //!
 //! - S10: the log keeps its end and its epochs, and no intact batch below the recovery point is dropped.
 //! - S5: the damaged file is not changed. Its intact pieces are copied into new files, and it is set aside.
-//! - The later pieces get their names first. After a crash the damaged file then merely overlaps them, and is salvaged again.
+//! - The pieces are renamed into place from last to first. After a crash, the damaged file merely overlaps them and is salvaged again.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::segment::reader::BatchReader;
 use crate::segment::write_file;
 use crate::time::WallMillis;
 
-/// What a new segment consists of.
+/// The contents of a new segment: either bytes copied from the damaged file, or a hole.
 enum Part<'a> {
     Copy(&'a dyn File, Range<u64>),
     Hole(Range<Offset>, Option<LeaderEpoch>),
@@ -99,7 +99,7 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
         .last()
         .filter(|(hole, _)| next.is_none() && hole.end > end)
     {
-        // Appends go to a segment after the hole.
+        // The log ends with a hole, so create an empty active segment after it.
         home.fs
             .open(&home.path(hole.end, FileKind::Log), OpenMode::Create)
             .map_err(Fault::of_call)?;
@@ -114,7 +114,7 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
         .map(|(start, part)| (*start, part.size()))
         .collect();
     sizes.extend(is_whole.then_some((base, size)));
-    // A hole at the end may stand for missing segments too, of which this segment's transaction index says nothing.
+    // A hole at the end may also span missing segments, which this segment's transaction index does not cover.
     let last_hole = holes
         .last()
         .map(|(hole, _)| hole.clone())
@@ -144,7 +144,7 @@ fn open(home: &Home, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
         .map_err(Fault::of_call)
 }
 
-/// When a segment was last written. Retention removes a hole by the time of its file.
+/// The modification time of the segment at `base`, if it exists. Retention expires a hole by the modification time of its file.
 pub(super) fn age_of(home: &Home, base: Option<Offset>) -> Result<Option<WallMillis>, Fault> {
     let file = base.map(|base| open(home, base)).transpose()?.flatten();
     file.map(|file| Ok(file.stat().map_err(Fault::of_call)?.modified))
@@ -178,7 +178,8 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
     let mut parts = Vec::new();
     let mut start = offsets.start;
     while start < offsets.end {
-        // The first entry moves up with the log start, which may lie inside a batch. No batch would fit a hole that is split there.
+        // Do not split at the first epoch entry. It follows the log start, which may lie inside a batch, and that batch would then fit
+        // neither part of the hole.
         let next_epoch = epochs
             .entries()
             .iter()
@@ -201,8 +202,8 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
     parts
 }
 
-/// Writes the parts of a segment whose intact batches reach over `intact`. `aborted` is the transaction index of what follows
-/// them, if it is known. With a time, the segment's own file is set aside.
+/// Writes `parts` as the segments that replace a damaged one, whose intact batches span `intact`. `aborted` is the transaction index for
+/// the offsets after `intact`, if it is known. If `replaced` is set, the damaged file is set aside with that timestamp.
 fn put_in_place(
     home: &Home,
     (intact, aborted): (Range<Offset>, Option<&[u8]>),
@@ -220,7 +221,7 @@ fn put_in_place(
         } else if *start != base {
             inherit_indexes(home, base, *start)?;
         }
-        // After a crash each name that has survived counts, so whatever it relies on must be durable before it.
+        // Recovery uses every segment file that survives a crash, so this part's indexes and the later parts must be durable first.
         sync_names()?;
         let name = if *start == base {
             swap.clone()
@@ -240,7 +241,7 @@ fn put_in_place(
     if let Some(now) = replaced {
         aside::rename(home, base, now)?;
         if !has_first {
-            // Nothing of it is left, and its name still says where the log ends.
+            // Nothing of the segment is left. Keep an empty file, because its name records the log end.
             home.fs
                 .open(&path, OpenMode::Create)
                 .map_err(Fault::of_call)?;
@@ -271,8 +272,8 @@ pub(super) fn write_segment(
     home.fs.rename(&temporary, path).map_err(Fault::of_call)
 }
 
-/// Prepares the indexes of a segment at `start` that takes over a part of the one at `base`. It gets a copy of the transaction
-/// index, of which each segment uses only its own entries.
+/// Prepares the indexes of a new segment at `start` that is split off the segment at `base`. The whole transaction index is copied, because
+/// a segment ignores the entries outside its own offsets.
 pub(super) fn inherit_indexes(home: &Home, base: Offset, start: Offset) -> Result<(), Fault> {
     let aborted = aborted_files::read(home, base).map_err(Fault::of_call)?;
     replace_indexes(home, start, aborted.as_deref())

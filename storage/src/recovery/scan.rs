@@ -1,4 +1,4 @@
-//! Recovery after an unclean stop: from the segment that holds the recovery point on, every batch is checked.
+//! Recovers a log after an unclean stop, by checking every batch from the segment that contains the recovery point to the end.
 
 use std::sync::Arc;
 
@@ -18,29 +18,29 @@ use crate::segment::reader::BatchReader;
 use crate::segment::{Segment, placeholder_in, write_index_files};
 use crate::time::WallMillis;
 
-/// What the scan of one segment found.
+/// The result of scanning one segment.
 #[derive(Debug)]
 struct Scanned {
     base: Offset,
     file: Arc<dyn File>,
-    /// Where the valid bytes end, and the file.
+    /// The position at which the valid batches end.
     size: u64,
     file_size: u64,
     growing: Growing,
     epochs: Vec<(LeaderEpoch, Offset)>,
     end: LogOrder,
     is_hole: bool,
-    /// Whether an intact batch lies behind the damage at which the scan stopped.
+    /// Whether an intact batch follows the damage at which the scan stopped.
     hides_batches: bool,
 }
 
-/// A whole log, scanned and not yet changed.
+/// The result of scanning a whole log, before any file is changed.
 #[derive(Debug)]
 struct Outcome {
     /// Segments before the recovery point, with their sizes.
     trusted: Vec<(Offset, u64)>,
     scanned: Vec<Scanned>,
-    /// Base offsets of segments behind the end.
+    /// The base offsets of the segments after the recovered log end.
     surplus: Vec<Offset>,
     log_end: Offset,
 }
@@ -63,7 +63,7 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
     }
     site.doubt_if(outcome.may_have_gone_on(state, &listing))?;
     if outcome.log_end < state.log_start {
-        // The log was begun anew behind its end, and the crash came before the old segments were gone.
+        // The log was restarted beyond its old end, and the crash came before the old segments were deleted.
         outcome.drop_everything(&listing);
         outcome.log_end = state.log_start;
     }
@@ -75,7 +75,8 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
 }
 
 fn scan(site: &Site, state: &LogState, listing: &Listing) -> Result<Outcome, OpenError> {
-    // A clean log whose files say otherwise was written to after its last record: its active segment is suspect too.
+    // Always include the journal's active segment. If a clean log's files do not match the journal, it was written to after its last
+    // record.
     let from = state
         .recovery_point
         .min(state.active_base.max(state.log_start));
@@ -91,7 +92,7 @@ fn scan(site: &Site, state: &LogState, listing: &Listing) -> Result<Outcome, Ope
     };
     let mut order: Option<LogOrder> = None;
     let written_epochs = epochs::read(&site.home)?;
-    // The log start is durable before what lies below goes: a first segment behind it is what a hole left.
+    // The log start is durable before earlier segments are deleted. So if the first segment starts above it, records are missing.
     let mut is_broken = listing
         .bases
         .first()
@@ -119,8 +120,8 @@ fn scan(site: &Site, state: &LogState, listing: &Listing) -> Result<Outcome, Ope
     Ok(outcome)
 }
 
-/// The size of a segment below the recovery point: its file's, unless a truncation went on in the next segment and
-/// did not come to shorten this one.
+/// The valid size of a segment below the recovery point. This is its file size, unless a truncation started the next segment and crashed
+/// before it shortened this file.
 fn trusted_size(site: &Site, base: Offset, next: Option<Offset>) -> Result<u64, OpenError> {
     let file = open(site, base, OpenMode::Read)?;
     let size = file.stat().map_err(Fault::of_call)?.len;
@@ -137,7 +138,7 @@ fn trusted_size(site: &Site, base: Offset, next: Option<Offset>) -> Result<u64, 
         .map_err(|source| ReadError::Segment { base, source })?
         .flatten();
     match (beyond, next) {
-        // A damaged base offset looks the same, but then the batches before it end too early.
+        // A damaged base offset can look like a truncation's leftover. In that case the batches before it do not end at `next`.
         (Some((position, _)), Some(next)) => match visible.end_before(position) {
             Ok(end) if end == next => Ok(position),
             found => {
@@ -231,7 +232,7 @@ impl Scanned {
             }
             match self.end.check(&batch) {
                 Ok(()) => self.add(header),
-                // The damaged one may be the batch before.
+                // The previous batch may be the damaged one, so let the salvage decide.
                 Err(CheckError::Offset { .. } | CheckError::Epoch { .. }) if self.size > 0 => {
                     return Err(damaged);
                 }
@@ -293,7 +294,7 @@ impl Outcome {
     }
 }
 
-/// Makes the files what the scan says, durably.
+/// Durably applies the result of the scan to the log's files, and returns the state to record in the journal.
 fn apply(
     site: &Site,
     state: &LogState,
@@ -302,7 +303,7 @@ fn apply(
 ) -> Result<LogState, OpenError> {
     let home = &site.home;
     let stays_bare = site.is_crowded && outcome.is_small_and_bare(state, listing);
-    // From the last to the first, so that what another crash leaves is still a prefix.
+    // Remove them from last to first, so that another crash still leaves a prefix of the log.
     for base in outcome.surplus.iter().rev() {
         tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that starts after the recovered end of the log");
         aside::rename(home, *base, site.now)?;
@@ -354,7 +355,7 @@ fn apply(
             at + 1 == count,
         )?;
         if !stays_bare {
-            // Entries of one scan rise, so closing the index can not fail.
+            // The scan added the entries in ascending order, so closing the index cannot fail.
             let _ = scanned.growing.index.close();
             write_index_files(home, scanned.base, &scanned.growing.index)?;
         }
@@ -380,7 +381,8 @@ fn apply(
     finish(site, state, &found, stays_bare)
 }
 
-/// Returns the segment's file, synced and of `size` bytes. A linked file that is too long, or will be appended to, is copied.
+/// Truncates a segment's file to `size` bytes, syncs it and returns it. A hard-linked file must not change, so it is replaced with a copy
+/// if it is too long or will be appended to.
 fn cut(
     site: &Site,
     (base, file): (Offset, Arc<dyn File>),
@@ -397,7 +399,7 @@ fn cut(
     if is_longer {
         file.set_len(size).map_err(Fault::of_call)?;
     }
-    // Also what was not cut may never have been synced.
+    // Sync even if nothing was cut, because the file may never have been synced.
     file.sync().map_err(Fault::Sync)?;
     Ok(file)
 }
@@ -405,8 +407,8 @@ fn cut(
 fn epochs_of(site: &Site, state: &LogState, outcome: &Outcome) -> Result<EpochCache, OpenError> {
     let trusted = outcome.trusted.iter().copied();
     let mut epochs = epochs::find(site, state.log_start, trusted)?.all;
-    // From the first batch that was scanned on the batches say it: assigning an epoch that began before them would move
-    // its start up to them, and an epoch that was cut may still stand in the file.
+    // In the scanned range, the batches replace the checkpoint's entries. Those entries may include an epoch whose batches were cut off.
+    // With them in place, assigning an epoch that began before the range would also move its start forward.
     if let Some(first) = outcome.scanned.first() {
         epochs.truncate_from_end(first.base);
     }
@@ -418,7 +420,7 @@ fn epochs_of(site: &Site, state: &LogState, outcome: &Outcome) -> Result<EpochCa
     Ok(epochs)
 }
 
-/// Writes the producer snapshot unless the log `stays_bare`, syncs the names, and says what the journal is to say.
+/// Writes the producer snapshot unless the log `stays_bare`, syncs the directory, and returns the state to record in the journal.
 fn finish(
     site: &Site,
     state: &LogState,
@@ -431,7 +433,7 @@ fn finish(
     if !stays_bare {
         let expiry = site.config.producers.expiry;
         let mut rebuilt = files::rebuild_producers(&view, home, site.expiry, expiry)?;
-        // A new snapshot would give them more time.
+        // Drop expired producers first, because being in a new snapshot would extend their lifetime.
         rebuilt.producers.expire(site.expiry, expiry);
         view.transactions = rebuilt.transactions.visible();
         files::write_snapshot(home, &view, &rebuilt.producers.encode())?;

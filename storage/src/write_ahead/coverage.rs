@@ -1,4 +1,4 @@
-//! The segments that rely on one file of the write-ahead log, and their syncs before that file is removed.
+//! Tracks the segments that have entries in one file of the write-ahead log, and syncs them before that file is removed.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,7 +30,7 @@ pub(super) struct Coverage {
 struct Covered {
     log: Weak<LogShared>,
     base: Offset,
-    /// The segment may leave its log, and a crash may still undo that.
+    /// The segment's file. It needs its sync even if the segment has left the log, because a crash may still undo that removal.
     file: Arc<SegmentFile>,
 }
 
@@ -60,7 +60,7 @@ impl Coverage {
             .is_some_and(|first| *first <= last_base)
     }
 
-    /// Whether every segment has had its turn. That means nothing once the directory is offline.
+    /// Whether a sync was attempted for every segment. The syncs have succeeded only if the directory is still online.
     pub(super) fn is_synced(&self) -> bool {
         self.unsynced.is_empty()
     }

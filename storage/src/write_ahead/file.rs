@@ -1,4 +1,4 @@
-//! Creates, writes and removes one file of the write-ahead log, together with its marker.
+//! Creates, writes and removes one file of the write-ahead log. An empty marker file accompanies it, so that its loss can be detected.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use crate::journal::LogKey;
 use crate::log::Extension;
 use crate::log::files::ignore_missing;
 
-/// A small write that extends the file adds this share of the file's limit in zeros. The next syncs then store no new size and allocate
-/// no blocks, which takes a disk several operations.
+/// A small write that extends the file is padded with zeros, to a length of `size_max / PADDING_SHARE`. The following syncs then need not
+/// update the file size or allocate blocks, which would take several disk operations.
 const PADDING_SHARE: u64 = 128;
-/// Zeros are worth their cost if at least this many writes like the current one fit into them.
+/// A write is padded only if at least this many writes of its size fit into the padded length.
 const WRITES_PER_PADDING_MIN: u64 = 8;
 
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Creates a durable file without entries. After an error, the caller has to [`remove`] whatever is left of it.
+    /// Creates a durable file without entries. After an error, the caller must [`remove`] the partly created file.
     pub(super) fn create(
         fs: &dyn Fs,
         dir: &Path,
@@ -59,7 +59,7 @@ impl Writer {
         Ok(writer)
     }
 
-    /// The rest of the file takes the entries that arrive until its successor is ready.
+    /// Whether it is time to create the next file. The remaining space takes the entries that arrive until that file is ready.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.end >= self.size_max / 8 * 7
     }

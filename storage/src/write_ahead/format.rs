@@ -14,7 +14,7 @@ const FORMAT: FileFormat = FileFormat {
     version: 1,
 };
 pub(crate) const FILE_BYTES_MAX: u64 = 32 << 20;
-/// The tag, the checksum and the length, with which every entry starts too.
+/// The size of the end mark, which consists of the tag, a checksum and a length. Every entry starts with the same three fields.
 pub(super) const END_MARK_BYTES: usize = 16;
 /// The bytes of an entry before its batches.
 pub(super) const ENTRY_HEAD_BYTES: usize = 64;
@@ -25,13 +25,13 @@ const NAME_PREFIX: &str = "write-ahead-";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FileName {
     number: u64,
-    /// Starts each of the file's entries. Clients cannot guess it, so a search never finds an entry inside a record.
+    /// A random value that starts each entry of the file. Clients cannot guess it, so they cannot forge an entry inside a record.
     tag: u64,
 }
 
 impl FileName {
     pub(super) fn new(number: u64, random: Uuid) -> Self {
-        // Each half has a few fixed bits, at different places.
+        // Each half of a random UUID has a few fixed bits, at different positions, so their XOR is fully random.
         let (high, low) = random.as_u64_pair();
         let tag = high ^ low;
         Self { number, tag }
@@ -62,7 +62,7 @@ impl FileName {
     }
 }
 
-/// Batches, and where they belong.
+/// A copy of some batches, with the segment and the position that they belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
     pub(super) key: LogKey,
@@ -147,7 +147,7 @@ fn decode_frame(name: FileName, bytes: &[u8]) -> Option<&[u8]> {
     (crc32fast::hash(checked) == crc).then_some(body)
 }
 
-/// What a file holds.
+/// The decoded contents of a file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Contents<'a> {
     pub(super) entries: Vec<Entry<'a>>,
@@ -165,7 +165,7 @@ pub(super) fn decode(name: FileName, bytes: &[u8]) -> Result<Contents<'_>, Decod
     let mut entries = Vec::new();
     let mut has_ended = false;
     let mut at = HEADER_BYTES;
-    // The search goes on after an end mark, because a disk that loses a write leaves an old one in the middle.
+    // The search continues after an end mark, because a disk that loses a write leaves a stale end mark in the middle of the file.
     while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
         let Some(body) = decode_frame(name, rest) else {
             is_intact &= has_ended;

@@ -1,4 +1,4 @@
-//! Writes the entries that a crash has left back into their segments.
+//! Replays the write-ahead log after a crash, by writing its entries back into their segments.
 //!
 //! A replay only puts bytes where they were before, so it can be repeated. The scan of each log comes afterwards, and finds the
 //! log's end as it does without a write-ahead log.
@@ -21,7 +21,7 @@ use crate::journal::{JournalError, LogKey, LogState};
 use crate::log_dir::names::log_dir_name;
 use crate::segment::FileKind;
 
-/// What the journal says of each log.
+/// The state of each log according to the journal.
 pub(crate) type States = BTreeMap<LogKey, LogState>;
 
 /// The files of the write-ahead log in a directory that is not being written to.
@@ -44,7 +44,7 @@ struct Patch<'a> {
     entries: &'a [Entry<'a>],
 }
 
-/// What a comparison of the write-ahead log with the segments has found.
+/// The result of comparing the write-ahead log with the segments.
 #[derive(Debug)]
 pub(crate) struct Comparison {
     /// Whether a replay would change a segment.
@@ -53,7 +53,7 @@ pub(crate) struct Comparison {
     pub(crate) damaged: Vec<PathBuf>,
 }
 
-/// Replays and removes the write-ahead log of a directory that is starting. `listing` has the directory's names.
+/// Replays and removes the write-ahead log at startup. `listing` holds the entries of the data directory.
 pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<(), JournalError> {
     let leftovers = Leftovers::among(&*directory.fs, &directory.path, listing);
     if leftovers.names.is_empty() {
@@ -84,7 +84,7 @@ pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<()
     finish().map_err(|fault| failed_at(&directory.path)(source_of(fault)))
 }
 
-/// A lost entry may have been the last one of any log that had unsynced writes.
+/// Marks all dirty logs as in doubt, because a lost entry may have held the last records of any of them.
 fn doubt_dirty_logs(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fault> {
     let mut dirty = directory.journal.logs();
     dirty.retain(|(_, state)| state.is_dirty);
@@ -96,12 +96,13 @@ fn doubt_dirty_logs(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fa
     directory.doubts.raise(dirty.iter().map(|(key, _)| *key))
 }
 
-/// Whether the journal confirms that the entry is still part of the log. The record of a truncation always names an empty segment.
+/// Whether the journal confirms that the entry is still part of the log. An empty active segment confirms nothing, because that is the
+/// state which a truncation records.
 fn is_in_active_segment(state: &LogState, entry: &Entry<'_>) -> bool {
     state.active_base == entry.base && state.active_size > 0
 }
 
-/// What the journal is to say once the entry is replayed. With a higher recovery point, the scan reports missing records as a hole (S10).
+/// The log's state after `entry` is replayed. Raising the recovery point makes the scan report missing records as a hole (S10).
 fn after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
     let dirty = LogState {
         is_dirty: true,
@@ -151,7 +152,7 @@ impl<'a> Leftovers<'a> {
         })
     }
 
-    /// Writes the entries into their segments, and leaves the files and the journal to the next start.
+    /// Writes the entries into their segments. The next start updates the journal and removes the write-ahead log's files.
     pub(crate) fn copy_to_segments(&self, states: &States) -> Result<(), JournalError> {
         self.visit(states, &mut |patches| {
             self.apply(patches, Threads::OnDemand)
@@ -179,7 +180,7 @@ impl<'a> Leftovers<'a> {
         Ok(damaged)
     }
 
-    /// A missing file reads as empty, which is damage like any other.
+    /// Reads a whole file. A missing file reads as empty, and so decodes as damaged.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let Some(file) = open_if_there(self.fs, path, OpenMode::Read)? else {
             return Ok(Vec::new());
@@ -221,7 +222,7 @@ impl<'a> Leftovers<'a> {
 }
 
 impl Patch<'_> {
-    /// It writes even bytes that seem to be there: after a failed sync, the page cache may hold what the disk does not.
+    /// Writes the entries to the segment even if it seems to have them: after a failed sync, they may be only in the page cache.
     fn apply(&self, fs: &dyn Fs) -> Result<(), Fault> {
         let found = open_if_there(fs, &self.segment, OpenMode::Existing).map_err(Fault::of_call)?;
         let file = match found {

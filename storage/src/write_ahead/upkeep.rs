@@ -16,7 +16,7 @@ use crate::directory::{Directory, Fault, RETRY_AFTER};
 
 /// A file is replaced this long after its first entry, so that records do not outlive their retention there.
 pub(super) const AGE_MAX: Duration = Duration::from_mins(1);
-/// A file is created only if the disk has room for this many. The last free bytes belong to the segments.
+/// A file is created only if the disk has room for this many files, so that the last free space is left for the segments.
 const ROOM_IN_FILES: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ const ROOM_IN_FILES: u64 = 4;
 struct Facts {
     is_allowed: bool,
     is_disk_full: bool,
-    /// The journal says that files may exist.
+    /// The journal's format version announces a write-ahead log.
     is_announced: bool,
     has_current: bool,
     has_old: bool,
@@ -69,14 +69,14 @@ impl Facts {
     }
 }
 
-/// Has the I/O thread look whether a step is due. Any thread may call this.
+/// Makes the I/O thread check whether an upkeep step is due. Any thread may call this.
 pub(crate) fn wake(directory: &Directory) {
     if claim(directory) {
         directory.queue.post(Box::new(run));
     }
 }
 
-/// Returns whether the caller has to post [`run`], of which at most one waits at a time.
+/// Returns true if the caller must post [`run`], and false if that job is already pending.
 fn claim(directory: &Directory) -> bool {
     let is_posted = &directory.write_ahead.is_upkeep_posted;
     !is_posted.swap(true, Ordering::AcqRel)
@@ -84,14 +84,14 @@ fn claim(directory: &Directory) -> bool {
 
 fn run(directory: &Arc<Directory>) {
     let write_ahead = &directory.write_ahead;
-    // A swap, so that the changes of every caller who found this job posted are seen.
+    // Unlike a store, a swap makes this thread see the changes of every caller that found the job already posted.
     write_ahead.is_upkeep_posted.swap(false, Ordering::AcqRel);
     if !directory.is_offline() {
         step(directory, &mut write_ahead.files.lock());
     }
 }
 
-/// Takes the step that is due, if there is one, and arranges for the next.
+/// Runs the step that is due, if there is one, and schedules the next.
 pub(super) fn step(directory: &Directory, files: &mut Files) {
     let Some(step) = Facts::of(directory, files).next_step() else {
         return;
@@ -111,7 +111,7 @@ pub(super) fn step(directory: &Directory, files: &mut Files) {
     if fault.is_passing() && claim(directory) {
         directory.after(RETRY_AFTER, run);
     }
-    // Flushes can do without a file, so the lack of room for one is no reason to refuse appends.
+    // Flushes also work without a write-ahead log, so a lack of space for its next file is no reason to refuse appends.
     let is_tolerable = fault.is_passing() && step == Step::ReplaceCurrent;
     if !is_tolerable {
         directory.handle(fault);

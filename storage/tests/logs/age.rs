@@ -92,14 +92,14 @@ pub fn roll(bench: &Bench, log: &mut PartitionLog, count: u32) {
     }
 }
 
-/// Whether a release without level 21 reads the file `checksums`: its last line is the checksum of all others.
+/// Whether a release below feature level 21 can read the file `checksums`. Its last line must be the checksum of all other lines.
 fn is_plain_table(disk: &SimDisk) -> bool {
     let bytes = disk.read(&file("checksums")).unwrap();
     let (body, own) = bytes.split_at(bytes.len() - 9);
     own == format!("{:08x}\n", crc32fast::hash(body)).as_bytes()
 }
 
-/// Each roll rewrote the checksums of all segments, as it still does below feature level 21.
+/// With cheap rolls, a roll does not rewrite the checksums of all segments. Below feature level 21 it does.
 #[test]
 fn a_roll_writes_the_same_however_many_segments_there_are() {
     for has_cheap_rolls in [true, false] {
@@ -153,7 +153,7 @@ fn appended_checksums_outlast_a_power_cut_at_any_step() {
         bench.close(log);
         assert!(is_plain_table(&disk), "{changes}");
         let text = String::from_utf8(disk.read(&file("checksums")).unwrap()).unwrap();
-        // The power went while the indexes of segment 42 were written, so those may lack their entries.
+        // The power failed while the indexes of segment 42 were being written, so their checksums may be missing.
         let unfinished = format!("{:020}", 42);
         let is_guarded = |name: &&String| name.ends_with("index") && !name.starts_with(&unfinished);
         for name in bench.files().iter().filter(is_guarded) {
@@ -187,7 +187,7 @@ fn after_a_kill(disk: &SimDisk) -> PartitionLog {
     started(&killed).1
 }
 
-/// Each roll stored all producers again, as it still does below feature level 21.
+/// With cheap rolls, not every roll stores all producers again. Below feature level 21 every roll does.
 #[test]
 fn snapshots_take_less_room_than_the_log() {
     for has_cheap_rolls in [true, false] {
@@ -233,7 +233,7 @@ fn the_producers_of_deleted_segments_outlast_a_kill_and_a_truncation() {
     }
 }
 
-/// The roll that followed left its snapshot out, although no other one could be used any more.
+/// Regression: the roll after the deletion skipped its snapshot, although all earlier snapshots were below the new log start.
 #[test]
 fn the_producers_outlast_a_kill_after_all_records_were_deleted() {
     let disk = SimDisk::new();

@@ -1,4 +1,4 @@
-//! One log: what is appended can be read, and only that.
+//! Tests of appending to one log and reading from it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ fn what_is_appended_is_read_across_segments() {
     assert_eq!(log.log_start(), Offset::ZERO);
 }
 
-/// S5: a view stays what it was, whatever happens to the log after it.
+/// S5: later changes to the log do not affect an existing view.
 #[test]
 fn an_old_view_still_reads_what_it_saw_after_truncation_and_retention() {
     let bench = bench();
@@ -141,7 +141,7 @@ fn a_producers_retry_is_recognised_after_reopening() {
     assert!(matches!(next.0, Prepared::Append { .. }));
 }
 
-/// S3.
+/// S3: leader epochs never decrease along the log.
 #[test]
 fn a_leader_of_an_earlier_epoch_can_not_append() {
     let bench = bench();
@@ -253,8 +253,7 @@ fn a_segment_ends_by_size_and_age() {
     );
 }
 
-/// KAFKA-6264: an index holds offsets in 31 bits from its segment's base, and a compacted log has gaps as large as it
-/// likes.
+/// KAFKA-6264: an index stores offsets in 31 bits relative to its segment's base, but a compacted log can have larger gaps.
 #[test]
 fn a_batch_beyond_31_bits_begins_a_segment() {
     let bench = bench();
@@ -266,7 +265,7 @@ fn a_batch_beyond_31_bits_begins_a_segment() {
     assert_eq!(log.view().active_base(), offset(2));
     assert_eq!(log.log_end(), far.next());
     assert_eq!(contents(&log).len(), 3);
-    // A mirror of Kafka meets gaps that no single segment can span.
+    // A mirror of a Kafka cluster can receive gaps that no single segment can span.
     let farther = Offset::from_wire(9_000_000_000).unwrap();
     log.append_as_follower(
         &placed_batch(farther, epoch(2), &["farther"]),
@@ -277,8 +276,8 @@ fn a_batch_beyond_31_bits_begins_a_segment() {
     assert_eq!(contents(&log).len(), 4);
 }
 
-/// An index without room for an entry made each empty segment seem full: a follower rolled for ever under its lock, and
-/// with it everything that its broker followed stood still.
+/// Regression: an index too small for any entry made every empty segment look full. The follower rolled forever while holding its lock,
+/// which stalled all replication to its broker.
 #[test]
 fn a_follower_takes_batches_where_no_index_has_room() {
     let bench = bench();
@@ -300,8 +299,8 @@ fn a_follower_takes_batches_where_no_index_has_room() {
     assert_eq!(contents(&log).len(), 5);
 }
 
-/// Bytes that are not in the answer are there all the same: whoever wants more than a segment or its own limit holds
-/// would wait for them in vain.
+/// A read must report that more data is available. Otherwise a fetch whose minimum size exceeds the segment or its own size limit would
+/// wait for bytes that already exist.
 #[test]
 fn a_range_says_whether_more_lies_behind_it() {
     let bench = bench();
@@ -352,7 +351,7 @@ fn a_timestamp_leads_to_the_first_record_that_late() {
     let bench = bench();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     for i in 0..50_i64 {
-        // Not in order: 1 000 000, 1 000 002, 1 000 001, 1 000 004, ...
+        // The timestamps are not in ascending order.
         let timestamp = 1_000_000 + i + i % 3;
         append(&mut log, epoch(3), batch(&[&format!("{i}")], timestamp)).unwrap();
     }
@@ -406,8 +405,8 @@ fn the_timestamp_of_an_offset_is_exact_at_the_ends_of_a_batch_and_interpolated_w
     );
 }
 
-/// A producer at the disk's limit left the I/O thread no time to delete segments: 48 GB lay where retention allowed 12, and then
-/// appends were refused.
+/// Regression: a producer that saturated the disk left the I/O thread no time to delete segments. The log grew to four times its retention
+/// limit, and then appends were refused.
 #[test]
 fn writers_are_slowed_down_while_file_work_piles_up() {
     let bench = bench();
@@ -426,7 +425,7 @@ fn writers_are_slowed_down_while_file_work_piles_up() {
     assert!(view.write_pause(1_000_000).is_zero());
 }
 
-/// Lookups failed on a batch that decompresses to more than 64 MiB.
+/// Regression: timestamp lookups failed on a batch that decompresses to more than 64 MiB.
 #[test]
 fn a_timestamp_is_found_in_a_batch_of_any_size() {
     let bench = bench();
@@ -465,7 +464,7 @@ fn a_follower_takes_what_the_leader_has_byte_for_byte() {
     while follower.log_end() < leader.log_end() {
         let range = leader.view().read(follower.log_end(), limits(700)).unwrap();
         let mut bytes = range.read_to_vec().unwrap();
-        // The end of a fetched set may be a batch that was cut off.
+        // A fetch response may end with an incomplete batch.
         let next = leader
             .view()
             .read(offset(0), limits(1))
@@ -487,7 +486,7 @@ fn a_follower_takes_what_the_leader_has_byte_for_byte() {
     }
 }
 
-/// S2, S3 and S4 on a follower: what would break the log is refused, what came before it stays.
+/// S2, S3 and S4 on a follower: an invalid batch is rejected, and the batches before it stay in the log.
 #[test]
 fn a_follower_refuses_what_would_break_its_log() {
     let bench = bench();
@@ -551,8 +550,8 @@ fn a_log_start_within_a_segment_hides_records_and_survives_reopening() {
     assert_eq!(contents(&log).first().unwrap().0, 7);
 }
 
-/// KAFKA-10706: two elections without a record left epochs at the log's end. A truncation to that very end cut nothing
-/// and left them there, so that the follower asked with the same epoch for ever.
+/// KAFKA-10706: elections without a record leave epochs at the log end. A truncation to that offset must remove them, or the follower would
+/// fetch with the same epoch forever.
 #[test]
 fn a_truncation_to_the_log_end_takes_the_epochs_that_begin_there() {
     let bench = bench();
@@ -581,7 +580,7 @@ fn a_leader_epoch_without_a_record_is_remembered_by_a_stop_in_order() {
     assert_eq!(log.view().last_epoch(), Some(epoch(3)));
 }
 
-/// A tiered partition whose records were all uploaded wrote a retry twice after a restart.
+/// Regression: a tiered partition whose records had all been uploaded stored a retried batch a second time after a restart.
 #[test]
 fn a_retry_is_recognised_after_reopening_a_log_without_local_records() {
     let (bench, config) = (bench(), small_config());

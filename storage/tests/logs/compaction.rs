@@ -1,4 +1,4 @@
-//! The cleaner: which records stay, who may read meanwhile, and what a crash leaves at any step.
+//! Tests of the cleaner: which records it keeps, what concurrent readers see, and how it survives a crash.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -66,7 +66,7 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
             .any(|s| name.ends_with(s))
     };
     assert!(!bench.files().iter().any(odd));
-    // Every offset is answered with the next batch, whatever is left of its own.
+    // A read at any offset returns a batch, even if the record at that offset was removed.
     let view = log.view();
     for at in 0..end.get() {
         let range = view
@@ -82,7 +82,7 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
                 >= at
         );
     }
-    // A second round has nothing to do until there is something new, and then makes one of the small segments.
+    // A second round is due only after new appends. It then merges the small segments.
     assert!(!compacted(&bench, key(0)).is_due(&compacted(&bench, key(0)).dirtiness().unwrap()));
     fill(&mut log);
     settle(&mut log, &bench);
@@ -107,7 +107,7 @@ fn a_record_without_a_key_goes() {
     assert_eq!(offsets_of(&records(&log), "a"), [4]);
 }
 
-/// N2. While the node's own clock was behind the majority's, no tombstone was ever removed.
+/// Regression (N2): no tombstone was ever removed while the node's clock was behind that of the majority.
 #[test]
 fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
     let (_disk, bench, mut log) = open(&config());
@@ -123,7 +123,7 @@ fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
     }
 }
 
-/// KIP-534: the first round to meet a tombstone writes into its batch until when it stays, and a later one takes it.
+/// KIP-534: the first round that processes a tombstone writes a delete horizon into its batch. A round after that time removes it.
 #[test]
 fn a_tombstone_stays_for_its_time_and_no_longer() {
     let (_disk, bench, mut log) = open(&config());
@@ -161,7 +161,7 @@ fn a_tombstone_stays_for_its_time_and_no_longer() {
     );
     assert_eq!(timestamps(&log), before, "records keep their timestamps");
 
-    // Not yet: the horizon is not moved either.
+    // A round before the horizon keeps the tombstone, and does not move the horizon.
     bench
         .clock
         .advance(DELETE_RETENTION.saturating_sub(Duration::from_secs(70)));
@@ -267,7 +267,7 @@ fn batches_keep_all_but_the_records_that_go() {
     }
 }
 
-/// As `fill`, under a later leader.
+/// Like `fill`, but in the leader epoch `leader`.
 fn put_epoch(log: &mut PartitionLog, leader: u16) {
     let base = log.view().active_base();
     while log.view().active_base() == base {
@@ -310,7 +310,7 @@ fn a_producer_goes_on_although_all_its_records_are_gone() {
         own.map(|(h, _)| (h.base_offset().get(), h.record_count()))
             .collect()
     };
-    // The first batch of the log stays as the first of its epoch.
+    // The log's first batch is kept because it is the first of its leader epoch.
     assert_eq!(of_9(&log), [(0, 0), (2, 0)]);
     bench.close(log);
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
@@ -335,8 +335,8 @@ fn a_producer_goes_on_although_all_its_records_are_gone() {
     .unwrap();
 }
 
-/// What a producer sent last may not be committed, and be cut off: then the one before it is its last, and its next batch
-/// follows that one.
+/// A producer's latest batch may be uncommitted, and be truncated later. The cleaner must therefore keep its last committed batch, so that
+/// the producer can continue from that sequence number.
 #[test]
 fn a_producer_goes_on_where_its_uncommitted_batch_was_cut_off() {
     let (disk, bench, mut log) = open(&config());
@@ -359,7 +359,7 @@ fn a_producer_goes_on_where_its_uncommitted_batch_was_cut_off() {
     let committed = log.log_end();
     send(&mut log, 2);
     clean(&mut log, &bench);
-    // As on a replica that has fetched the cleaned log: all that is known is in the batches.
+    // Remove the snapshots, so that only the batches describe the producers, as on a replica that has fetched the cleaned log.
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
     for name in bench.files() {
         if name.ends_with(".snapshot") {
@@ -374,7 +374,7 @@ fn a_producer_goes_on_where_its_uncommitted_batch_was_cut_off() {
     send(&mut log, 2);
 }
 
-/// R6: where an epoch begins can be found in the batches, whatever was cleaned.
+/// R6: even after cleaning, the start of every leader epoch can be rebuilt from the batches.
 #[test]
 fn every_leader_epoch_keeps_its_first_batch() {
     let (disk, bench, mut log) = open(&config());
@@ -431,7 +431,7 @@ fn a_map_that_is_full_ends_the_round_early_and_the_next_goes_on() {
     let superseded = (0..30).filter(|at| offsets_of(&found, &format!("key {at}")).len() > 1);
     assert_eq!(superseded.count(), 0);
 
-    // A batch of more records than the map has room for takes more rounds, and no more than that.
+    // A batch with more keys than the map can hold is still cleaned. It only takes more rounds.
     let large: Vec<Keyed<'_>> = names[..40]
         .iter()
         .map(|name| (name.as_str(), Some("w")))
@@ -451,7 +451,7 @@ fn a_map_that_is_full_ends_the_round_early_and_the_next_goes_on() {
     let found = records(&log);
     assert!((0..30).all(|at| offsets_of(&found, &format!("key {at}")).len() == 1));
 
-    // A buffer that holds no key is said to be too small, and the log is left alone.
+    // If the map cannot hold even one key, the round fails and leaves the log unchanged.
     fill(&mut log);
     settle(&mut log, &bench);
     let none = CleanTools {
@@ -523,8 +523,8 @@ fn a_full_disk_costs_a_round_and_nothing_else() {
     assert_eq!(latest(&records(&log)), latest(&before));
 }
 
-/// A sync of a whole copy at its end could take longer than the watchdog lets a directory be silent: a large segment took
-/// its directory offline.
+/// Regression: the cleaner synced a copy only at its end. For a large segment, that sync outlasted the timeout for a hung disk and took the
+/// directory offline.
 #[test]
 fn a_copy_is_synced_while_it_is_written() {
     let syncs = |dirty_bytes| {
@@ -558,7 +558,7 @@ fn a_copy_is_synced_while_it_is_written() {
     };
     let (at_the_end, _) = syncs(u64::MAX);
     let (often, written) = syncs(1000);
-    // What is read and written at once, 512 bytes and a batch, comes on top.
+    // The bound is loose, because each sync can be late by one I/O buffer of 512 bytes plus a batch.
     assert!(
         often >= at_the_end + written / 2000,
         "{often} syncs, not {at_the_end}"
@@ -566,7 +566,7 @@ fn a_copy_is_synced_while_it_is_written() {
     assert!(written > 8000, "{written}");
 }
 
-/// Segments of which nothing goes were written out in full, and thrown away.
+/// Regression: the cleaner copied segments from which it removed nothing, and then discarded the copies.
 #[test]
 fn a_segment_that_stays_as_it_is_is_not_written() {
     let (_disk, bench, mut log) = open(&config());
@@ -577,7 +577,7 @@ fn a_segment_that_stays_as_it_is_is_not_written() {
     settle(&mut log, &bench);
     clean(&mut log, &bench);
     let before = batches(&log);
-    // In the middle of a segment, and nowhere else.
+    // Supersede a single record, in the middle of a segment.
     let new = log.log_end().get();
     put(&mut log, &[("key 21", Some("new"))]);
     fill(&mut log);
@@ -591,19 +591,19 @@ fn a_segment_that_stays_as_it_is_is_not_written() {
     .unwrap();
     let after = batches(&log);
     assert_eq!(offsets_of(&records(&log), "key 21"), [new]);
-    // All but that batch are what they were, and those of the filler.
+    // Of the first 60 batches, only the superseded one has changed.
     let mut kept = before.iter().take(60);
     assert!(kept.all(|batch| after.contains(batch) != (batch.0.base_offset() == offset(21))));
-    // The walk over the headers, the copy's source and the keys of the dirty part: all of it is counted, and slowed down.
+    // All reads are counted and throttled: the scan of the headers, the source of the copy, and the keys of the dirty part.
     let size: usize = before.iter().map(|(_, bytes)| bytes.len()).sum();
     assert!(tools.counters.bytes_read() > 2 * u64::try_from(size).unwrap());
-    // The segment of that batch, and those of the dirty part in which fillers go.
+    // The cleaner copies only the segment with the superseded batch, and the dirty segments that lose `filler` records.
     assert!((1..=3).contains(&copies), "{copies} copies");
     let written = tools.counters.bytes_written();
     assert!(written < 3000, "{written} bytes written");
 }
 
-/// S5: what a reader was given stays what it is, and an old view still answers.
+/// S5: a round does not change the ranges that readers hold, and an old view stays readable.
 #[test]
 fn readers_keep_what_they_hold_through_a_round() {
     let dir = tempfile::tempdir().unwrap();
@@ -645,7 +645,7 @@ fn readers_keep_what_they_hold_through_a_round() {
     }
 }
 
-/// A round held the segments that it replaced until its end: of a large log the disk had to have room for a second one.
+/// Regression: a round kept the replaced segments open until it finished, so cleaning a large log needed twice its disk space.
 #[cfg(target_os = "linux")]
 #[test]
 fn what_a_round_has_replaced_goes_while_it_goes_on() {
@@ -697,7 +697,7 @@ fn a_truncation_ends_a_round_and_lowers_what_counts_as_clean() {
                 bench.dir.run_pending();
             }
         });
-        // Before the first wish is served the round has not begun; after that it ends with the first look at the log.
+        // With `at == 1`, the truncation comes before the round has begun. A later truncation aborts the round.
         assert!(is_cut || at > 2);
         let is_given_up = matches!(result, Err(CleanError::Aborted));
         assert!(is_given_up || !is_cut || at == 1, "{result:?}");
@@ -737,7 +737,7 @@ fn a_truncation_ends_a_round_and_lowers_what_counts_as_clean() {
     );
 }
 
-/// While the files of a copy are put in place nobody else may touch them.
+/// Truncation and retention must not touch the files while a cleaned copy is being swapped in.
 #[test]
 fn a_truncation_waits_for_files_that_are_put_in_place() {
     let (_disk, bench, mut log) = open(&config());
@@ -766,7 +766,7 @@ fn a_truncation_waits_for_files_that_are_put_in_place() {
     log.truncate_to(offset(3), arrival().now).unwrap();
 }
 
-/// A log that keeps so little that retention takes some of it away.
+/// Settings with a size limit so low that retention deletes some segments.
 fn cut_at_its_front() -> Arc<LogConfig> {
     Arc::new(LogConfig {
         retention: RetentionConfig {
@@ -777,8 +777,7 @@ fn cut_at_its_front() -> Arc<LogConfig> {
     })
 }
 
-/// `compact,delete`: what is kept of each key still goes when it is too old or too much, and a round in whose middle that
-/// happens loses nothing else.
+/// With `compact,delete`, retention may delete even the latest record of a key. If it does so during a round, no other record is lost.
 #[test]
 fn a_log_may_be_compacted_and_cut_at_its_front() {
     let config = cut_at_its_front();
@@ -813,8 +812,7 @@ fn a_log_may_be_compacted_and_cut_at_its_front() {
     assert_eq!(offsets_of(&records(&log), "a").len(), 1);
 }
 
-/// Retention may take a file away between two looks of a round. That was taken for damage, and the log was not cleaned any
-/// more until the next start.
+/// Regression: retention deleted a file during a round. The cleaner mistook that for damage, and skipped the log until the next start.
 #[test]
 fn segments_that_retention_takes_away_beside_a_round_are_not_missed() {
     let config = cut_at_its_front();
@@ -824,7 +822,7 @@ fn segments_that_retention_takes_away_beside_a_round_are_not_missed() {
     }
     fill(&mut log);
     settle(&mut log, &bench);
-    // Opened anew, so that no file is open yet.
+    // Reopen the log, so that none of its sealed segments is open yet.
     bench.close(log);
     let mut log = bench.create(key(0), &config).unwrap();
     settle(&mut log, &bench);
@@ -837,7 +835,7 @@ fn segments_that_retention_takes_away_beside_a_round_are_not_missed() {
     });
     assert!(matches!(result, Err(CleanError::Aborted)), "{result:?}");
     assert!(!compacted(&bench, key(0)).is_uncleanable());
-    // A read that fails is not about the log either: here a file that is gone for a while.
+    // A failed read does not make the log uncleanable either. Here a file is temporarily missing.
     let name = file(&segment_bases(&bench)[1]);
     let bytes = disk.read(&name).unwrap();
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
@@ -852,7 +850,7 @@ fn segments_that_retention_takes_away_beside_a_round_are_not_missed() {
     clean(&mut log, &bench);
 }
 
-/// R7: what is not committed, or not safe, is not cleaned.
+/// R7: the cleaner does not touch records that are uncommitted or unsynced.
 #[test]
 fn nothing_above_the_high_watermark_or_the_recovery_point_is_cleaned() {
     let (_disk, bench, mut log) = open(&config());
@@ -872,8 +870,7 @@ fn nothing_above_the_high_watermark_or_the_recovery_point_is_cleaned() {
     assert!(report.first_dirty.get() <= middle);
 }
 
-/// A compacted log of a leader, batch by batch as it is, makes the same log at a follower; and where the follower has to
-/// cut it inside of a gap, nothing is lost in a crash.
+/// A follower that copies a compacted log gets the same log. If it truncates inside an offset gap, a later crash loses nothing.
 #[test]
 fn a_follower_takes_gaps_and_cuts_in_them() {
     let (_disk, bench, mut leader) = open(&config());
@@ -902,7 +899,7 @@ fn a_follower_takes_gaps_and_cuts_in_them() {
             .unwrap();
         assert!(new_end.get() <= cut);
         bench.dir.run_pending();
-        // Before the segment behind the cut has a file, too: one that began behind a gap made a scan miss records.
+        // Also crash before the new segment has a file. Regression: a segment that started after a gap made the scan report lost records.
         let early = disk.fork();
         early.crash(cut.unsigned_abs());
         let bench_of_early = start(Arc::new(early.mount()), Path::new(DATA)).unwrap();
@@ -932,7 +929,7 @@ fn a_follower_takes_gaps_and_cuts_in_them() {
     }
 }
 
-/// S8: the indexes of a cleaned segment may be lost; every answer is the same. An empty batch is no record of its time.
+/// S8: losing the indexes of a cleaned segment changes no answer. A timestamp lookup must not return an empty batch.
 #[test]
 fn a_cleaned_log_answers_alike_without_its_indexes() {
     let (disk, bench, mut log) = open(&config());
@@ -984,7 +981,7 @@ fn a_cleaned_log_answers_alike_without_its_indexes() {
     }
 }
 
-/// A log that nobody appends to is cleaned all the same, once its records are old enough.
+/// A log without appends is still cleaned once its records are older than `max.compaction.lag.ms`.
 #[test]
 fn an_idle_log_rolls_when_its_records_are_overdue() {
     let compaction = CompactionConfig {
@@ -1005,7 +1002,7 @@ fn an_idle_log_rolls_when_its_records_are_overdue() {
     log.apply_retention(WallMillis::from_millis(1_100_002), log.log_end());
     assert_eq!(log.view().active_base(), offset(2));
     settle(&mut log, &bench);
-    // Or the log would have to be scanned after a crash, because the cleaner changes the segment that the journal names.
+    // The journal must name the new active segment. The cleaner changes the old one, which would force a scan after a crash.
     let state = bench.dir.log(key(0)).unwrap();
     assert_eq!((state.active_base, state.is_dirty), (offset(2), false));
     let due = compacted(&bench, key(0));
@@ -1013,7 +1010,7 @@ fn an_idle_log_rolls_when_its_records_are_overdue() {
     clean(&mut log, &bench);
     assert_eq!(offsets_of(&records(&log), "a"), [1]);
 
-    // Records that claim to be old have not waited: each pass ended a segment for them, and had the log cleaned.
+    // Regression: new records with old timestamps caused a roll and a round on every retention pass.
     let mut bases = BTreeSet::new();
     for _ in 0..10 {
         let old = keyed(BatchBuilder::new(), &[("b", Some("old"))], 1000);
@@ -1026,7 +1023,7 @@ fn an_idle_log_rolls_when_its_records_are_overdue() {
     bench.clock.advance(Duration::from_secs(101));
     log.apply_retention(bench.clock.wall(), log.log_end());
     assert_eq!(log.view().active_base(), log.log_end(), "they have now");
-    // After a restart nobody knows when they came: they are believed.
+    // After a restart the arrival times are unknown, so the timestamps are trusted.
     let old = keyed(BatchBuilder::new(), &[("b", Some("old"))], 1000);
     append(&mut log, epoch(1), old).unwrap();
     bench.close(log);

@@ -1,5 +1,5 @@
-//! Random histories on a disk that forgets: whatever is done and whenever the power goes, the log opens as a prefix
-//! of what was appended that contains all that was announced as flushed (S6, S1), and knows its epochs (R6).
+//! Runs random histories with power failures on a simulated disk. The log must always reopen as a prefix of the appended records that
+//! includes all flushed records (S6, S1), and must know its leader epochs (R6).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use ottla_storage::log_dir::LogDirOptions;
 
 use crate::support::*;
 
-/// What the log may hold after a crash: one of these, cut anywhere at or above the flushed end.
+/// The valid contents of the log after a crash: any of `histories`, cut anywhere at or above the flushed end.
 struct Model {
-    /// The newest history is the last one; older ones end in truncations that no flush has covered.
+    /// The last history is the current one. The others are the states before truncations that may not be durable yet.
     histories: Vec<Vec<(i64, String)>>,
     flushed: i64,
     log_start: i64,
-    /// Where the last truncation ended.
+    /// The log end after the last truncation.
     last_cut: i64,
     appended: u64,
 }
@@ -44,8 +44,8 @@ impl Model {
         format!("value {}", self.appended)
     }
 
-    /// A flush of something that was appended after a truncation makes the truncation durable, and so does a
-    /// journal that calls the log clean.
+    /// Drops the outdated histories once the last truncation is durable. It is durable if a later append was flushed, or if the journal
+    /// marks the log clean.
     fn note_flush(&mut self, log: &PartitionLog, is_clean: bool) {
         self.flushed = log.flushed_end().get();
         let is_all_flushed = self.flushed == log.log_end().get() && self.flushed > self.last_cut;
@@ -63,7 +63,7 @@ impl Model {
         }
     }
 
-    /// Checks what a crash left, and goes on from it.
+    /// Checks the log after a crash, and makes its contents the model's new state.
     fn accept(&mut self, found: &[(i64, String)], log: &PartitionLog, seed: u64) {
         let (start, end) = (log.log_start().get(), log.log_end().get());
         assert!(
@@ -79,8 +79,7 @@ impl Model {
             let is_same = found.iter().all(|record| wanted.next() == Some(record));
             is_same && wanted.next().is_none()
         };
-        // Below the log start nothing is lost for good: a crash may take the start back, and then it shows which of
-        // the histories it was.
+        // Keep every history that matches. A later crash may move the log start back, and reveal records in which they differ.
         let newest = self
             .histories
             .last()
@@ -121,7 +120,7 @@ fn config(rng: &mut Rng) -> Arc<LogConfig> {
     })
 }
 
-/// R6: the log knows of each batch's epoch, and where that ends.
+/// R6: checks that the log reports the right epoch for each batch, and the right end offset for each epoch.
 fn check_epochs(log: &PartitionLog, seed: u64) {
     let (view, batches) = (log.view(), batch_epochs(log));
     for (at, (base, epoch)) in batches.iter().enumerate() {
@@ -167,7 +166,7 @@ fn truncate(log: &mut PartitionLog, model: &mut Model, rng: &mut Rng, bench: &Be
     }
 }
 
-/// One life of the process: opens, does things, and ends without notice.
+/// One run of the process, which opens the log, performs random operations, and exits without a clean stop.
 fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16) {
     // Every other history closes idle files, and leaves small logs without an index and a snapshot.
     let is_frugal = seed % 2 == 1;
@@ -179,7 +178,7 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
     };
     let bench = start_with(Arc::new(disk.mount()), Path::new("/data"), tune).unwrap();
     if seed % 4 >= 2 {
-        // Some lives run at a lower feature level.
+        // Some runs use a lower feature level.
         bench.dir.allow_cheap_rolls(leader != 3);
         bench.dir.allow_write_ahead_log(leader != 3);
         bench.dir.treat_files_as_large();
@@ -211,7 +210,7 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, seed: u64, leader: u16
             9 => {
                 let to = log.log_start().saturating_add(rng.below(8));
                 log.advance_log_start(to);
-                // Long after its last record, the whole log is too old.
+                // Sometimes run retention so late that the whole log has expired.
                 let age = Duration::from_hours(if rng.chance(30) { 24 * 8 } else { 0 });
                 let now = arrival().now.saturating_add(age);
                 log.apply_retention(now, log.log_end());
@@ -250,7 +249,7 @@ fn history(seed: u64) {
         if rng.chance(80) {
             disk.crash(rng.next_u64());
         } else {
-            // The process dies, the page cache stays: nothing at all may be missing.
+            // A kill preserves the page cache, so no record may be missing.
             disk.kill();
             if let [only] = model.histories.as_slice() {
                 let end = only

@@ -1,4 +1,4 @@
-//! A disk that returns something other than what was written: readers get the right batches or an error, and a repair restores all.
+//! Tests with damaged files. Readers must get either the right batches or an error, and a repair must restore every record.
 //!
 //! These tests guard S9, S10 and S11.
 
@@ -77,14 +77,14 @@ fn fill(log: &mut PartitionLog) {
     log.note_high_watermark(log.log_end());
 }
 
-/// A cleanly stopped directory, and what its log held.
+/// A cleanly stopped directory, and the answers of its undamaged log.
 struct Original {
     disk: SimDisk,
     config: Arc<LogConfig>,
     answers: Answers,
 }
 
-/// Everything that clients can ask of a log.
+/// The results of every query that clients can make on a log.
 #[derive(Debug, PartialEq)]
 struct Answers {
     bounds: Range<Offset>,
@@ -218,7 +218,7 @@ impl Original {
         (bench, log)
     }
 
-    /// Starts on the disk and has everything salvaged that a reader meets.
+    /// Starts a directory on `disk`, reads the whole log, and salvages all damage that the reads find.
     fn salvage(&self, disk: &SimDisk, what: &str) -> (Bench, PartitionLog) {
         let (bench, mut log) = self.start(disk);
         for _ in 0..4 {
@@ -258,7 +258,7 @@ impl Original {
         }
     }
 
-    /// Checks that the log is as it was once its holes are patched, and returns how many batches had been lost.
+    /// Patches the log's holes, and checks that it then equals the original. Returns how many batches had been lost.
     fn heal(&self, disk: &SimDisk, what: &str) -> usize {
         let (bench, mut log) = self.salvage(disk, what);
         let view = log.view();
@@ -351,7 +351,8 @@ fn s9_every_low_bit_of_every_base_offset_and_epoch_is_checked() {
     }
 }
 
-/// A zeroed sector ended inside the base offset of a batch, whose CRC stayed right. The batch then took the place of the first one.
+/// Regression: a zeroed sector ended inside a batch's base offset, which the CRC does not cover. The batch was then mistaken for the log's
+/// first batch.
 #[test]
 fn s9_zeros_that_reach_into_a_base_offset_do_not_move_the_batch() {
     for is_compacted in [false, true] {
@@ -456,7 +457,7 @@ fn s11_a_damaged_journal_deletes_nothing_and_brings_no_deleted_record_back() {
     }
 }
 
-/// The journal still named the deleted topic for this directory, so the log of the new topic counted as never written.
+/// Regression: the journal still assigned the directory to the deleted topic, so the recreated topic's log was treated as empty.
 #[test]
 fn s11_a_journal_that_has_lost_a_recreated_topic_finds_its_log() {
     let original = Original::new(false);
@@ -550,7 +551,8 @@ fn a_hole_is_patched_when_the_log_starts_inside_a_batch() {
     assert_eq!(answers(&log.view()).unwrap(), expected);
 }
 
-/// A power cut took the journal's record, and the topic id was damaged. The directory stayed, and the replica was offline for ever.
+/// Regression: a power failure lost the log's journal record, and its topic id was damaged. The leftover directory kept the replica offline
+/// forever.
 #[test]
 fn a_log_that_nothing_identifies_is_set_aside_and_made_again() {
     let original = Original::new(false);
@@ -562,7 +564,7 @@ fn a_log_that_nothing_identifies_is_set_aside_and_made_again() {
     assert!(names.iter().any(|name| name.ends_with("-stray")));
 }
 
-/// A power cut tore the journal and took the first segment. The replica then claimed that the records in it had been deleted.
+/// Regression: a power failure tore the journal and lost the first segment. The replica then reported those records as deleted.
 #[test]
 fn s11_a_first_segment_that_goes_with_the_journal_in_a_crash_is_a_hole() {
     let original = Original::new(false);
@@ -658,7 +660,7 @@ fn a_hole_is_filled_in_any_order_and_only_with_batches_that_fit() {
     assert_eq!(answers(&log.view()).unwrap(), original.answers);
 }
 
-/// The hole was split at the log start, so the batch that contains the log start fitted neither part and was refused for ever.
+/// Regression: the hole was split at the log start, so the batch that contains the log start fitted neither part and was always refused.
 #[test]
 fn a_hole_is_filled_although_the_log_starts_inside_its_first_batch() {
     let mut original = Original::new(false);

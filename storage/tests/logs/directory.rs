@@ -1,4 +1,4 @@
-//! A directory: who may use it, what it survives, and what takes it offline.
+//! Tests of a data directory: its ownership checks, the faults that it survives, and the faults that take it offline.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -64,7 +64,7 @@ fn a_directory_of_another_node_cluster_or_version_is_refused() {
     );
 }
 
-/// Any change of a first start may be its last one: what it leaves is still ours.
+/// A first start can crash at any step. The next start must still recognise the directory as ottla's.
 #[test]
 fn a_first_start_that_was_cut_short_is_taken_up() {
     let first_start = |disk: &SimDisk| {
@@ -98,7 +98,7 @@ fn a_second_process_is_refused() {
     start(Arc::new(StdFs), root.path()).unwrap();
 }
 
-/// S7: one failed sync, and the directory serves no more, whatever later syncs would say.
+/// S7: after one failed sync the directory stays offline, even if later syncs would succeed.
 #[test]
 fn a_failed_sync_takes_the_directory_offline_for_good() {
     let disk = SimDisk::new();
@@ -182,7 +182,7 @@ fn a_full_disk_fails_the_group_and_heals() {
     );
 }
 
-/// Epochs that found no room ended their log for good, while the directory that lacked room healed.
+/// Regression: if the leader epoch checkpoint did not fit on the disk, the log stayed offline even after space was freed.
 #[test]
 fn a_flush_that_met_a_full_disk_is_done_again() {
     let disk = SimDisk::new();
@@ -201,7 +201,7 @@ fn a_flush_that_met_a_full_disk_is_done_again() {
     assert!(!bench.events.of(key(0)).contains(&LogEvent::FlushFailed));
 }
 
-/// A scan that found no room ended its log until the next start, while the directory that lacked room healed.
+/// Regression: if a recovery scan hit a full disk, the log stayed offline until the next start, even after space was freed.
 #[test]
 fn a_scan_that_met_a_full_disk_is_done_again() {
     let disk = SimDisk::new();
@@ -234,7 +234,7 @@ fn a_scan_that_met_a_full_disk_is_done_again() {
     assert!(bench.create(key(0), &config).is_ok());
 }
 
-/// A recovery of the quorum read only the checkpoint, and chose a lower epoch than the log had. The replica then went offline.
+/// Regression: a quorum recovery read only the checkpoint, and chose a lower leader epoch than the log had. The replica went offline.
 #[test]
 fn a_stopped_directory_knows_an_epoch_that_only_the_batches_have() {
     let disk = SimDisk::new();
@@ -262,7 +262,7 @@ fn a_stopped_directory_knows_an_epoch_that_only_the_journal_has() {
     assert_eq!(stopped_log(&disk).last_epoch, Some(epoch(500)));
 }
 
-/// The checksum of a batch does not cover its epoch, and a recovery could not choose a higher epoch than the damaged one.
+/// Regression: a batch's CRC does not cover its epoch. Damage raised an epoch so far that a quorum recovery could not choose a higher one.
 #[test]
 fn a_stopped_directory_ignores_the_damaged_epoch_of_a_synced_batch() {
     let disk = SimDisk::new();
@@ -286,7 +286,7 @@ fn stopped_log(disk: &SimDisk) -> StoredLog {
     stopped.logs().unwrap().remove(0)
 }
 
-/// Nothing scanned such a log before the next start, so a topic that was deleted and restored lacked a replica.
+/// Regression: such a log was not scanned before the next start, so a topic that was deleted and restored lacked a replica.
 #[test]
 fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
     let disk = SimDisk::new();
@@ -309,8 +309,8 @@ fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
     assert_eq!(contents(&log), written);
 }
 
-/// A truncation that met a full disk was done again after its log had gone, and took the directory with it, or the files
-/// of the next log of that name.
+/// Regression: a truncation that hit a full disk was retried after its log was deleted. The retry took the directory offline, or removed
+/// files of the next log with that name.
 #[test]
 fn a_truncation_that_met_a_full_disk_ends_with_its_log() {
     let disk = SimDisk::new();
@@ -318,7 +318,7 @@ fn a_truncation_that_met_a_full_disk_ends_with_its_log() {
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 60);
     bench.settle();
-    // Room for the journal, and for nothing else.
+    // Find the amount of free space that is just enough for the journal record.
     let takes = |space| {
         disk.limit_space(Some(space));
         log.truncate_to(offset(31), arrival().now).is_ok()
@@ -335,7 +335,7 @@ fn a_truncation_that_met_a_full_disk_ends_with_its_log() {
     assert!(bench.dir.failure().is_none());
 }
 
-/// Cuts of one file came in any order when the log closed, and a longer one made the file longer again: zeros, served as
+/// Regression: closing a log applied a file's pending cuts in any order. An older cut extended the file with zeros, which were served as
 /// records after the next start.
 #[test]
 fn a_file_that_was_cut_several_times_ends_at_the_last_cut() {
@@ -452,7 +452,7 @@ fn many_logs_flush_with_one_sync_of_the_journal() {
     }
     let before = disk.counts().file_syncs;
     bench.dir.run_pending();
-    // Of each log the segment, the epochs and their checksum, and the journal once.
+    // Each log syncs its segment, its epochs and its checksums. The journal is synced once.
     assert_eq!(disk.counts().file_syncs - before, 31);
     assert!(logs.iter().all(|log| log.flushed_end() == offset(1)));
 }
@@ -500,8 +500,8 @@ fn a_deleted_log_is_gone_at_once_and_its_files_later() {
     assert!(*stray.lock().unwrap() && names()[0].ends_with("-stray"));
 }
 
-/// The journal had no room for the removal, and nobody tried again: the log was listed until the next start, which set
-/// aside what stood under its name. By then that was the log of a topic made anew.
+/// Regression: a removal was not retried when its journal record hit a full disk. The next start then set aside the directory with the
+/// log's name, which by then belonged to a recreated topic.
 #[test]
 fn a_removal_that_met_a_full_disk_is_done_again_and_takes_only_its_own_log() {
     let disk = SimDisk::new();
@@ -538,8 +538,8 @@ fn a_removal_that_met_a_full_disk_is_done_again_and_takes_only_its_own_log() {
     assert!(bench.create(anew, &config).is_ok());
 }
 
-/// A removal that was done again asked whose directory it was and found no descriptor for the answer: the log of a topic made anew
-/// was renamed over the old one, which took the data directory offline.
+/// Regression: a retried removal had no descriptor to check the directory's topic id. It renamed the log of a recreated topic over the old
+/// log, which took the data directory offline.
 #[test]
 fn a_removal_that_is_done_again_leaves_the_name_to_whoever_has_it_by_then() {
     let config = small_config();
@@ -577,8 +577,8 @@ fn a_removal_that_is_done_again_leaves_the_name_to_whoever_has_it_by_then() {
     assert!(made > 0, "none was made between two tries");
 }
 
-/// The replica was reassigned away and back while the removal of its log waited: the log was opened again, and then taken away
-/// with what had been written to it.
+/// Regression: a replica was reassigned away and back while the removal of its log was pending. The log was reopened, and then removed
+/// together with its new records.
 #[test]
 fn a_log_whose_removal_waits_is_not_opened() {
     let disk = SimDisk::new();
@@ -606,8 +606,8 @@ fn a_log_whose_removal_waits_is_not_opened() {
     assert_eq!(contents(&log).len(), 1);
 }
 
-/// The files of a deleted log stay for a while. A replica that came back and left again within it took its data directory
-/// offline: the name of what is to be deleted was taken.
+/// Regression: a replica came back and left again before the files of its first deletion were removed. The `-delete` name was still taken,
+/// and the failed rename took the data directory offline.
 #[test]
 fn a_log_is_deleted_again_before_the_files_of_its_first_deletion_are_gone() {
     let root = tempfile::tempdir().unwrap();
@@ -630,7 +630,7 @@ fn a_log_is_deleted_again_before_the_files_of_its_first_deletion_are_gone() {
     let dirs = names.iter().filter(|entry| entry.is_dir);
     let mut dirs: Vec<_> = dirs.map(|entry| entry.name.as_str()).collect();
     dirs.sort_unstable();
-    // Both that were set aside are kept: nobody knows which one is wanted.
+    // Both strays are kept, because an operator may need either.
     assert!(
         matches!(dirs[..], [one, other] if one.ends_with("-stray") && other.ends_with("-stray.2")),
         "{dirs:?}"
@@ -715,8 +715,8 @@ fn a_clean_stop_is_believed_once() {
     }
 }
 
-/// KAFKA-1647: a log of which nobody says who leads it is not forgotten: its high watermark would be 0 at the start
-/// after, and everything in it not committed.
+/// KAFKA-1647: a log must keep its high watermark even if no leader is assigned to it. Otherwise the next start would reset the high
+/// watermark to 0, and all records would count as uncommitted.
 #[test]
 fn a_log_without_a_leader_keeps_its_high_watermark() {
     let disk = SimDisk::new();
@@ -731,7 +731,7 @@ fn a_log_without_a_leader_keeps_its_high_watermark() {
     bench.dir.stop(3).unwrap();
     for _ in 0..2 {
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
-        // One is opened and hears of no leader, the other is not even opened.
+        // One log is opened but gets no leader. The other is never opened.
         let log = bench.create(key(0), &config).unwrap();
         bench.close(log);
         bench.dir.stop(4).unwrap();
@@ -745,8 +745,7 @@ fn a_log_without_a_leader_keeps_its_high_watermark() {
     }
 }
 
-/// KAFKA-13403: what a deletion and other file work take away from each other is gone, as it should be; the disk is not
-/// broken.
+/// KAFKA-13403: a deletion can remove files that another job expects. That must not count as a disk failure.
 #[test]
 fn a_file_that_a_deletion_took_is_no_failure_of_the_disk() {
     let root = tempfile::tempdir().unwrap();
@@ -765,7 +764,7 @@ fn a_file_that_a_deletion_took_is_no_failure_of_the_disk() {
         bench.dir.delete(key, log, Duration::from_secs(1), done);
         bench.dir.run_pending();
     };
-    // Retention has files to remove in a directory that is not there any more when it comes to it.
+    // The log's directory is deleted before retention's delayed removal of its files runs.
     let mut log = bench.create(key(0), &config).unwrap();
     append_many(&mut log, 30);
     assert!(log.apply_retention(arrival().now, log.log_end()).segments > 0);
@@ -782,7 +781,7 @@ fn a_file_that_a_deletion_took_is_no_failure_of_the_disk() {
     assert!(bench.dir.log(key(1)).is_none());
 }
 
-/// Whatever ended in `-delete` was removed, whoever had put it there.
+/// Regression: startup removed every directory that ended in `-delete`, even if ottla had not created it.
 #[test]
 fn a_start_removes_only_what_was_being_removed() {
     let disk = SimDisk::new();
@@ -802,7 +801,7 @@ fn a_start_removes_only_what_was_being_removed() {
     assert_eq!(dirs, ["old-delete", "orders-1-delete"]);
 }
 
-/// The power went between the new name and the journal. The replica could never come back to this node.
+/// Regression: the power failed between a removal's rename and its journal record. The replica could then never return to this node.
 #[test]
 fn a_log_that_was_put_away_is_not_missed() {
     for suffix in ["-delete", "-stray", "-stray.2"] {
@@ -886,7 +885,7 @@ fn a_call_that_does_not_come_back_is_seen_to_age() {
     bench.dir.stop(1).unwrap();
 }
 
-/// Real files, real threads: writer and readers at once, rolls and retention in between.
+/// Uses real files and threads. The readers run concurrently with appends, rolls and retention.
 #[test]
 fn readers_see_whole_batches_while_the_log_is_written_rolled_and_shortened() {
     let root = tempfile::tempdir().unwrap();
@@ -902,7 +901,7 @@ fn readers_see_whole_batches_while_the_log_is_written_rolled_and_shortened() {
     let reader = log.reader();
     let is_done = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
-        // Whatever happens to the writer, the readers end.
+        // Stop the readers even if the writer panics.
         let _ends_readers = SetOnDrop(&is_done);
         for _ in 0..2 {
             scope.spawn(|| {
@@ -911,7 +910,7 @@ fn readers_see_whole_batches_while_the_log_is_written_rolled_and_shortened() {
                     let mut at = view.log_start();
                     while at < view.log_end() {
                         let Ok(range) = view.read(at, limits(300)) else {
-                            // Retention took the segment since: its file has another name now.
+                            // Retention has renamed the segment's file since the view was taken.
                             assert!(reader.view().log_start() > at);
                             break;
                         };
@@ -948,7 +947,7 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
-/// Takes logs away in the middle of a scan, as metadata do that know of another topic by then.
+/// Removes logs during a recovery scan, as the broker does when the metadata shows that their topic was replaced.
 #[derive(Debug, Default)]
 struct TakesAway {
     dir: OnceLock<Weak<LogDir>>,
@@ -976,7 +975,7 @@ impl LogEvents for TakesAway {
     }
 }
 
-/// A log that goes while it is looked at is no broken disk.
+/// Removing a log during its scan must not look like a broken disk.
 #[test]
 fn a_log_is_scanned_or_taken_away_and_never_both_at_once() {
     let disk = SimDisk::new();
@@ -1002,7 +1001,7 @@ fn a_log_is_scanned_or_taken_away_and_never_both_at_once() {
     events.dir.set(Arc::downgrade(&dir)).unwrap();
     assert_eq!(dir.unrecovered().len(), 3);
     dir.recover(&config).unwrap();
-    // The first was being scanned, so it is still there; the others went, and nobody looked for them.
+    // The first log was being scanned, so its removal has to wait. The others were removed, and never scanned.
     let heard = events.heard.lock().unwrap().clone();
     assert!(
         matches!(heard[..], [LogEvent::Recovered { .. }]),
@@ -1015,8 +1014,8 @@ fn a_log_is_scanned_or_taken_away_and_never_both_at_once() {
     assert_eq!(dir.log_count(), 0);
 }
 
-/// R4: what was never synced may survive a power cut in parts. Taken up without its beginning a log said that the beginning
-/// had been deleted, and a replica with a hole joined those that are in sync.
+/// Regression (R4): a power failure lost the first segment of an unsynced log, but not the later ones. The log reported the missing records
+/// as deleted, so an incomplete replica joined the ISR.
 #[test]
 fn a_log_that_lost_its_beginning_is_set_aside_unless_the_journal_is_lost_too() {
     let config = small_config();

@@ -1,4 +1,4 @@
-//! What a failed call tells of: the disk, or only the process that made it.
+//! Tests that the directory distinguishes a broken disk from a temporary lack of descriptors or space.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::support::*;
 
 const DATA: &str = "/data";
 
-/// A directory on a disk, and a process that has no descriptors left until it is told.
+/// A directory on a simulated disk that can run out of file descriptors.
 struct Poor {
     disk: SimDisk,
     bench: Bench,
@@ -37,7 +37,7 @@ impl Poor {
         self.bench.create(key(0), &self.config).unwrap()
     }
 
-    /// Lets the I/O thread try for a while without descriptors, and then with some.
+    /// Runs the I/O thread's work for a while without descriptors, and then with them. The directory must stay online.
     fn starve_and_feed(&self) {
         for is_spent in [true, false] {
             self.disk.spend_descriptors(is_spent);
@@ -62,7 +62,7 @@ impl Poor {
     }
 }
 
-/// The directory went offline, and a node with no other ended.
+/// Regression: the directory went offline, and a node without another data directory exited.
 #[test]
 fn an_append_without_descriptors_fails_and_the_next_one_is_taken() {
     let poor = Poor::new();
@@ -147,8 +147,8 @@ fn file_work_that_found_no_descriptors_is_done_again() {
     assert!(!names.iter().any(|entry| entry.is_dir), "{names:?}");
 }
 
-/// A follower that had just started, and had no descriptor for the segment that its leader's log parts from, was offline until
-/// the next start. So was one whose cut found no room in the journal.
+/// Regression: a follower that had no descriptor to open the segment for a truncation stayed offline until the next start. The same
+/// happened if the truncation's journal record hit a full disk.
 #[test]
 fn a_truncation_that_meets_a_shortage_leaves_the_log_as_it_was() {
     let poor = Poor::new();
@@ -186,7 +186,7 @@ fn a_truncation_that_meets_a_shortage_leaves_the_log_as_it_was() {
     assert_eq!(append_many(&mut log, 1)[0].0, 3);
 }
 
-/// The next flush knew nothing of what lay behind the cut, and called the log clean: it was served after the next start.
+/// Regression: the next flush forgot the failed cut and marked the log clean. The truncated records were served after the next start.
 #[test]
 fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
     let poor = Poor::new();
@@ -206,8 +206,8 @@ fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
     assert_eq!(contents(&log), expected[..3]);
 }
 
-/// Retention had a segment to take away and tried again later. By then the follower had begun anew in a file of that name, and lost
-/// it.
+/// Regression: retention retried the removal of a segment after the follower had restarted its log. The retry deleted the new segment,
+/// which had the same name.
 #[test]
 fn a_log_that_begins_anew_waits_for_what_retention_could_not_take_away_yet() {
     let poor = Poor::new();
@@ -239,7 +239,7 @@ fn a_log_that_begins_anew_waits_for_what_retention_could_not_take_away_yet() {
     assert_eq!(contents(&poor.create()).len(), 3);
 }
 
-/// A directory whose disk gave nothing back stayed online, and clients came to it for ever.
+/// Regression: a directory whose reads all failed stayed online, so clients retried on it forever.
 #[test]
 fn a_read_that_fails_takes_the_directory_offline() {
     let poor = Poor::new();
@@ -255,7 +255,7 @@ fn a_read_that_fails_takes_the_directory_offline() {
     assert!(poor.bench.dir.failure().is_some());
 }
 
-/// One partition's damage cost its whole directory, if it was found when a truncation had its producers read back.
+/// Regression: damage in one partition took the whole directory offline, if a truncation found it while rebuilding the producer state.
 #[test]
 fn a_truncated_log_that_can_not_be_read_concerns_only_itself() {
     let poor = Poor::new();

@@ -1,4 +1,4 @@
-//! Flushes that run beside writes, flushes that take long, and work on many logs in groups.
+//! Tests of flushes that overlap with writes, of slow flushes, and of work on groups of logs.
 
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
@@ -13,7 +13,7 @@ use ottla_storage::log::{LogConfig, PartitionLog};
 
 use crate::support::*;
 
-/// The directory on a disk, and its log.
+/// Starts a directory on `disk`, and opens log 0.
 fn open(disk: &SimDisk, config: &Arc<LogConfig>) -> (Arc<Bench>, PartitionLog) {
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
     bench.recover(config);
@@ -64,7 +64,7 @@ fn a_sync_ages_only_after_the_time_that_its_bytes_take() {
     }
 }
 
-/// A read that only waited behind those of other readers counted as a disk that hangs.
+/// Regression: a read that was only queued behind other reads was mistaken for a hung disk.
 #[test]
 fn a_watched_read_ages_only_after_the_time_that_other_reads_take() {
     let disk = SimDisk::new();
@@ -85,8 +85,8 @@ fn a_watched_read_ages_only_after_the_time_that_other_reads_take() {
     assert_eq!([2, 5].map(age_after), [0, 3]);
 }
 
-/// At the disk's limit a flush covers several segments, and each of them has jobs. With one job for each flush they pile up,
-/// until appends are refused or the disk is full.
+/// On a saturated disk, one flush covers several segments, each with its own jobs. If only one job ran per flush, the jobs would pile up
+/// until appends were refused or the disk was full.
 #[test]
 fn jobs_catch_up_after_a_long_flush() {
     let disk = SimDisk::new();
@@ -105,7 +105,7 @@ fn jobs_catch_up_after_a_long_flush() {
     assert_eq!(bench.events.of(key(0)).len(), 2);
 }
 
-/// Whenever the power goes, the records that come back have their epochs.
+/// If a power failure undoes the truncation, the restored records must still have their leader epochs.
 #[test]
 fn a_flush_that_overtakes_a_truncation_keeps_epochs_and_records_together() {
     for seed in 0..200 {
@@ -259,7 +259,7 @@ fn a_log_that_meets_a_shortage_when_it_settles_is_marked_clean_later() {
     }
 }
 
-/// S7, whichever call reports the error, and even if it is one that would pass after a write.
+/// S7 applies both to starting a write-back and to the sync itself, even for an error that would be temporary in a write.
 #[test]
 fn one_failure_in_a_group_fails_all_of_its_flushes() {
     let faults: [fn(&SimDisk); 2] = [SimDisk::fail_next_start_of_sync, |disk| {

@@ -1,4 +1,4 @@
-//! A log that moves to another directory: it is used throughout, and no moment of the move is one to lose it in.
+//! Tests of moving a log to another directory. The log stays in use, and no crash during the move may lose it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Two {
         future.unwrap().unwrap()
     }
 
-    /// What is left to do once the copy has caught up; `None` where the power went.
+    /// Completes the move once the copy has caught up. Returns `None` if the power failed.
     fn switch(&self, log: PartitionLog, future: FutureLog) -> Option<PartitionLog> {
         let view = log.view();
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
@@ -59,7 +59,7 @@ impl Two {
     }
 }
 
-/// One of the things that happen to a log that is in use.
+/// Applies one random operation to the log.
 fn use_it(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) {
     let at = |rng: &mut Rng, log: &PartitionLog| {
         let (start, end) = (log.log_start().get(), log.log_end().get());
@@ -70,7 +70,7 @@ fn use_it(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) {
         0 => {
             let to = at(rng, log);
             log.truncate_to(to, bench.clock.wall()).unwrap();
-            // Its file work, and then it may be written to again.
+            // Finish the truncation's file work, so that the log accepts appends again.
             bench.dir.run_pending();
             assert!(log.is_ready());
         }
@@ -105,7 +105,7 @@ fn a_log_that_is_in_use_moves_whole() {
                 future.catch_up(&log.view(), &mut |_, _| true).unwrap();
             }
             if rng.chance(20) {
-                // The process began anew: what is there is taken up.
+                // Simulate a restart, after which the move resumes with the existing copy.
                 drop(future);
                 assert_eq!(two.to.dir.futures().unwrap(), [key(0)]);
                 future = two.begin();
@@ -131,7 +131,7 @@ fn a_log_that_is_in_use_moves_whole() {
     }
 }
 
-/// The metadata name the old directory until the move is over, so its copy counts where both have one.
+/// The metadata names the old directory until the move is complete. If both directories have the log, the old one counts.
 #[test]
 fn no_power_cut_during_a_move_costs_a_record() {
     let mut moved = 0;

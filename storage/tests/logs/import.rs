@@ -159,7 +159,7 @@ fn a_truncation_cuts_a_copy() {
     );
 }
 
-/// The open file then has one name again, and that one is Kafka's.
+/// After the deletion the open file has only one hard link left, which is Kafka's, so it must not be shortened.
 #[test]
 fn a_cut_that_waits_until_its_segment_is_deleted_is_dropped() {
     let site = Site::new();

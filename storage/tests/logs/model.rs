@@ -1,4 +1,4 @@
-//! A log against a plain list: appending, truncating, and reading at random come to the same.
+//! Compares a log with a plain list of batches under random appends, truncations and reads.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl Model {
             .collect()
     }
 
-    /// R6 and KIP-101: where an epoch ends is where the first batch of a later one begins.
+    /// R6 and KIP-101: an epoch ends at the first batch of a later epoch.
     fn end_of(&self, epoch: u16, latest: u16) -> i64 {
         let later = self.batches.iter().find(|(_, of, _)| *of > epoch);
         match later {

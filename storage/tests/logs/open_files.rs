@@ -56,7 +56,7 @@ fn descriptors(dir: &Path) -> usize {
         .count()
 }
 
-/// The first batch of each offset, with the bytes that it has now.
+/// For each offset, a file range with the batch that contains it, and that range's current bytes.
 fn hold_all(log: &PartitionLog) -> Vec<(FileRange, Vec<u8>)> {
     let view = log.view();
     let hold = |at| {
@@ -101,7 +101,7 @@ fn a_range_for_sendfile_keeps_its_descriptor() {
     assert!(range.file().unwrap().fd().is_some());
 }
 
-/// S7: the descriptor that was written through is the one that is synced.
+/// S7: a file must be synced through the same descriptor that wrote to it.
 #[test]
 fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
     let disk = SimDisk::new();
@@ -112,7 +112,7 @@ fn an_unsynced_file_stays_open_until_its_flush_has_reported() {
     disk.spend_descriptors(true);
     assert_eq!(contents(&log), written);
     disk.spend_descriptors(false);
-    // Nobody but the search for idle files has asked for this flush.
+    // This flush was requested only so that the idle file can be closed.
     disk.fail_next_syncs(1);
     crowd.bench.dir.run_pending();
     assert!(crowd.bench.dir.failure().is_some());
@@ -183,7 +183,7 @@ fn another_file_under_the_name_of_a_closed_one_is_damage() {
     assert!(view.is_suspect());
 }
 
-/// S5, for ranges whose files were closed when their names went.
+/// S5 also holds for a range whose file had no open descriptor when it was renamed or deleted.
 #[test]
 fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
     type Change = fn(PartitionLog, &Bench) -> Option<PartitionLog>;
@@ -258,7 +258,7 @@ fn ranges_keep_their_bytes_whatever_becomes_of_a_closed_file() {
 
 const FIRST_SEGMENT: &str = "/data/orders-0/00000000000000000000.log";
 
-/// A log that was cut after its first batch, and a range of that batch, which keeps the tail in the file.
+/// Returns a log that was truncated after its first batch, and an older range, which prevents the file from being shortened.
 fn with_tail(crowd: &Crowd) -> (PartitionLog, FileRange) {
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 3);
@@ -403,7 +403,7 @@ fn a_small_log_among_many_is_closed_and_recovered_without_more_files() {
     assert!(bench.files().iter().any(|name| name.ends_with(".snapshot")));
 }
 
-/// A stalled response with ranges of many deleted logs once took a descriptor for each of them, until no writer got one.
+/// Regression: a stalled response with ranges of many deleted logs held a descriptor for each, which left none for writers.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn ranges_of_deleted_logs_leave_descriptors_for_writers() {
@@ -430,7 +430,7 @@ fn ranges_of_deleted_logs_leave_descriptors_for_writers() {
     }
 }
 
-/// The timer of a log's next flush kept its segments open for a minute after its topic was deleted.
+/// Regression: a log's flush timer kept its segments open for a minute after its topic was deleted.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn a_closed_log_holds_no_descriptor() {

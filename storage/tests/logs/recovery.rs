@@ -1,4 +1,4 @@
-//! Opening after a crash: every cut, missing indexes, damage, leftovers, and what must not be opened.
+//! Tests of opening a log after a crash, with truncated files, missing indexes, damage and leftover files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ fn file(name: &str) -> PathBuf {
     Path::new(DATA).join(format!("{TOPIC}-0")).join(name)
 }
 
-/// S6: whatever is missing at the end of the last segment, the log opens as a prefix that holds what was flushed.
+/// S6: however much of the last segment's unsynced tail is missing, the log opens as a prefix that includes all flushed records.
 #[test]
 fn the_last_segment_may_be_cut_at_every_byte() {
     let disk = SimDisk::new();
@@ -79,7 +79,7 @@ fn the_last_segment_may_be_cut_at_every_byte() {
     }
 }
 
-/// A damaged last record was taken for an unfinished write, so its replica counted as complete and was elected alone.
+/// Regression: a damaged last record was mistaken for a torn tail. Its replica counted as complete, and was elected on its own.
 #[test]
 fn a_log_that_may_have_been_longer_stays_in_doubt() {
     type Harm = fn(&mut Vec<u8>, usize);
@@ -102,7 +102,7 @@ fn a_log_that_may_have_been_longer_stays_in_doubt() {
     append_many(&mut log, 1);
     flush(&mut log);
     disk.kill();
-    // A power cut takes the later recovery points, because the journal is not synced for them.
+    // A power failure loses the later recovery points, because the journal is not synced for them.
     disk.plant(&journal, outdated);
 
     let is_in_doubt = |disk: &SimDisk| {
@@ -136,7 +136,7 @@ fn a_log_that_may_have_been_longer_stays_in_doubt() {
     assert_eq!(unnoticed, [""; 0]);
 }
 
-/// S8.
+/// S8: indexes are only caches.
 #[test]
 fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {
     let disk = SimDisk::new();
@@ -217,7 +217,7 @@ fn indexes_and_snapshots_may_be_lost_without_changing_an_answer() {
     drop(fs);
 }
 
-/// A producer snapshot in Kafka's format: so many producers that sent one record each, in the first offsets of the log.
+/// A producer snapshot in Kafka's format, with `count` producers that have each sent one record.
 fn snapshot(count: i32) -> Vec<u8> {
     let mut body = count.to_be_bytes().to_vec();
     for id in 0..i64::from(count) {
@@ -234,8 +234,8 @@ fn snapshot(count: i32) -> Vec<u8> {
     bytes
 }
 
-/// A partition that remembered more producers than fit 64 MiB was never opened again; 17 new ones a second come to that in a
-/// day. A damaged snapshot is skipped, however large it is.
+/// Regression: a log whose snapshot exceeded 64 MiB could not be opened. Seventeen new producers per second reach that size in a day. The
+/// test also checks that a damaged snapshot of that size is skipped.
 #[test]
 fn a_snapshot_may_be_of_any_size() {
     let disk = SimDisk::new();
@@ -264,7 +264,7 @@ fn a_snapshot_may_be_of_any_size() {
     }
 }
 
-/// Each stop left another one, of a size that grows with the producers.
+/// Regression: every stop left another snapshot behind, each as large as the whole producer state.
 #[test]
 fn old_snapshots_do_not_pile_up() {
     let disk = SimDisk::new();
@@ -278,7 +278,7 @@ fn old_snapshots_do_not_pile_up() {
     let log = bench.create(key(0), &config).unwrap();
     let files = bench.files();
     let count = |suffix: &str| files.iter().filter(|name| name.ends_with(suffix)).count();
-    // One where each segment begins, but for the first, and one where the log ends.
+    // There is a snapshot at the start of each segment except the first, and one at the log end.
     assert_eq!(count(".snapshot"), count(".log"), "{files:?}");
     bench.close(log);
 }
@@ -316,7 +316,7 @@ fn leftovers_of_a_crash_are_finished_or_removed() {
     assert!(!bench.files().iter().any(odd));
 }
 
-/// Opened shorter, a log that has lost what was on stable storage would give the same offsets to other records.
+/// If a log that has lost synced records were shortened, it would reuse their offsets for other records.
 #[test]
 fn a_log_that_lost_synced_records_keeps_its_end_and_names_them() {
     let disk = SimDisk::new();
@@ -397,7 +397,7 @@ fn a_journal_cut_at_every_byte_still_opens_every_log() {
     }
 }
 
-/// A file that an operator copied half, or bytes nobody knows of: a clean log that does not fit its record is scanned.
+/// A clean log that does not match its journal record is scanned. That can happen if an operator's copy of the files was incomplete.
 #[test]
 fn a_clean_log_with_more_bytes_than_the_journal_says_is_scanned() {
     let disk = SimDisk::new();
@@ -423,7 +423,7 @@ fn a_clean_log_with_more_bytes_than_the_journal_says_is_scanned() {
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 
-/// Appends to epochs that begin and end within segments; the second reaches over several.
+/// Appends records in three leader epochs, whose boundaries lie inside segments. Calls `each` after every append.
 fn append_epochs(log: &mut PartitionLog, mut each: impl FnMut(&mut PartitionLog)) {
     for leader in 1..=3 {
         for _ in 0..17 {
@@ -433,15 +433,15 @@ fn append_epochs(log: &mut PartitionLog, mut each: impl FnMut(&mut PartitionLog)
     }
 }
 
-/// Where each epoch ends; whatever was lost or scanned, this is what truncation is decided by.
+/// The end offset of each leader epoch. Followers truncate by these offsets, so recovery must not change them.
 fn epoch_ends(log: &PartitionLog) -> Vec<Option<EpochEnd>> {
     let ends = 0..5;
     ends.map(|leader| log.view().end_offset_for(epoch(leader)))
         .collect()
 }
 
-/// R6: a scan that began within an epoch moved its start up to where it began, and with it the end of the epoch before,
-/// if another had begun since. A follower whose log had parted below that end was then told that it had not.
+/// Regression (R6): a scan that began inside an epoch moved that epoch's start forward, if a later epoch existed. That also moved the end
+/// of the previous epoch, so a follower that had diverged below it was not told to truncate.
 #[test]
 fn a_scan_leaves_the_starts_of_epochs_where_they_are() {
     let disk = SimDisk::new();
@@ -462,7 +462,7 @@ fn a_scan_leaves_the_starts_of_epochs_where_they_are() {
     });
 }
 
-/// S8 and R6: a log that holds records knows their epochs, whatever became of the file that says so.
+/// S8 and R6: a log knows the epochs of its records, even if the checkpoint file is missing or damaged.
 #[test]
 fn epochs_that_were_lost_are_found_in_the_batches() {
     let disk = SimDisk::new();
@@ -489,7 +489,7 @@ fn epochs_that_were_lost_are_found_in_the_batches() {
             bench.recover(&config);
             let log = bench.create(key(0), &config).unwrap();
             assert_eq!(epoch_ends(&log), expected, "{is_clean} {damage:?}");
-            // The next start does not have to look for them again.
+            // The checkpoint is rewritten, so the next start need not rebuild the epochs again.
             bench.close(log);
             copy.kill();
             assert_eq!(copy.read(&file(EPOCHS)), written, "{is_clean} {damage:?}");
@@ -497,8 +497,7 @@ fn epochs_that_were_lost_are_found_in_the_batches() {
     }
 }
 
-/// KAFKA-16541: a file that was half written when the power went said nothing, or something else, of the leader
-/// epochs below the recovery point.
+/// KAFKA-16541: a power failure must not leave a half-written checkpoint, with missing or wrong epochs below the recovery point.
 #[test]
 fn leader_epochs_are_put_in_place_whole_whenever_the_power_goes() {
     let config = small_config();
@@ -536,7 +535,7 @@ fn leader_epochs_are_put_in_place_whole_whenever_the_power_goes() {
     );
 }
 
-/// KAFKA-6264: a segment of before the check, or of another broker, does not keep the others from their start.
+/// KAFKA-6264: a segment whose offsets overflow its index, written by an older release or another broker, must not prevent a start.
 #[test]
 fn a_segment_with_offsets_beyond_31_bits_opens() {
     let disk = SimDisk::new();
@@ -572,8 +571,8 @@ fn a_segment_with_offsets_beyond_31_bits_opens() {
     }
 }
 
-/// Moved ahead of the sync, the recovery point hides from recovery what the power cut may have damaged: here what was
-/// never synced would be missed as lost for good, or, if some of it was there, be believed unread.
+/// If the recovery point moved before the sync, recovery would trust unsynced records. After a power failure it would report missing ones
+/// as lost, and accept damaged ones without a check.
 #[test]
 fn only_a_flush_moves_the_recovery_point() {
     let disk = SimDisk::new();
@@ -595,7 +594,7 @@ fn only_a_flush_moves_the_recovery_point() {
     assert!(log.log_end() >= offset(3));
 }
 
-/// KIP-516: a directory of the right name may hold what a topic of that name had before, or what somebody copied there.
+/// KIP-516: a directory with the right name may hold the log of an earlier topic with that name, or files that an operator copied there.
 #[test]
 fn a_log_is_not_opened_as_another_topics() {
     for is_clean in [true, false] {

@@ -1,4 +1,4 @@
-//! A closed log makes way for another log of the same name, and gets a name back when it is opened.
+//! A closed log is renamed when another log needs its name, and is renamed back when it is opened.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What is too old or too much goes, whoever still looks at the log or does not; and nothing else.
+//! Tests that retention deletes exactly the segments that are too old or over the size limit, in both open and closed logs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ fn log_files(bench: &Bench) -> Vec<(String, u64)> {
     files.map(|name| (name.clone(), size(&name))).collect()
 }
 
-/// What is left of a log of which everything has gone: the name of the file says where it goes on.
+/// The name and size of the only file of a fully expired log. The name records the log end.
 fn empty_at(end: u32) -> (String, u64) {
     (format!("{end:020}.log"), 0)
 }
@@ -76,7 +76,7 @@ fn it_takes_whole_segments_from_the_front_up_to_the_high_watermark() {
     assert_eq!(contents(&log).first().unwrap().0, log.log_start().get());
 }
 
-/// A topic that nobody wrote to any more kept its last segment, and what was in it, for ever.
+/// Regression: a topic without new writes kept the records of its last segment forever.
 #[test]
 fn a_log_that_nobody_writes_to_expires_whole_and_goes_on_where_it_ended() {
     let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
@@ -126,7 +126,7 @@ fn a_log_of_no_bytes_keeps_nothing_and_one_of_a_byte_its_last_segment() {
     }
 }
 
-/// Retention looked at open logs only, and a start opens none.
+/// Regression: retention applied only to open logs, and startup opens none.
 #[test]
 fn a_closed_log_expires_and_stays_closed() {
     for is_killed in [false, true] {
@@ -136,7 +136,7 @@ fn a_closed_log_expires_and_stays_closed() {
         for partition in 0..3 {
             let mut log = bench.create(key(partition), &config).unwrap();
             append_many(&mut log, 30);
-            // Nobody knows that the rest of the last one is committed.
+            // Only the first seven records of partition 2 are known to be committed.
             log.note_high_watermark(offset(if partition == 2 { 7 } else { 30 }));
             bench.settle();
             if !is_killed {
@@ -180,7 +180,7 @@ fn a_closed_log_expires_and_stays_closed() {
     }
 }
 
-/// Nothing but the journal knew where a log ended that had expired whole. Without it the log began at offset 0 again, and its
+/// Regression: only the journal recorded the end of a fully expired log. Without the journal, the log restarted at offset 0, and its
 /// consumers' committed offsets lay beyond its end.
 #[test]
 fn a_log_that_expired_whole_goes_on_where_it_ended_although_the_journal_is_lost() {
@@ -222,7 +222,7 @@ fn a_log_that_expired_whole_goes_on_where_it_ended_although_the_journal_is_lost(
     }
 }
 
-/// A look that found no descriptor took the log for one that never expires.
+/// Regression: a retention check that ran out of descriptors concluded that the log never expires.
 #[test]
 fn a_closed_log_that_could_not_be_looked_at_is_looked_at_again() {
     let config = config(kept_for(Duration::from_secs(100)));
@@ -259,8 +259,8 @@ fn a_closed_log_that_could_not_be_looked_at_is_looked_at_again() {
     assert!((5..40).contains(&refused), "{refused} looks met it");
 }
 
-/// S6: the last segment was taken before it was synced, and what came after it was announced as flushed. A power cut
-/// brought a part of the segment back, recovery found a hole behind that, and took what had been announced for lost.
+/// Regression (S6): retention removed the last segment before it was synced, and later records were reported as flushed. A power failure
+/// brought part of that segment back. Recovery found a gap after it, and discarded the flushed records.
 #[test]
 fn what_is_flushed_behind_an_expired_segment_survives_whenever_the_power_goes() {
     let config = config(kept_for(Duration::from_secs(100)));

@@ -63,7 +63,7 @@ fn assert_knows_last_five(log: &mut PartitionLog, offsets: &[i64]) {
     }
 }
 
-/// All but the last batch were refused as out of order, so the client raised its epoch and wrote them again.
+/// Regression: retries of all but the last batch were rejected as out of order, so the client raised its epoch and wrote duplicates.
 #[test]
 fn five_batches_are_recognised_after_a_stop_or_a_kill() {
     let disk = SimDisk::new();
@@ -138,7 +138,8 @@ fn is_duplicate(log: &mut PartitionLog, batch: &[u8]) -> bool {
     matches!(prepared, Prepared::Duplicate { .. })
 }
 
-/// A producer expired by its timestamps, so the retry of a batch of old records was stored twice if a check came between the attempts.
+/// Regression: producers expired by their record timestamps. A retried batch with old timestamps was stored twice if an expiry check ran
+/// between the two attempts.
 #[test]
 fn a_producer_expires_by_when_the_broker_saw_it() {
     let now = arrival().now.saturating_add(3 * DAY);
@@ -171,7 +172,7 @@ fn a_producer_expires_by_when_the_broker_saw_it() {
     }
 }
 
-/// Only real files have a time of modification.
+/// This test uses real files, because simulated ones have no modification time.
 #[test]
 fn an_old_batch_is_recognised_for_an_hour_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,4 @@
-//! What the tests of logs share: a clock that stands still, events that are kept, batches, and a directory that runs
-//! only when it is told to.
+//! Helpers for the log tests: a manual clock, an event recorder, batch builders, and a directory without threads.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -23,11 +22,11 @@ use uuid::Uuid;
 
 pub const TOPIC: &str = "orders";
 
-/// A clock that moves when it is told to.
+/// A clock that only the test advances.
 #[derive(Debug, Default)]
 pub struct TestClock {
     millis: Mutex<u64>,
-    /// How far the confirmed time is behind the calendar, if there is any doubt.
+    /// How far the confirmed time lags behind the wall clock. With `None`, the wall clock is fully trusted.
     pub lag: Mutex<Option<Duration>>,
 }
 
@@ -84,7 +83,7 @@ impl Events {
     }
 }
 
-/// A directory without threads, and what it runs on.
+/// A directory without threads, with its clock, event recorder and file system.
 pub struct Bench {
     pub dir: LogDir,
     pub clock: Arc<TestClock>,
@@ -128,7 +127,7 @@ pub fn start_with(
 }
 
 impl Bench {
-    /// Scans what must be scanned.
+    /// Scans all unrecovered logs.
     pub fn recover(&self, config: &Arc<LogConfig>) {
         self.dir.recover(config).unwrap();
     }
@@ -159,7 +158,7 @@ impl Bench {
 
     /// Lets a minute pass, so that dirty logs are flushed and quiet ones marked clean.
     pub fn settle(&self) {
-        // What is posted by now is done long before.
+        // Run the pending work first, as the I/O thread would do long before the minute is over.
         self.dir.run_pending();
         self.clock.advance(Duration::from_secs(61));
         self.dir.run_pending();
@@ -278,7 +277,7 @@ pub fn limits(bytes_max: u64) -> ReadLimits {
     }
 }
 
-/// Appends numbered records, one a batch.
+/// Appends numbered records, each in its own batch.
 pub fn append_many(log: &mut PartitionLog, count: u32) -> Vec<(i64, String)> {
     let first = log.log_end().get();
     let values: Vec<_> = (0..count).map(|i| format!("value {i}")).collect();

@@ -1,4 +1,4 @@
-//! Transactions in a log: what a leader refuses, and what `read_committed` consumers are told.
+//! Tests of transactions in a log: which batches a leader rejects, and which records `read_committed` consumers see.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,14 +18,14 @@ use crate::age::{Opens, roll, started_on};
 use crate::compaction::support::{DATA, clean_with, config, file, keyed, open, settle, tools};
 use crate::support::*;
 
-/// What is appended for one producer.
+/// One batch of a producer.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// A transactional batch of an epoch and a sequence, and where the log ended before it was verified.
+    /// A transactional batch: producer epoch, sequence, protocol version, and the log end when its verification began.
     Data(i16, i32, TxnVersion, Option<u32>),
     /// An idempotent batch.
     Plain(i16, i32),
-    /// A marker of a producer epoch and a coordinator epoch.
+    /// A marker: producer epoch, coordinator epoch, protocol version, and whether it commits.
     Marker(i16, i32, TxnVersion, bool),
 }
 
@@ -79,7 +79,7 @@ fn take(log: &mut PartitionLog, id: i64, step: Step, key: &str) -> Result<Prepar
 fn c4_what_a_leader_takes_of_a_transaction() {
     use Step::{Data, Marker, Plain};
     let begun = Data(5, 0, V1, Some(0));
-    // All steps but the last are taken.
+    // In each row, all steps but the last must succeed. The text is the expected outcome of the last step.
     #[rustfmt::skip]
     let table: &[(&[Step], &str)] = &[
         (&[begun], "appended"),
@@ -100,7 +100,7 @@ fn c4_what_a_leader_takes_of_a_transaction() {
         (&[begun, Marker(5, 0, V1, false), Data(5, 1, V1, None)], "not verified"),
         (&[begun, Marker(5, 0, V1, false), Data(5, 0, V1, None)], "duplicate"),
         (&[begun, Marker(5, 0, V1, true), Plain(5, 1)], "appended"),
-        // In version 2 the epoch fences, and the next transaction may be verified while the marker is on its way.
+        // In version 2, the marker's new epoch fences late batches, so the next transaction may be verified before the marker arrives.
         (&[begun, Marker(6, 0, V2, false), Data(5, 1, V2, Some(2))], "old epoch"),
         (&[begun, Marker(6, 0, V2, true), Data(6, 0, V2, Some(1))], "appended"),
         (&[begun, Marker(6, 0, V2, true), Data(6, 1, V2, Some(2))], "out of order"),
@@ -135,7 +135,7 @@ fn c4_what_a_leader_takes_of_a_transaction() {
     }
 }
 
-/// The log forgets its markers' places when it is closed, as it is to move to another directory.
+/// A log forgets the offsets of its markers when it is closed, for example to move to another directory.
 #[test]
 fn a_verification_does_not_outlast_a_reopening() {
     let (_disk, bench, mut log) = open(&small_config());
@@ -167,7 +167,7 @@ fn is_abort(batch: &BatchView<'_>) -> Option<bool> {
     EndTxnMarker::decode(record.key, record.value).map(|marker| !marker.is_commit)
 }
 
-/// The offsets of the records that a consumer hands to its application, which fetches so many bytes at a time.
+/// The offsets of the records that a `read_committed` consumer delivers, when it fetches `bytes_max` bytes at a time.
 fn read_committed(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
     let view = log.view();
     let upper_bound = view.last_stable_offset(view.log_end());
@@ -202,7 +202,7 @@ fn read_committed(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
     seen
 }
 
-/// The same, found by reading all batches; and where the first open transaction begins.
+/// The offsets of the committed records and the start of the first open transaction, computed from the batches without any index.
 fn by_markers(log: &PartitionLog) -> (Vec<Offset>, Offset) {
     let (view, mut open, mut committed) = (log.view(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
     let mut at = view.log_start();
@@ -249,7 +249,7 @@ fn append_any(log: &mut PartitionLog, rng: &mut Rng) {
     take(log, id, step, &rng.below(30).to_string()).unwrap();
 }
 
-/// A compacted log leaves out no snapshot, so with cheap rolls it is compacted only in its last life.
+/// Runs one random history. A compacted log skips no snapshot, so with cheap rolls, compaction is enabled only after the last restart.
 fn history(seed: u64, has_cheap_rolls: bool) -> usize {
     let mut rng = Rng::new(seed);
     let disk = SimDisk::new();
@@ -272,13 +272,13 @@ fn history(seed: u64, has_cheap_rolls: bool) -> usize {
                 take(&mut log, id, Step::Marker(0, 0, V1, true), "k").unwrap();
             }
         }
-        // Neither a truncation nor a crash takes what the cleaner was told is committed.
+        // Records that the cleaner has seen as committed must not be removed by a truncation or a crash.
         let mut committed = log.log_end();
         for _ in 0..40 {
             log.note_high_watermark(log.log_end());
             let (expected, stable) = by_markers(&log);
             let told = log.view().last_stable_offset(log.log_end());
-            // The log knows of a transaction whose first records were deleted.
+            // The last stable offset is the log start if the first records of an open transaction were deleted.
             assert!(
                 told == stable || told == log.log_start(),
                 "seed {seed}: {told} for {stable}"
@@ -306,7 +306,7 @@ fn history(seed: u64, has_cheap_rolls: bool) -> usize {
                 }
                 3 => {
                     bench.close(log);
-                    // S8: they are made again.
+                    // S8: missing transaction indexes are rebuilt.
                     let files = bench.files().into_iter();
                     for name in files.filter(|name| name.ends_with(".txnindex") && rng.chance(10)) {
                         bench.fs.remove(&file(&name)).unwrap();
@@ -344,7 +344,7 @@ fn history(seed: u64, has_cheap_rolls: bool) -> usize {
     cleaned
 }
 
-/// Whatever is rolled, truncated, deleted, compacted or lost in a crash, the index of aborted transactions says what the markers do.
+/// The index of aborted transactions agrees with the markers after any sequence of rolls, truncations, deletions, rounds and crashes.
 #[test]
 fn r7_s8_consumers_see_the_committed_records_and_no_others() {
     let seeds = std::env::var("OTTLA_SEEDS")
@@ -356,8 +356,8 @@ fn r7_s8_consumers_see_the_committed_records_and_no_others() {
     }
 }
 
-/// The files of a roll found no descriptor and were written a second later, after those of the next roll. They took away the
-/// sign that the log has aborted transactions, and after a restart consumers got the aborted record.
+/// Regression: a roll's job ran out of descriptors, and was retried after the next roll's job. The retry deleted the flag file for aborted
+/// transactions, so consumers got the aborted record after a restart.
 #[test]
 fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
     let (disk, config) = (SimDisk::new(), config());
@@ -387,7 +387,7 @@ fn s8_a_roll_whose_files_come_late_forgets_no_aborted_transaction() {
     assert_eq!(read_committed(&log, 1 << 20), expected);
 }
 
-/// The lag in seconds of a consumer that had processed everything grew for ever, because a marker followed its offset.
+/// Regression: the time lag of a fully caught-up consumer grew forever, because a marker followed its offset.
 #[test]
 fn markers_and_aborted_batches_are_not_records_that_wait_for_a_consumer() {
     use Step::{Data, Marker};
@@ -412,7 +412,7 @@ fn markers_and_aborted_batches_are_not_records_that_wait_for_a_consumer() {
     assert_eq!((first(1, 4), first(5, 6)), (None, None));
 }
 
-/// Each roll read the index of aborted transactions of every segment.
+/// Regression: each roll read the transaction index of every segment.
 #[test]
 fn a_roll_reads_no_transaction_index_of_an_older_segment() {
     let disk = SimDisk::new();
@@ -442,8 +442,8 @@ fn briefly_kept() -> Arc<LogConfig> {
     })
 }
 
-/// The owed snapshot took away the sign of aborted transactions before the new log start was durable. A power cut then brought
-/// the aborted record back as a committed one.
+/// Regression: writing a postponed snapshot deleted the flag file for aborted transactions before the new log start was durable. A power
+/// failure then brought the aborted record back as a committed one.
 #[test]
 fn r7_a_power_cut_during_retention_forgets_no_abort_and_no_producer() {
     const PRODUCERS: usize = 150;

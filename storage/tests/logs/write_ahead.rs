@@ -1,4 +1,4 @@
-//! The write-ahead log: one sync serves many logs, and its files stay small, go away, and survive faults.
+//! Tests of the write-ahead log: many logs share one sync, its files are bounded and get removed, and its records survive faults.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -268,7 +268,7 @@ fn a_replay_that_finds_no_space_keeps_the_files() {
     assert_eq!(later_values(&restart(&disk).1).len(), 3);
 }
 
-/// After a drain, each waiting log once synced its own segment again.
+/// Regression: after the write-ahead log was drained, the next flush synced every log's own segment again.
 #[test]
 fn many_logs_do_not_sync_their_segments_twice_for_a_drain() {
     let mut site = Site::with_logs(100);
@@ -278,7 +278,7 @@ fn many_logs_do_not_sync_their_segments_twice_for_a_drain() {
     assert_eq!(site.write("after"), 2);
 }
 
-/// The cleaner once drained the whole directory for entries of the active segment, which it does not touch.
+/// Regression: the cleaner drained the whole write-ahead log because of entries for the active segment, which it does not touch.
 #[test]
 fn compacting_old_segments_needs_no_drain() {
     let mut site = Site::with_logs(1);
@@ -298,7 +298,7 @@ fn compacting_old_segments_needs_no_drain() {
 /// Under load, entries go to a new file while the segments of the old one are still being synced.
 #[test]
 fn a_power_failure_with_two_files_loses_nothing() {
-    /// Each disk has two files, and all its logs are flushed up to the offset.
+    /// Copies of the disk taken while two write-ahead files existed, each with the flushed end of its logs.
     type Moments = Arc<Mutex<Vec<(SimDisk, Offset)>>>;
     /// Appends from a job of the directory, so that flushes come between its other jobs.
     fn keep_writing(
@@ -358,7 +358,7 @@ fn a_replay_may_use_the_space_of_the_ballast() {
     assert_eq!(later_values(&restart(&disk).1).len(), 3);
 }
 
-/// S10.
+/// S10: damage costs only the batches that it touches.
 #[test]
 fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
     let disk = after_power_failure();
@@ -372,7 +372,7 @@ fn a_damaged_entry_becomes_a_hole_and_the_log_keeps_its_end() {
     assert_eq!(log.log_end(), offset(SYNCED + 3));
 }
 
-/// A replay once discarded the entries of a lost segment, which were the last copy of their records.
+/// Regression: a replay discarded the entries of a lost segment, which were the last copy of their records.
 #[test]
 fn a_lost_segment_gets_the_records_of_its_entries_back() {
     for lost in [segment(0).as_path(), segment(0).parent().unwrap()] {
@@ -438,7 +438,7 @@ fn no_damage_to_a_file_loses_a_record_in_silence() {
     }
 }
 
-/// S11. A rebuilt journal takes the log start for the recovery point, although the entries below it were never synced.
+/// S11. A rebuilt journal uses the log start as the recovery point, although the records below it were never synced in their segment.
 #[test]
 fn a_damaged_journal_costs_no_entry() {
     let mut site = Site::with_logs(1);

@@ -25,7 +25,7 @@ pub(crate) struct Extension {
 }
 
 impl LogShared {
-    /// The bytes that keep `view` from being durable. `None` if they are many, or if the log's own files need a sync.
+    /// The bytes of `view` that are not durable yet. Returns `None` if they are too many, or if the log's own files need a sync.
     pub(crate) fn extension(&self, view: &LogView) -> Option<Extension> {
         let durable = self.lock();
         let Reach { base, size, .. } = durable.flushed;
@@ -60,11 +60,11 @@ impl LogShared {
         }
     }
 
-    /// Raises the recovery point after a sync of the segment at `base`, during which the log was not flushed.
+    /// Raises the recovery point after the segment at `base` was synced. No flush of the log may have run during that sync.
     pub(crate) fn note_segment_synced(&self, base: Offset) -> io::Result<()> {
         let mut durable = self.lock();
         let view = self.view.load();
-        // A truncation writes its record before it publishes its view, and that record must stay the last one.
+        // A truncation writes its journal record before it publishes its view. A record made from the old view must not follow it.
         let is_view_current = durable.generation == view.generation;
         let has_advanced = durable.flushed.base == base && durable.synced.end < durable.flushed.end;
         if self.is_closed() || !is_view_current || !has_advanced {

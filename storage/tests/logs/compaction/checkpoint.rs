@@ -1,5 +1,5 @@
-//! How far a log was cleaned is not said of another log, nor of records that came later: a range that counts as clean and is
-//! not keeps what its tombstones deleted.
+//! The cleaner's checkpoint must never apply to another log, or to records that replaced the cleaned ones. A range that wrongly counts as
+//! clean would keep the records that its tombstones should delete.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::support::*;
 
 use super::support::*;
 
-/// Records whose older ones a round drops, if it knows that it has not seen them.
+/// Writes 40 values of one key. A round keeps only the last, provided that it treats them as dirty.
 fn write(log: &mut PartitionLog, bench: &Bench) {
     for round in 0..40 {
         put(log, &[("a", Some(&format!("value {round}")))]);
@@ -42,8 +42,8 @@ fn checkpoint(disk: &SimDisk) -> String {
     String::from_utf8(text.unwrap()).unwrap()
 }
 
-/// The file knows logs by name. A topic was deleted and made again, the node restarted, and the new log was taken to be as
-/// clean as the old one had been.
+/// Regression: the checkpoint lists logs by name. After a topic was recreated and the node restarted, the new log inherited the old log's
+/// cleaned offset.
 #[test]
 fn a_log_made_anew_under_a_name_is_not_clean() {
     let (disk, bench, mut log) = open(&config());
@@ -65,7 +65,7 @@ fn a_log_made_anew_under_a_name_is_not_clean() {
     assert_eq!(offsets_of(&records(&log), "a"), [39]);
 }
 
-/// A replica that is moved away and comes back has the key that it had.
+/// A replica that is moved away and back has the same `LogKey` as before.
 #[test]
 fn a_log_that_comes_back_is_not_clean() {
     let (_disk, bench, mut log) = open(&config());
@@ -78,7 +78,7 @@ fn a_log_that_comes_back_is_not_clean() {
     assert_eq!(offsets_of(&records(&log), "a"), [39]);
 }
 
-/// A line of a log that the journal does not know, because it was lost or set aside, goes with the start.
+/// Startup drops the checkpoint entry of a log that the journal does not list, because the log was lost or set aside.
 #[test]
 fn a_line_without_a_log_goes() {
     let (disk, bench, log) = open(&config());
@@ -91,8 +91,8 @@ fn a_line_without_a_log_goes() {
     assert_eq!(checkpoint(&disk), format!("0\n1\n{TOPIC} 0 0\n"));
 }
 
-/// The journal knows of a truncation before the file does. A crash in between left an offset above the log end, and once the
-/// log had grown past it, it was believed.
+/// Regression: a truncation updates the journal before the checkpoint. A crash in between left a cleaned offset above the log end, which
+/// was trusted once the log had grown past it.
 #[test]
 fn a_crash_in_a_truncation_leaves_nothing_clean_that_is_not() {
     let mut cuts = 0;

@@ -1,4 +1,4 @@
-//! The cleaner's threads: whose turn it is, and when it is nobody's.
+//! Tests of how the cleaner's threads choose the next log, and when they skip one.
 
 use std::fmt;
 use std::path::Path;
@@ -55,7 +55,7 @@ fn run(bench: Bench) -> Running {
 }
 
 impl Running {
-    /// Does what drivers and the directory's thread do until `is_done`, or for too long.
+    /// Does the work of the partition drivers and the I/O thread until `is_done`. Returns false after a timeout.
     fn serve(
         &self,
         logs: &mut [&mut PartitionLog],
@@ -83,8 +83,8 @@ fn open_with_ballast() -> (SimDisk, Bench) {
     (disk, bench.unwrap())
 }
 
-/// A log that found no room for its copy was tried again and again, because it was the dirtiest, and no other log had its
-/// turn; and a copy took the last room, so that appends met a full disk.
+/// Regression: the dirtiest log was retried forever although its copy did not fit on the disk, which starved all other logs. A copy could
+/// also use up the last free space, so that appends failed.
 #[test]
 fn a_log_without_room_lets_others_have_their_turn() {
     let (disk, bench) = open_with_ballast();
@@ -104,7 +104,7 @@ fn a_log_without_room_lets_others_have_their_turn() {
         fill(log);
         settle(log, &bench);
     }
-    // The other one has a clean part, so that this one is the dirtiest.
+    // Clean part of the second log, so that the first log is the dirtiest.
     clean(&mut second, &bench);
     put(&mut second, &[("a", Some("last"))]);
     let last = second.log_end().get() - 1;
@@ -134,7 +134,7 @@ fn a_full_disk_is_left_alone() {
     fill(&mut log);
     settle(&mut log, &bench);
     disk.limit_space(Some(0));
-    // The journal is to say that the log is dirty.
+    // A failed write makes the directory notice that its disk is full.
     assert!(bench.create(key(1), &config()).is_err());
     assert!(bench.dir.is_disk_full());
     let running = run(bench);
@@ -146,7 +146,7 @@ fn a_full_disk_is_left_alone() {
     running.cleaner.stop();
 }
 
-/// A writer that takes copies, and a disk that does not put them in place.
+/// Simulates a hung disk: the writer accepts cleaned copies, but their files are never swapped in.
 struct Hanging<'a> {
     log: &'a mut PartitionLog,
     bench: &'a Bench,
@@ -175,8 +175,7 @@ impl Waiting for Hanging<'_> {
     }
 }
 
-/// The cleaner's thread waited for files that a hanging disk never put in place, and no log of any directory was cleaned any
-/// more.
+/// Regression: the cleaner's thread waited forever for a swap on a hung disk, so no log in any directory was cleaned.
 #[test]
 fn a_disk_that_hangs_does_not_keep_the_cleaner() {
     for goes_offline in [false, true] {
@@ -197,7 +196,7 @@ fn a_disk_that_hangs_does_not_keep_the_cleaner() {
         if goes_offline {
             assert!(hanging.pauses <= 2, "{} pauses", hanging.pauses);
         } else {
-            // The files come late, and the next round goes on from there.
+            // The swap completes late, and the next round continues from there.
             bench.dir.run_pending();
             clean(&mut log, &bench);
             assert_eq!(offsets_of(&records(&log), "a"), [39]);

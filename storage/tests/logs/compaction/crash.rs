@@ -1,4 +1,4 @@
-//! What a crash leaves of a round, at any of its steps and in random histories.
+//! Tests of crashes during compaction, at every step of a round and in random histories.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use crate::support::*;
 
 use super::support::*;
 
-/// S6: a power cut or a kill after every single change of the disk leaves the latest value of each key, and nothing that
-/// was not there.
+/// S6: after a power failure or a kill at any disk operation, the log has the latest value of each key, and no record that it did not have
+/// before.
 #[test]
 fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
-    // Small segments that become one: their files go in the same step.
+    // A larger segment size makes the round merge small segments, so that one swap removes several files.
     let larger = SegmentConfig {
         bytes: 3000,
         ..config().segment.clone()
@@ -66,7 +66,7 @@ fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
                         .any(|s| name.ends_with(s))
                 };
                 assert!(!bench.files().iter().any(odd), "{at}");
-                // And the next round finishes what this one began.
+                // The next round completes the interrupted work.
                 fill(&mut log);
                 settle(&mut log, &bench);
                 clean(&mut log, &bench);
@@ -83,7 +83,7 @@ fn a_crash_at_any_step_of_a_round_keeps_every_latest_value() {
     assert!(steps > 150, "{steps} steps");
 }
 
-/// What a compacted log must hold: the keys' last records below its end, of every record that was ever appended.
+/// Every record that was appended. The compacted log must hold the latest record of each key below its log end.
 #[derive(Debug, Default)]
 struct Model {
     appended: Vec<Found>,
@@ -107,7 +107,7 @@ impl Model {
     }
 }
 
-/// One life of a process: appends, rounds, closing, and an end without notice.
+/// One run of the process, which appends, cleans and closes at random, and then exits without a clean stop.
 fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let config = Arc::new(LogConfig {
@@ -168,7 +168,7 @@ fn live(disk: &SimDisk, model: &mut Model, rng: &mut Rng, at: &str) {
     }
 }
 
-/// S6 and 2 of the properties: whatever is done and whenever the power goes, the latest value of each key is there.
+/// S6: the latest value of each key survives any sequence of operations and power failures.
 #[test]
 fn random_histories_keep_every_latest_value() {
     let seeds = std::env::var("OTTLA_SEEDS").ok();

@@ -1,4 +1,4 @@
-//! What the cleaner notes about a log that it does not get on with.
+//! Tests of the holdups that the cleaner reports when it makes no progress on a log.
 
 use std::time::Duration;
 

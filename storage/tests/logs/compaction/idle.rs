@@ -11,7 +11,7 @@ use super::support::*;
 use super::transactions::{end_txn, markers, txn_batch};
 use crate::support::*;
 
-/// Does what the cleaner would do now, and returns the number of rounds.
+/// Runs rounds for as long as one is due, and returns their number.
 fn run_cleaner(log: &mut PartitionLog, bench: &Bench) -> usize {
     let compacted = compacted(bench, log.key());
     for rounds in 0..5 {
@@ -31,7 +31,7 @@ fn with_tombstone(log: &mut PartitionLog, bench: &Bench) {
     assert_eq!(run_cleaner(log, bench), 1);
 }
 
-/// Only a dirty part made a round due, so the tombstone stayed until more was written.
+/// Regression: only dirty records made a round due, so an expired tombstone stayed until more records were written.
 #[test]
 fn an_expired_tombstone_gets_one_round_also_after_the_log_was_closed() {
     for is_reopened in [false, true] {
@@ -54,7 +54,7 @@ fn an_expired_tombstone_gets_one_round_also_after_the_log_was_closed() {
     }
 }
 
-/// After each change of leader that cut off a record, the cleaner read the whole log again.
+/// Regression: the cleaner read the whole log again after each leader change that truncated a record.
 #[test]
 fn a_truncation_above_the_clean_part_causes_no_round() {
     let (_disk, bench, mut log) = open(&config());
@@ -68,7 +68,7 @@ fn a_truncation_above_the_clean_part_causes_no_round() {
     assert_eq!(run_cleaner(&mut log, &bench), 0);
 }
 
-/// R10.
+/// R10: a tombstone stays until every replica has cleaned past it.
 #[test]
 fn a_tombstone_that_another_replica_needs_causes_no_round() {
     let (_disk, bench, mut log) = open(&config());
@@ -118,7 +118,7 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
     };
     let day = Duration::from_hours(24);
     let week = config.segment.age;
-    // The rounds take the values, the tombstone, and the marker.
+    // Three rounds remove the values, the tombstone and the marker, in that order.
     assert_eq!(
         [day, week, day, day, week].map(&mut rounds_after),
         [0, 1, 1, 1, 0]
@@ -128,7 +128,7 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
     assert_eq!(markers(&log), []);
 }
 
-/// This is the load of the two internal topics, whose keys come and go.
+/// This is the workload of the two internal topics, whose keys are constantly created and deleted.
 #[test]
 fn a_steady_churn_of_keys_and_transactions_does_not_grow_the_log() {
     let (_disk, bench, mut log) = open(&config());

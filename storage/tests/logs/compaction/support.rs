@@ -1,4 +1,4 @@
-//! What the tests of the cleaner share: keyed records, a round that is served as it waits, and what a reader finds.
+//! Helpers for the cleaner's tests. They write keyed records, run a round on the test's thread, and read the result.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -59,7 +59,7 @@ pub(super) fn put(log: &mut PartitionLog, records: &[Keyed<'_>]) {
     .unwrap();
 }
 
-/// Writes records until the log has rolled, so that all that was put before is sealed.
+/// Appends records until the log rolls, so that all earlier records are in sealed segments.
 pub(super) fn fill(log: &mut PartitionLog) {
     let base = log.view().active_base();
     while log.view().active_base() == base {
@@ -70,7 +70,7 @@ pub(super) fn fill(log: &mut PartitionLog) {
     }
 }
 
-/// Everything is committed, flushed, and the journal has heard of it.
+/// Commits and flushes all records, and lets the journal record the new recovery point.
 pub fn settle(log: &mut PartitionLog, bench: &Bench) {
     log.note_high_watermark(log.log_end());
     log.request_flush();
@@ -91,11 +91,11 @@ pub fn tools() -> CleanTools {
 
 pub(super) type Before<'a> = dyn FnMut(&mut PartitionLog, &Bench, u32) + 'a;
 
-/// Does what a partition's driver and its directory's thread do, whenever the round waits for them.
+/// Does the work of the partition's driver and of the I/O thread whenever the round waits for them.
 pub(super) struct Serving<'a> {
     pub(super) log: &'a mut PartitionLog,
     pub(super) bench: &'a Bench,
-    /// Called before the writer is served, with how often that was.
+    /// Called each time the round waits, before the writer answers. It receives the number of waits so far.
     pub(super) before: Box<Before<'a>>,
     pub(super) count: u32,
 }

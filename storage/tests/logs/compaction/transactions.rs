@@ -1,4 +1,4 @@
-//! What becomes of transactions: aborted data goes, committed data is data, and what is undecided stays.
+//! Tests of compacting transactions. Aborted records are removed, committed ones are compacted normally, and undecided ones are kept.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ pub(super) fn markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
     control.map(of).collect()
 }
 
-/// What belongs to an open transaction is not cleaned. Of an aborted one the data goes first, and the marker once none of it is left.
+/// An open transaction is not cleaned. An aborted transaction loses its records first, and its marker once no record is left.
 #[test]
 fn aborted_data_goes_at_once_and_markers_when_nothing_is_left() {
     let (_disk, bench, mut log) = open(&config());
@@ -88,7 +88,7 @@ fn aborted_data_goes_at_once_and_markers_when_nothing_is_left() {
     .unwrap();
     end_txn(&mut log, 1, false);
     end_txn(&mut log, 2, true);
-    // One whose end lies behind the cleaned part.
+    // A transaction whose marker lies after the cleaned range.
     append(
         &mut log,
         epoch(1),
@@ -97,7 +97,7 @@ fn aborted_data_goes_at_once_and_markers_when_nothing_is_left() {
     .unwrap();
     fill(&mut log);
     end_txn(&mut log, 3, false);
-    // And an open one.
+    // A transaction that stays open.
     append(&mut log, epoch(1), txn_batch(4, 0, &[("a", Some("open"))])).unwrap();
     fill(&mut log);
     settle(&mut log, &bench);
@@ -119,7 +119,7 @@ fn aborted_data_goes_at_once_and_markers_when_nothing_is_left() {
     assert_eq!(values(&found, "a"), ["committed before"]);
     assert_eq!(values(&found, "b"), ["b"]);
     assert_eq!(values(&found, "t"), ["in a transaction"]);
-    // Data was met in this round, so that markers stay. Each producer's last batch is its marker or its data.
+    // All markers stay, because this round still found records of their transactions.
     assert_eq!(
         markers(&log)
             .iter()
@@ -129,7 +129,7 @@ fn aborted_data_goes_at_once_and_markers_when_nothing_is_left() {
     );
     assert!(markers(&log).iter().all(|(_, _, has_horizon)| !has_horizon));
 
-    // The next round meets no data of 1, but an empty batch: that one is its producer's last. Nobody remembers it now.
+    // Producer 1 now has only an empty batch, which was kept as its last one. Expire the producers, so that it can be removed too.
     end_txn(&mut log, 4, true);
     bench.clock.advance(Duration::from_hours(48));
     log.expire_producers(WallMillis::from_millis(1_000_000 + 48 * 3_600_000));
@@ -159,12 +159,12 @@ fn aborted_data_goes_at_once_and_markers_when_nothing_is_left() {
     assert_eq!(values(&records(&log), "t"), ["in a transaction"]);
 }
 
-/// The walk that maps keys went past an aborted transaction's marker without noticing: whatever its producer wrote after it
-/// counted as aborted there, and superseded nothing.
+/// Regression: the scan that builds the offset map missed an abort marker. It treated the producer's later records as aborted too, so they
+/// superseded nothing.
 #[test]
 fn a_producer_that_aborted_goes_on_with_its_next_transaction() {
     let (_disk, bench, mut log) = open(&config());
-    // The first batch of an epoch stays, so the second round meets this transaction, too: below where it begins to map.
+    // The first batch of an epoch is kept, so the second round also sees this transaction, below its first dirty offset.
     append(
         &mut log,
         epoch(1),
@@ -189,8 +189,8 @@ fn a_producer_that_aborted_goes_on_with_its_next_transaction() {
     }
 }
 
-/// A marker above the high watermark may be cut off, or not be the end that a new leader writes. A transaction whose marker
-/// the round must not look at counted as committed, and what it overwrote was gone although it was aborted.
+/// A marker above the high watermark may still be truncated or replaced, so the round must ignore it. Regression: the round then treated
+/// the transaction as committed, and removed values that only aborted records had overwritten.
 #[test]
 fn a_transaction_that_is_not_decided_ends_the_round() {
     let (_disk, bench, mut log) = open(&config());
@@ -213,7 +213,7 @@ fn a_transaction_that_is_not_decided_ends_the_round() {
     assert_eq!(report.first_dirty, began);
     assert_eq!(offsets_of(&records(&log), "a"), [2, 3]);
     assert_eq!(offsets_of(&records(&log), "b"), [1]);
-    // There is nothing that another round could do before the end is known.
+    // Another round can do nothing until the transaction's outcome is stable.
     let refused = clean_with(&mut log, &bench, &tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(refused, CleanError::Aborted), "{refused}");
     end_txn(&mut log, 2, true);

@@ -22,7 +22,7 @@ use crate::support::*;
 /// An offset and a value. No value is used twice.
 type Record = (i64, String);
 
-/// What a log must hold after a power failure, and what it may hold.
+/// The records that a log must hold after a power failure, and those that it may hold.
 #[derive(Default)]
 struct Promise {
     required: BTreeSet<Record>,
@@ -111,7 +111,7 @@ impl Workload {
         Some(())
     }
 
-    /// Lets the directories work, and takes every flushed record for acknowledged.
+    /// Runs the directories' pending work, and treats every flushed record as acknowledged.
     fn work(&mut self) -> Option<()> {
         let ends = |logs: &BTreeMap<LogKey, (PartitionLog, usize)>| -> Vec<i64> {
             let logs = logs.values();
