@@ -23,18 +23,18 @@ use tokio::sync::{Mutex, watch};
 use super::Broker;
 use super::context::ConnectionContext;
 use super::controller_channel::{ClientRequest, ControllerChannel, Unanswered};
-use super::partitions::is_shown;
+use super::partitions::is_advertised;
 
 /// The shortest wait for the controller, even if the request's timeout is 0. An answer usually takes milliseconds, and a timeout
 /// would needlessly leave the client unsure of the outcome.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
-const PATIENCE_MAX: Duration = Duration::from_mins(5);
+const CONTROLLER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const CONTROLLER_TIMEOUT_MAX: Duration = Duration::from_mins(5);
 /// The timeout for allocating a block of producer ids. It is short, because a producer is waiting and will retry.
 const PRODUCER_IDS_WITHIN: Duration = Duration::from_secs(5);
 /// The timeout for a request that is forwarded to the controller. It equals Kafka's default `request.timeout.ms`.
 const FORWARD_WITHIN: Duration = Duration::from_secs(30);
 /// How long a response may wait for this broker to apply the change that the request made.
-const APPLY_PATIENCE: Duration = Duration::from_secs(1);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state that the admin handlers share.
 #[derive(Debug)]
@@ -122,9 +122,9 @@ impl From<Unanswered> for ControllerError {
 }
 
 /// How long a request with this timeout waits for the controller.
-pub(crate) fn patience(timeout_ms: i32) -> Duration {
+pub(crate) fn controller_timeout(timeout_ms: i32) -> Duration {
     let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    asked.clamp(PATIENCE_MIN, PATIENCE_MAX)
+    asked.clamp(CONTROLLER_TIMEOUT_MIN, CONTROLLER_TIMEOUT_MAX)
 }
 
 impl Broker {
@@ -134,7 +134,7 @@ impl Broker {
         timeout_ms: i32,
         answer: impl Future<Output = Result<T, ControllerError>>,
     ) -> Result<T, NoAnswer> {
-        match tokio::time::timeout(patience(timeout_ms), answer).await {
+        match tokio::time::timeout(controller_timeout(timeout_ms), answer).await {
             Ok(answer) => Ok(answer?),
             Err(_) => Err(NoAnswer {
                 code: ErrorCode::RequestTimedOut,
@@ -143,13 +143,13 @@ impl Broker {
         }
     }
 
-    /// Waits until the current image has been applied to this broker's replicas, for at most `APPLY_PATIENCE`.
+    /// Waits until the current image has been applied to this broker's replicas, for at most `APPLY_TIMEOUT`.
     pub(crate) async fn caught_up(&self) {
         let version = self.metadata.load().version();
         let mut applied = self.applied.subscribe();
         let reached = applied.wait_for(|applied| *applied >= version);
         // The change is already committed, so a timeout here is not an error.
-        let _ = tokio::time::timeout(APPLY_PATIENCE, reached).await;
+        let _ = tokio::time::timeout(APPLY_TIMEOUT, reached).await;
     }
 
     /// Allocates a producer id that is unique in the cluster.
@@ -206,7 +206,7 @@ impl Broker {
 
     /// Forwards a client's request to the controller, and waits briefly until this broker has applied the resulting change.
     /// Returns `None` if this node is the controller and must handle the request itself.
-    pub(crate) async fn forwarded(
+    pub(crate) async fn forward_to_controller(
         &self,
         connection: &ConnectionContext,
         frame: &[u8],
@@ -219,9 +219,7 @@ impl Broker {
         };
         match self.admin.channel.forward(request, FORWARD_WITHIN).await {
             Ok(answered) => {
-                self.metadata
-                    .reached(answered.version, APPLY_PATIENCE)
-                    .await;
+                self.metadata.reached(answered.version, APPLY_TIMEOUT).await;
                 self.caught_up().await;
                 Some(Ok(answered.body))
             }
@@ -257,7 +255,7 @@ impl Broker {
                 image
                     .brokers()
                     .find(*leader)
-                    .is_some_and(|broker| is_shown(broker))
+                    .is_some_and(|broker| is_advertised(broker))
             })
             .unwrap_or(self.id)
     }

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_clear_answer_ends_a_proposal() {
+    fn a_proposal_is_resent_until_it_has_a_definite_result() {
         let result = |error_code| PartitionData {
             error_code,
             leader_epoch: 3,

@@ -190,8 +190,8 @@ pub fn apply(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let mut configs = Configs::new(here, image);
     configure(&mut configs, delta);
     create_and_lead(&mut configs, delta);
-    tell_of_brokers(here, delta, image.version());
-    tell_of_directories(here, delta, image);
+    notify_inactive_brokers(here, delta, image.version());
+    notify_offline_followers(here, delta, image);
 }
 
 fn is_here(here: Here<'_>, partition: &PartitionImage) -> bool {
@@ -325,7 +325,7 @@ fn create_and_lead(configs: &mut Configs<'_>, delta: &MetadataDelta) {
 }
 
 /// Tells this broker's leaders which brokers have become inactive or have restarted, so that commits do not wait for them.
-fn tell_of_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
+fn notify_inactive_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     let is_active =
         |side: &Option<Arc<BrokerImage>>| side.as_ref().is_some_and(|broker| broker.is_active());
     let gone = delta.brokers.iter().filter(|(_, change)| {
@@ -344,7 +344,7 @@ fn tell_of_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
 
 /// Tells this broker's leaders not to wait for followers whose directory is offline, or that are kept out of the ISR because their
 /// disk is full or their broker is sidelined.
-fn tell_of_directories(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
+fn notify_offline_followers(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let tell = |topic: TopicId, index: PartitionIndex, partition: &PartitionImage| {
         if partition.leader != Some(here.id) {
             return;

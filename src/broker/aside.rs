@@ -34,7 +34,7 @@ type Job = Box<dyn FnOnce(Rc<Core>) -> Pin<Box<dyn Future<Output = ()>>> + Send>
 
 /// The pool. Its threads start on demand, and exit when the pool is dropped.
 #[derive(Debug, Default)]
-pub(super) struct Aside {
+pub(super) struct LongRequestPool {
     threads: Mutex<Vec<Thread>>,
 }
 
@@ -47,7 +47,7 @@ struct Thread {
 
 /// A request, with the values from which another thread rebuilds its `Context`.
 #[derive(Debug)]
-struct Asked {
+struct OffloadedRequest {
     handle: Handle,
     broker: Arc<Broker>,
     connection: ConnectionContext,
@@ -58,22 +58,22 @@ struct Asked {
     unanswered: Option<ControllerError>,
     holding: Option<Holding>,
     body: Body,
-    answer: oneshot::Sender<Ended>,
+    answer: oneshot::Sender<FinalReply>,
 }
 
 /// A completed `Reply`, in a form that can be sent between threads.
 #[derive(Debug)]
-enum Ended {
+enum FinalReply {
     Ready(Response),
     Silent,
     Close(CloseReason),
 }
 
-impl Aside {
+impl LongRequestPool {
     /// Handles the request on one of the pool's threads.
     pub(crate) async fn answer(cx: Context, body: Body, handle: Handle) -> Reply {
         let (answer, answered) = oneshot::channel();
-        let asked = Asked {
+        let asked = OffloadedRequest {
             handle,
             broker: cx.broker.clone(),
             connection: ConnectionContext::clone(&cx.connection),
@@ -86,7 +86,7 @@ impl Aside {
             body,
             answer,
         };
-        match cx.broker.aside.idlest() {
+        match cx.broker.aside.least_busy_thread() {
             Ok(thread) => {
                 thread
                     .post(Box::new(|core| Box::pin(asked.settle(core))))
@@ -98,9 +98,9 @@ impl Aside {
             }
         }
         match answered.await {
-            Ok(Ended::Ready(response)) => Reply::Ready(response),
-            Ok(Ended::Silent) => Reply::Silent,
-            Ok(Ended::Close(reason)) => Reply::Close(reason),
+            Ok(FinalReply::Ready(response)) => Reply::Ready(response),
+            Ok(FinalReply::Silent) => Reply::Silent,
+            Ok(FinalReply::Close(reason)) => Reply::Close(reason),
             Err(_) => unreachable!("whoever panics ends the process"),
         }
     }
@@ -118,7 +118,7 @@ impl Aside {
             };
             let _ = answer.send(done);
         };
-        self.idlest()
+        self.least_busy_thread()
             .ok()?
             .post(Box::new(|core| Box::pin(job(core))))
             .await;
@@ -126,7 +126,7 @@ impl Aside {
     }
 
     /// Returns the thread with the fewest jobs. If all are busy and the pool is not full, starts a new one.
-    fn idlest(&self) -> std::io::Result<Thread> {
+    fn least_busy_thread(&self) -> std::io::Result<Thread> {
         let mut threads = self.threads.lock();
         let count = |thread: &&Thread| thread.count.load(Ordering::Acquire);
         let idlest = threads.iter().min_by_key(count).cloned();
@@ -176,7 +176,7 @@ async fn answer_all(mut requests: mpsc::Receiver<Job>, count: Arc<AtomicUsize>) 
     }
 }
 
-impl Asked {
+impl OffloadedRequest {
     async fn settle(self, core: Rc<Core>) {
         let cx = Context {
             broker: self.broker,
@@ -196,9 +196,9 @@ impl Asked {
             () = answer.closed() => return,
         };
         let _ = answer.send(match reply {
-            Reply::Ready(response) => Ended::Ready(response),
-            Reply::Close(reason) => Ended::Close(reason),
-            Reply::Silent | Reply::Waiting(_) | Reply::Held(_) => Ended::Silent,
+            Reply::Ready(response) => FinalReply::Ready(response),
+            Reply::Close(reason) => FinalReply::Close(reason),
+            Reply::Silent | Reply::Waiting(_) | Reply::Held(_) => FinalReply::Silent,
         });
     }
 }

@@ -68,12 +68,12 @@ pub struct Reports(BTreeMap<ReplicaKey, Report>);
 struct Report {
     directory: DirectoryId,
     /// Once the controller has accepted the report, the metadata version that should show it.
-    taken_at: Option<ImageVersion>,
+    accepted_at: Option<ImageVersion>,
 }
 
 impl Report {
     fn is_due(&self, image: &MetadataImage) -> bool {
-        self.taken_at
+        self.accepted_at
             .is_none_or(|version| version <= image.version())
     }
 }
@@ -83,7 +83,7 @@ impl Reports {
     pub fn add(&mut self, key: ReplicaKey, directory: DirectoryId) {
         let report = Report {
             directory,
-            taken_at: None,
+            accepted_at: None,
         };
         self.0.insert(key, report);
     }
@@ -123,7 +123,7 @@ impl Reports {
     fn answered(&mut self, key: ReplicaKey, sent: DirectoryId, error: ErrorCode, at: ImageVersion) {
         match (error, self.0.get_mut(&key)) {
             (ErrorCode::None, Some(report)) if report.directory == sent => {
-                report.taken_at = Some(at);
+                report.accepted_at = Some(at);
             }
             (ErrorCode::InvalidRequest, Some(report)) if report.directory == sent => {
                 // A retry would fail in the same way.
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_stands_until_the_metadata_show_it() {
+    fn a_report_is_kept_until_the_metadata_show_it() {
         let image = image(500, 2);
         let mut reports = Reports::default();
         reports.add(key(500, 0), directory(7000));
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_goes_by_directory_and_topic_and_its_answer_is_read_back() {
+    fn a_request_groups_replicas_by_directory_and_topic() {
         let due = [
             (key(500, 0), directory(7000)),
             (key(500, 1), directory(8000)),

@@ -14,7 +14,7 @@ use ottla_storage::{FileRange, LogView, Offset, ReadError, ReadLimits, fs};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::context::Context;
-use crate::workers::Line;
+use crate::workers::ThreadPool;
 
 /// The most jobs that run at once.
 const RUNNING_MAX: usize = 64;
@@ -30,14 +30,14 @@ const EXPECTED_COUNT: u8 = 32;
 #[derive(Debug)]
 pub(crate) struct ColdReads {
     turns: Semaphore,
-    line: Line,
+    line: ThreadPool,
 }
 
 impl Default for ColdReads {
     fn default() -> Self {
         Self {
             turns: Semaphore::new(RUNNING_MAX),
-            line: Line::new("cold-read", THREAD_COUNT_MAX, 0),
+            line: ThreadPool::new("cold-read", THREAD_COUNT_MAX, 0),
         }
     }
 }

@@ -22,7 +22,7 @@ use staleness::Staleness;
 /// A gap of `session / SESSION_PART` between two clock readings counts as a pause. A shorter gap cannot make the session expire.
 const SESSION_PART: u32 = 4;
 /// How many times the clock is read within the shortest gap that counts as a pause.
-const LOOKS: u32 = 3;
+const TICKS_PER_PAUSE: u32 = 3;
 /// The longest time for which requests wait after a pause.
 const WAKE_WAIT: Duration = Duration::from_secs(3);
 /// How often a waiting request checks again.
@@ -30,9 +30,9 @@ const WAKE_POLL: Duration = Duration::from_millis(10);
 
 /// An optional time that the data cores read without a lock.
 #[derive(Debug)]
-struct Moment(AtomicU64);
+struct AtomicTime(AtomicU64);
 
-impl Moment {
+impl AtomicTime {
     const NONE: u64 = u64::MAX;
 
     const fn none() -> Self {
@@ -55,11 +55,11 @@ impl Moment {
 pub struct Contact {
     session: Duration,
     /// The send time of the last heartbeat whose answer showed this broker as unfenced.
-    heard: Moment,
+    heard: AtomicTime,
     /// The last regular clock reading. It is unset before the broker starts and after it has stopped.
-    looked: Moment,
+    last_tick: AtomicTime,
     /// When the last pause ended. It is cleared once the controller answers a later heartbeat.
-    woke: Moment,
+    resumed_at: AtomicTime,
     staleness: Mutex<Staleness>,
     /// This flag and the next copy the results of `staleness`, so that they can be read without its lock.
     is_stale: AtomicBool,
@@ -71,9 +71,9 @@ impl Contact {
     pub(super) fn new(session: Duration) -> Self {
         Self {
             session,
-            heard: Moment::none(),
-            looked: Moment::none(),
-            woke: Moment::none(),
+            heard: AtomicTime::none(),
+            last_tick: AtomicTime::none(),
+            resumed_at: AtomicTime::none(),
             staleness: Mutex::default(),
             is_stale: AtomicBool::new(false),
             is_replaced: AtomicBool::new(false),
@@ -138,43 +138,43 @@ impl Contact {
         (self.session / SESSION_PART).max(Duration::from_millis(1))
     }
 
-    /// How often [`Self::look`] must be called.
-    pub(super) fn look_interval(&self) -> Duration {
-        (self.shortest_pause() / LOOKS).max(Duration::from_millis(1))
+    /// How often [`Self::record_tick`] must be called.
+    pub(super) fn tick_interval(&self) -> Duration {
+        (self.shortest_pause() / TICKS_PER_PAUSE).max(Duration::from_millis(1))
     }
 
     /// Records a regular clock reading, and returns whether the process was paused since the previous one.
-    pub(super) fn look(&self, now: MonoMillis) -> bool {
+    pub(super) fn record_tick(&self, now: MonoMillis) -> bool {
         let is_pause = self.is_pause(now);
         if is_pause {
-            // Set `woke` before `looked`, so that a core that sees the new reading also sees the pause.
-            self.woke.set(Some(now));
+            // Set `resumed_at` before `last_tick`, so that a core that sees the new reading also sees the pause.
+            self.resumed_at.set(Some(now));
         }
-        self.looked.set(Some(now));
+        self.last_tick.set(Some(now));
         is_pause
     }
 
     /// Turns off the detection of pauses, because the regular clock readings stop.
-    pub(super) fn stop_looking(&self) {
-        self.looked.set(None);
+    pub(super) fn stop_pause_detection(&self) {
+        self.last_tick.set(None);
     }
 
     fn is_pause(&self, now: MonoMillis) -> bool {
-        let looked = self.looked.get();
+        let looked = self.last_tick.get();
         looked.is_some_and(|at| now.since(at) >= self.shortest_pause())
     }
 
     /// Records that the broker has applied all metadata that the controller had when it answered the heartbeat sent at `sent`.
     pub(super) fn caught_up(&self, sent: MonoMillis) {
-        if self.woke.get().is_some_and(|woke| woke <= sent) {
-            self.woke.set(None);
+        if self.resumed_at.get().is_some_and(|woke| woke <= sent) {
+            self.resumed_at.set(None);
         }
     }
 
     /// Whether the process was paused a moment ago, and has not heard from the controller since.
     pub(super) fn is_waking(&self, now: MonoMillis) -> bool {
         let is_recent = |woke| now.since(woke) < WAKE_WAIT;
-        self.is_pause(now) || self.woke.get().is_some_and(is_recent)
+        self.is_pause(now) || self.resumed_at.get().is_some_and(is_recent)
     }
 
     /// Waits while the broker [is waking](Self::is_waking), and at most for [`WAKE_WAIT`].
@@ -194,7 +194,7 @@ mod tests {
 
     impl Contact {
         pub(crate) fn pretend_pause(&self, woke: MonoMillis) {
-            self.woke.set(Some(woke));
+            self.resumed_at.set(Some(woke));
         }
     }
 
@@ -217,22 +217,22 @@ mod tests {
     }
 
     #[test]
-    fn only_a_long_gap_between_regular_looks_is_a_pause() {
+    fn only_a_long_gap_between_clock_readings_is_a_pause() {
         let contact = contact();
         assert!(!contact.is_waking(at(5_000)), "the broker has not started");
-        assert!(!contact.look(at(5_000)));
-        assert!(!contact.look(at(6_999)));
+        assert!(!contact.record_tick(at(5_000)));
+        assert!(!contact.record_tick(at(6_999)));
         assert!(!contact.is_waking(at(8_998)));
         assert!(contact.is_waking(at(8_999)), "a core may wake up first");
-        contact.stop_looking();
+        contact.stop_pause_detection();
         assert!(!contact.is_waking(at(50_000)), "the broker has stopped");
     }
 
     #[test]
     fn only_a_heartbeat_that_was_sent_after_the_pause_ends_the_wait_early() {
         let contact = contact();
-        contact.look(at(1_000));
-        assert!(contact.look(at(9_000)));
+        contact.record_tick(at(1_000));
+        assert!(contact.record_tick(at(9_000)));
         contact.caught_up(at(1_000));
         assert!(contact.is_waking(at(9_001)));
         contact.caught_up(at(9_000));
@@ -244,7 +244,7 @@ mod tests {
     fn the_wait_after_a_pause_ends_without_a_controller() {
         let contact = contact();
         for now in [1_000, 9_000, 10_000, 11_000] {
-            contact.look(at(now));
+            contact.record_tick(at(now));
         }
         assert!(contact.is_waking(at(11_999)));
         assert!(!contact.is_waking(at(12_000)));

@@ -34,7 +34,7 @@ use super::members;
 /// The pauses between attempts to reach the controller.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 /// How often a pending call checks whether the quorum's leader has changed.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a forwarded request still waits for a former leader's answer. The request itself may have caused the change of leader.
 const HANDOVER_GRACE: Duration = Duration::from_secs(2);
 /// The value of `hint` when no other node has named a leader.
@@ -301,7 +301,7 @@ impl Inner {
                 let within = deadline.since(clock::mono());
                 let carried = tokio::select! {
                     carried = self.carry.carry(&peer, class, &body, within) => carried,
-                    () = self.deposed(target.leader, class) => return Err(Unanswered::OutcomeUnknown),
+                    () = self.leader_changed(target.leader, class) => return Err(Unanswered::OutcomeUnknown),
                 };
                 match carried {
                     Ok(bytes) => bytes,
@@ -318,10 +318,10 @@ impl Inner {
                 }
             }
         };
-        self.judge(&bytes)
+        self.decode_answer(&bytes)
     }
 
-    fn judge(&self, bytes: &[u8]) -> Result<Attempt, Unanswered> {
+    fn decode_answer(&self, bytes: &[u8]) -> Result<Attempt, Unanswered> {
         if bytes.is_empty() {
             // An empty answer means that the other node is still starting.
             self.hint.store(NO_HINT, Ordering::Relaxed);
@@ -384,11 +384,11 @@ impl Inner {
     }
 
     /// Completes once this node learns of a new leader other than `asked`. Forwarded requests get `HANDOVER_GRACE` on top.
-    async fn deposed(&self, asked: BrokerId, class: CarryClass) {
+    async fn leader_changed(&self, asked: BrokerId, class: CarryClass) {
         // Only a change counts, because `asked` may come from a hint that is newer than this node's view.
         let known = self.quorum.leader();
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
             let now = self.quorum.leader();
             if now.is_some() && now != known && now != Some(asked) {
                 break;

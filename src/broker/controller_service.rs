@@ -321,7 +321,7 @@ impl ControllerService {
             };
             Ok((None, response))
         };
-        let named = known(request.broker_id, request.broker_epoch);
+        let named = parse_broker_and_epoch(request.broker_id, request.broker_epoch);
         let Some((broker, epoch)) = named else {
             return refused(ErrorCode::StaleBrokerEpoch);
         };
@@ -391,7 +391,8 @@ impl ControllerService {
                 ..AlterPartitionResponse::default()
             })
         };
-        let Some((broker, epoch)) = known(request.broker_id, request.broker_epoch) else {
+        let Some((broker, epoch)) = parse_broker_and_epoch(request.broker_id, request.broker_epoch)
+        else {
             return refused(ErrorCode::StaleBrokerEpoch);
         };
         let command = altering((broker, epoch), request);
@@ -424,7 +425,8 @@ impl ControllerService {
                 ..AssignReplicasToDirsResponse::default()
             })
         };
-        let Some((broker, epoch)) = known(request.broker_id, request.broker_epoch) else {
+        let Some((broker, epoch)) = parse_broker_and_epoch(request.broker_id, request.broker_epoch)
+        else {
             return refused(ErrorCode::StaleBrokerEpoch);
         };
         let directories = request.directories.iter().map(|directory| {
@@ -460,7 +462,8 @@ impl ControllerService {
                 ..AllocateProducerIdsResponse::default()
             })
         };
-        let Some((broker, epoch)) = known(request.broker_id, request.broker_epoch) else {
+        let Some((broker, epoch)) = parse_broker_and_epoch(request.broker_id, request.broker_epoch)
+        else {
             return refused(ErrorCode::StaleBrokerEpoch);
         };
         let allocated = self.0.controller.allocate_producer_ids(broker, epoch).await;
@@ -487,7 +490,7 @@ fn unless_not_controller<T>(
     }
 }
 
-fn known(broker: i32, epoch: i64) -> Option<(BrokerId, BrokerEpoch)> {
+fn parse_broker_and_epoch(broker: i32, epoch: i64) -> Option<(BrokerId, BrokerEpoch)> {
     BrokerId::from_wire(broker).zip(BrokerEpoch::from_wire(epoch))
 }
 

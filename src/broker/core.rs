@@ -17,7 +17,7 @@ use super::timer::{TimerId, Timers};
 pub struct Core {
     timers: RefCell<Timers>,
     /// Wakes the timer task when the alarm has moved to an earlier time.
-    sooner: Notify,
+    alarm_moved: Notify,
 }
 
 impl Core {
@@ -25,22 +25,22 @@ impl Core {
     pub fn start() -> Rc<Self> {
         let core = Rc::new(Self {
             timers: RefCell::default(),
-            sooner: Notify::new(),
+            alarm_moved: Notify::new(),
         });
-        tokio::task::spawn_local(core.clone().keep_time());
+        tokio::task::spawn_local(core.clone().drive_timers());
         core
     }
 
-    async fn keep_time(self: Rc<Self>) {
+    async fn drive_timers(self: Rc<Self>) {
         loop {
             let alarm = self.timers.borrow().alarm();
             let Some(alarm) = alarm else {
-                self.sooner.notified().await;
+                self.alarm_moved.notified().await;
                 continue;
             };
             tokio::select! {
                 () = tokio::time::sleep(alarm.since(clock::mono())) => self.timers.borrow_mut().advance(clock::mono()),
-                () = self.sooner.notified() => {}
+                () = self.alarm_moved.notified() => {}
             }
         }
     }
@@ -51,7 +51,7 @@ impl Core {
         let before = timers.alarm();
         let id = timers.set(deadline, waker);
         if timers.alarm() != before {
-            self.sooner.notify_one();
+            self.alarm_moved.notify_one();
         }
         Timer {
             core: self.clone(),

@@ -26,7 +26,7 @@ use ottla_wire::private;
 use ottla_wire::reader::Reader;
 
 use super::Broker;
-use super::aside::Aside;
+use super::aside::LongRequestPool;
 use super::audit;
 use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
@@ -228,7 +228,7 @@ fn route(cx: Context, body: Body) -> Reply {
     {
         Reply::held(by_controller(cx, body))
     } else {
-        here_or_aside(cx, body)
+        handle_locally(cx, body)
     }
 }
 
@@ -237,12 +237,12 @@ const LONG_REQUEST_SIZE: usize = 8 << 10;
 /// The lower threshold for `JoinGroup`, because the response to the group's leader contains the request data of every member.
 const LONG_JOIN_SIZE: usize = 1 << 10;
 
-pub(super) fn here_or_aside(cx: Context, body: Body) -> Reply {
+pub(super) fn handle_locally(cx: Context, body: Body) -> Reply {
     if cx.api == ApiKey::CallRegistry {
         // A call may parse a schema, and another broker sends the calls of many clients over one connection.
-        Reply::waiting(Aside::answer(cx, body, dispatch))
+        Reply::waiting(LongRequestPool::answer(cx, body, dispatch))
     } else if is_long(&cx, &body) {
-        Reply::held(Aside::answer(cx, body, dispatch))
+        Reply::held(LongRequestPool::answer(cx, body, dispatch))
     } else {
         dispatch(cx, body)
     }
@@ -407,16 +407,20 @@ async fn by_controller(cx: Context, body: Body) -> Reply {
 /// Forwards the request, unless this node is the controller. If forwarding fails, the local handler builds the error response, or
 /// closes the connection if the body is malformed.
 pub(super) async fn ask_controller(mut cx: Context, body: Body) -> Reply {
-    match cx.broker.forwarded(&cx.connection, &body.frame).await {
-        Some(Ok(answer)) => return passed_back(&cx, &answer),
+    match cx
+        .broker
+        .forward_to_controller(&cx.connection, &body.frame)
+        .await
+    {
+        Some(Ok(answer)) => return reply_from_controller(&cx, &answer),
         Some(Err(error)) => cx.unanswered = Some(error),
         None => {}
     }
-    here_or_aside(cx, body).settled().await
+    handle_locally(cx, body).settled().await
 }
 
 /// Turns the controller's response to a forwarded request into the reply to the client.
-fn passed_back(cx: &Context, answer: &[u8]) -> Reply {
+fn reply_from_controller(cx: &Context, answer: &[u8]) -> Reply {
     // The controller enforces the mutation quota. These responses start with the throttle time, which this connection must apply.
     if matches!(
         cx.api,
@@ -636,7 +640,7 @@ fn dispatch(cx: Context, body: Body) -> Reply {
         ApiKey::PushTelemetry => handle!(cx, body, push_telemetry::PushTelemetryRequest),
         // This must not block later requests, because another broker verifies many transactions over one connection.
         ApiKey::AddPartitionsToTxn
-            if cx.version >= handler::add_partitions_to_txn::OF_BROKERS_SINCE =>
+            if cx.version >= handler::add_partitions_to_txn::SENT_BY_BROKERS_SINCE =>
         {
             handle!(
                 waiting,

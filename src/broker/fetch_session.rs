@@ -30,9 +30,9 @@ use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::holdings::{Hold, Holder, Kind, Size};
 
-pub(crate) use last_fetch::{LastFetch, Room};
+pub(crate) use last_fetch::{LastFetch, LastFetchBudget};
+use line::FetchQueue;
 pub use line::Grant;
-use line::Line;
 pub use partitions::{Offsets, Partitions, Place, Viewpoint};
 
 /// A session can be evicted for any new session once it has been idle this long, and for a larger one once it is this old.
@@ -178,7 +178,7 @@ pub enum SessionError {
 pub struct Session {
     /// The partitions that the session fetches.
     pub partitions: Partitions,
-    line: Line,
+    line: FetchQueue,
     is_closed: bool,
 }
 
@@ -190,7 +190,7 @@ impl Session {
 
     /// Whether the fetch at the front of the queue may wait for records.
     pub fn may_wait(&self) -> bool {
-        !self.is_closed() && !self.line.is_crowded()
+        !self.is_closed() && !self.line.exceeds_grant()
     }
 
     /// Records that the current fetch was answered with `bytes` of records, and lets the next one proceed.

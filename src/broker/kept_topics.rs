@@ -81,7 +81,7 @@ async fn watch_disks(broker: &Arc<Broker>) {
             // Directories can share a disk, so each round frees space for only one of them.
             let dirs = own.replicas.directories().iter();
             dirs.filter(|dir| own.replicas.answers(dir))
-                .map(|dir| (dir.clone(), in_the_way(&image, dir, percent)))
+                .map(|dir| (dir.clone(), topics_to_purge(&image, dir, percent)))
                 .find(|(_, deletions)| !deletions.is_empty())
         });
         if let Ok(Some((dir, deletions))) = found.await {
@@ -93,7 +93,7 @@ async fn watch_disks(broker: &Arc<Broker>) {
 }
 
 /// The oldest kept topics in `dir` that must be purged so that `percent` of its disk is free. Protected topics are left out.
-fn in_the_way(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc<Deletion>> {
+fn topics_to_purge(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc<Deletion>> {
     let mut lacking = dir.bytes_to_free(percent);
     let mut deletions: Vec<_> = image.deletions().iter().cloned().collect();
     deletions.retain(|it| {

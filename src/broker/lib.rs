@@ -73,11 +73,11 @@ use tokio::sync::{Semaphore, watch};
 
 use activity::Activity;
 use admin::Admin;
-use aside::Aside;
+use aside::LongRequestPool;
 use client_metrics::ClientMetrics;
 use cold_reads::ColdReads;
 use contact::Contact;
-use fetch_session::{Room, SessionCache};
+use fetch_session::{LastFetchBudget, SessionCache};
 use metrics::Metrics;
 use pauses::Pauses;
 use peers::Peers;
@@ -152,12 +152,12 @@ pub struct Broker {
     /// The metrics that clients push.
     pub client_metrics: ClientMetrics,
     sessions: Mutex<SessionCache>,
-    last_fetches: Room,
+    last_fetches: LastFetchBudget,
     shares: share::Shares,
     schemas: registry::Schemas,
     workers: Workers,
     cold_reads: ColdReads,
-    aside: Aside,
+    aside: LongRequestPool,
     backlog_lookups: Arc<Semaphore>,
     recently_live: RecentlyLive,
     all_topics: handler::metadata::AllTopics,
@@ -227,11 +227,11 @@ impl Broker {
             applied: watch::Sender::new(ImageVersion::default()),
             registration,
             sessions: Mutex::new(SessionCache::new(session_count)),
-            last_fetches: Room::default(),
+            last_fetches: LastFetchBudget::default(),
             shares: share::Shares::default(),
             workers: Workers::default(),
             cold_reads: ColdReads::default(),
-            aside: Aside::default(),
+            aside: LongRequestPool::default(),
             backlog_lookups: Arc::new(Semaphore::new(backlog::LOOKUPS_MAX)),
             recently_live: RecentlyLive::default(),
             all_topics: handler::metadata::AllTopics::default(),

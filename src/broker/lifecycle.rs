@@ -19,7 +19,7 @@ mod full_disks;
 pub use driver::{End, Lifecycle, Registration};
 
 /// The heartbeat interval while the broker waits to catch up, to be unfenced or to shut down, which usually takes milliseconds.
-const SOON: Duration = Duration::from_millis(10);
+const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
 /// The pause after a first failure. It doubles with each further failure, up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -102,9 +102,9 @@ enum Call {
     /// No call is in flight.
     Idle,
     /// A call is in flight.
-    Out,
+    InFlight,
     /// A call is in flight, and the next one must be sent as soon as it is answered.
-    Chased,
+    InFlightThenUrgent,
 }
 
 /// The lifecycle state machine of one broker process.
@@ -115,15 +115,15 @@ pub struct Life {
     is_registered: bool,
     is_ready: bool,
     /// Whether the last health check passed.
-    is_sound: bool,
+    is_healthy: bool,
     call: Call,
     failures: u32,
     /// When the next call is due.
     next: MonoMillis,
     /// The deadline of the controlled shutdown.
-    give_up: Option<MonoMillis>,
+    shutdown_deadline: Option<MonoMillis>,
     /// When the broker stops waiting for its handovers, and asks to be fenced instead.
-    abandon: Option<MonoMillis>,
+    handover_deadline: Option<MonoMillis>,
     /// The time of the controller's last answer, or of the start of the shutdown if that is later.
     heard: MonoMillis,
 }
@@ -136,12 +136,12 @@ impl Life {
             interval,
             is_registered: false,
             is_ready: false,
-            is_sound: true,
+            is_healthy: true,
             call: Call::Idle,
             failures: 0,
             next: now,
-            give_up: None,
-            abandon: None,
+            shutdown_deadline: None,
+            handover_deadline: None,
             heard: now,
         }
     }
@@ -157,7 +157,7 @@ impl Life {
             return None;
         }
         let call = (self.call == Call::Idle).then_some(self.next);
-        let patience = self.give_up.map(|at| at.min(self.silent_at()));
+        let patience = self.shutdown_deadline.map(|at| at.min(self.silent_at()));
         call.into_iter().chain(patience).min()
     }
 
@@ -172,7 +172,7 @@ impl Life {
             }
             Event::Beaten(standing) => {
                 let is_urgent = self.answered(now);
-                self.beaten(standing, effects);
+                self.on_heartbeat_answer(standing, effects);
                 let pause = if is_urgent {
                     Duration::ZERO
                 } else {
@@ -190,9 +190,9 @@ impl Life {
                 self.is_ready = true;
                 self.hurry(now);
             }
-            Event::Vouched(is_sound) => {
-                if is_sound != self.is_sound {
-                    self.is_sound = is_sound;
+            Event::Vouched(is_healthy) => {
+                if is_healthy != self.is_healthy {
+                    self.is_healthy = is_healthy;
                     self.hurry(now);
                 }
             }
@@ -206,10 +206,10 @@ impl Life {
     fn answered(&mut self, now: MonoMillis) -> bool {
         self.failures = 0;
         self.heard = now;
-        std::mem::replace(&mut self.call, Call::Idle) == Call::Chased
+        std::mem::replace(&mut self.call, Call::Idle) == Call::InFlightThenUrgent
     }
 
-    fn beaten(&mut self, standing: Standing, effects: &mut Vec<Effect>) {
+    fn on_heartbeat_answer(&mut self, standing: Standing, effects: &mut Vec<Effect>) {
         if self.state == State::Starting && standing.is_caught_up {
             self.enter(State::Recovery, effects);
         }
@@ -230,7 +230,11 @@ impl Life {
             State::Recovery | State::Running => self.can_serve() && standing.is_fenced,
             State::ShuttingDown => false,
         };
-        if waits { SOON } else { self.interval }
+        if waits {
+            FAST_HEARTBEAT_INTERVAL
+        } else {
+            self.interval
+        }
     }
 
     fn failed(&mut self, now: MonoMillis) {
@@ -244,7 +248,7 @@ impl Life {
     /// The next call goes out as soon as it can, unless the last one failed.
     fn hurry(&mut self, now: MonoMillis) {
         if self.call != Call::Idle {
-            self.call = Call::Chased;
+            self.call = Call::InFlightThenUrgent;
         } else if self.failures == 0 {
             self.next = now;
         }
@@ -257,8 +261,8 @@ impl Life {
             State::Running => {
                 self.enter(State::PendingControlledShutdown, effects);
                 let for_handovers = patience.saturating_sub(patience / LAST_PART);
-                self.give_up = Some(now.saturating_add(patience));
-                self.abandon = Some(now.saturating_add(for_handovers));
+                self.shutdown_deadline = Some(now.saturating_add(patience));
+                self.handover_deadline = Some(now.saturating_add(for_handovers));
                 self.heard = now;
                 self.hurry(now);
             }
@@ -267,7 +271,7 @@ impl Life {
     }
 
     const fn can_serve(&self) -> bool {
-        self.is_ready && self.is_sound
+        self.is_ready && self.is_healthy
     }
 
     fn silent_at(&self) -> MonoMillis {
@@ -276,7 +280,7 @@ impl Life {
 
     fn act(&mut self, now: MonoMillis, effects: &mut Vec<Effect>) {
         let is_over = self
-            .give_up
+            .shutdown_deadline
             .is_some_and(|at| now >= at || now >= self.silent_at());
         if self.state == State::PendingControlledShutdown && is_over {
             self.enter(State::ShuttingDown, effects);
@@ -284,8 +288,8 @@ impl Life {
         if self.state == State::ShuttingDown || self.call != Call::Idle || now < self.next {
             return;
         }
-        self.call = Call::Out;
-        let is_abandoning = self.abandon.is_some_and(|at| now >= at);
+        self.call = Call::InFlight;
+        let is_abandoning = self.handover_deadline.is_some_and(|at| now >= at);
         effects.push(if self.is_registered {
             Effect::Beat {
                 wants_fence: !self.can_serve() || is_abandoning,

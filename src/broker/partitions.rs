@@ -22,9 +22,9 @@ use super::purgatory::WakeCell;
 use crate::ToErrorCode as _;
 
 /// How long a request waits for this broker's replicas to apply metadata that clients may already have seen.
-const APPLY_PATIENCE: Duration = Duration::from_secs(1);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request waits for a log to be opened.
-const OPEN_PATIENCE: Duration = Duration::from_secs(20);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A topic's name or id, as given in a request.
 #[derive(Clone, Copy, Debug)]
@@ -118,7 +118,7 @@ pub(crate) fn find_follower(
 
 /// Finds an in-sync follower in the consumer's rack (KIP-392), unless the leader is in that rack. Any in-sync replica will do,
 /// because each has all records that consumers may read.
-pub(crate) fn find_nearby(
+pub(crate) fn find_replica_in_rack(
     cx: &Context,
     image: &MetadataImage,
     topic: &TopicImage,
@@ -129,7 +129,7 @@ pub(crate) fn find_nearby(
     let is_nearby = |id: &BrokerId| {
         let broker = image.brokers().find(*id);
         let is_reachable = |broker: &BrokerImage| {
-            is_shown(broker) && broker.endpoint(&cx.connection.listener).is_some()
+            is_advertised(broker) && broker.endpoint(&cx.connection.listener).is_some()
         };
         broker.is_some_and(|broker| is_reachable(broker) && broker.rack.as_deref() == Some(rack))
     };
@@ -254,7 +254,7 @@ async fn await_view<T>(
     }
     let opened = Arc::new(WakeCell::default());
     let _watching = replica.watch(opened.clone());
-    let deadline = clock::mono().saturating_add(OPEN_PATIENCE);
+    let deadline = clock::mono().saturating_add(OPEN_TIMEOUT);
     let mut timer = None;
     std::future::poll_fn(|task| {
         opened.set(task.waker());
@@ -279,7 +279,7 @@ pub(crate) async fn catch_up(broker: &Broker, version: ImageVersion) -> bool {
     let mut applied = broker.applied.subscribe();
     let reached = applied.wait_for(|applied| *applied >= version);
     matches!(
-        tokio::time::timeout(APPLY_PATIENCE, reached).await,
+        tokio::time::timeout(APPLY_TIMEOUT, reached).await,
         Ok(Ok(_))
     )
 }
@@ -301,7 +301,7 @@ pub(crate) fn leader_hint(
 }
 
 /// Whether a broker is advertised to clients. A fenced broker is not, because its registered address may be unreachable.
-pub(crate) fn is_shown(broker: &BrokerImage) -> bool {
+pub(crate) fn is_advertised(broker: &BrokerImage) -> bool {
     !broker.is_fenced
 }
 
@@ -311,7 +311,7 @@ pub(crate) fn endpoint(
     image: &MetadataImage,
     broker: BrokerId,
 ) -> Option<(String, i32, Option<String>)> {
-    let broker = image.brokers().find(broker).filter(|b| is_shown(b))?;
+    let broker = image.brokers().find(broker).filter(|b| is_advertised(b))?;
     let endpoint = broker.endpoint(&cx.connection.listener)?;
     Some((
         endpoint.host.clone(),

@@ -60,14 +60,14 @@ struct Limit {
 /// One connection's cached quotas and its current throttle.
 #[derive(Debug, Default)]
 pub struct Allowance {
-    found: Mutex<Found>,
+    found: Mutex<CachedLimits>,
     /// The end of the throttle in microseconds of uptime, or 0 if the connection is not throttled.
     until: AtomicU64,
 }
 
 /// The quotas of the connection's last client id. They are valid while `digest` matches the quotas in the metadata.
 #[derive(Debug, Default)]
-struct Found {
+struct CachedLimits {
     digest: u64,
     client_id: String,
     limits: Vec<Limit>,
@@ -202,7 +202,7 @@ impl Meter<'_> {
         let mut found = self.connection.allowance.found.lock();
         if found.digest != quotas.digest() || found.client_id != client_id {
             let limits = QuotaKey::ALL.into_iter();
-            *found = Found {
+            *found = CachedLimits {
                 digest: quotas.digest(),
                 client_id: client_id.to_owned(),
                 limits: limits

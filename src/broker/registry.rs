@@ -231,7 +231,7 @@ fn check_enabled(broker: &Broker, image: &MetadataImage) -> Result<(), Refusal> 
 }
 
 /// Whether only the registry may create the topic `name`. It would mistake an auto-created `_schemas` for an external registry's topic.
-pub(crate) fn creates_itself(broker: &Broker, image: &MetadataImage, name: &str) -> bool {
+pub(crate) fn is_created_by_registry(broker: &Broker, image: &MetadataImage, name: &str) -> bool {
     name == TOPIC && check_enabled(broker, image).is_ok()
 }
 

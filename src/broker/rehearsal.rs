@@ -27,7 +27,7 @@ use ottla_wire::writer::Writer;
 
 use crate::authorize::has_authorizer;
 use crate::context::{Body, ConnectionContext, Context};
-use crate::dispatch::{SIZE_BYTES, ask_controller, here_or_aside};
+use crate::dispatch::{SIZE_BYTES, ask_controller, handle_locally};
 use crate::handler::create_topics::redact;
 
 impl Context {
@@ -63,7 +63,7 @@ pub(crate) async fn ask_if_authorized(cx: Context, body: Body) -> Reply {
         frame: body.frame.clone(),
         start: body.start,
     };
-    let rehearsed = here_or_aside(rehearsal, copy).settled().await;
+    let rehearsed = handle_locally(rehearsal, copy).settled().await;
     if !matches!(rehearsed, Reply::Ready(_)) {
         rehearsed
     } else if has_denied.load(Ordering::Relaxed) {

@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 
 use super::Broker;
 pub use source::Loan;
-use turns::Turns;
+use turns::RepairSchedule;
 
 /// The most replicas that are repaired at once. Each repair holds one response of batches in memory.
 const ATTEMPTS_MAX: usize = 4;
@@ -130,7 +130,7 @@ fn donors(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<Br
 
 /// Repairs replicas until the future is dropped. It needs a `LocalSet`, and must not run on a data core.
 pub async fn run(broker: Arc<Broker>) {
-    let (mut turns, mut attempts) = (Turns::default(), JoinSet::new());
+    let (mut turns, mut attempts) = (RepairSchedule::default(), JoinSet::new());
     refresh(&broker, &mut turns);
     loop {
         let now = clock::mono();
@@ -162,7 +162,7 @@ pub async fn run(broker: Arc<Broker>) {
 }
 
 /// Updates the repair schedule and the known losses to match the replicas that are damaged now.
-fn refresh(broker: &Broker, turns: &mut Turns) {
+fn refresh(broker: &Broker, turns: &mut RepairSchedule) {
     let damaged = broker.replicas.damaged().into_iter().map(|replica| {
         let holes = replica.condition().map(|it| it.holes);
         (replica.key(), holes.unwrap_or_default())
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loss_is_new_only_once_and_goes_with_its_hole() {
+    fn a_loss_is_reported_once_and_is_forgotten_with_its_hole() {
         let losses = Losses::default();
         let note = |found, holes| losses.note(KEY, &offsets(found), &offsets(holes));
         assert_eq!(note(&[(12, 15)], &[(10, 20)]), offsets(&[(12, 15)]));

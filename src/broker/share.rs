@@ -45,7 +45,7 @@ use crate::read_only;
 use lender::Lender;
 
 /// How long a request waits for its changes to be saved. It must stay below the 5 seconds that franz-go allows beyond a fetch's wait.
-const SAVE_PATIENCE: Duration = Duration::from_secs(4);
+const SAVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The longest member id, which is the length of a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
@@ -85,7 +85,7 @@ impl Refusal {
     }
 
     /// Adds the error code's standard message if there is no message yet.
-    pub(crate) fn worded(self) -> Self {
+    pub(crate) fn with_default_message(self) -> Self {
         let Self { code, message } = self;
         Self {
             code,
@@ -151,7 +151,7 @@ pub(crate) fn admit_member(
 
 /// The deadline for a request that starts to wait now for its changes to be saved.
 pub(crate) fn save_deadline() -> MonoMillis {
-    clock::mono().saturating_add(SAVE_PATIENCE)
+    clock::mono().saturating_add(SAVE_TIMEOUT)
 }
 
 fn rules(broker: &Broker, group: &GroupId) -> ShareRules {

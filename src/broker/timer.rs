@@ -123,7 +123,7 @@ mod tests {
 
     /// Regression: the core woke at the deadline of every request, even if it had long been answered. That was several times per record.
     #[test]
-    fn requests_that_are_answered_in_time_ring_the_alarm_once_in_a_wait() {
+    fn cancelled_timers_cause_at_most_one_wake_up_per_timeout() {
         let mut timers = Timers::default();
         let mut rings = 0;
         for now in (0..10_000).step_by(20) {

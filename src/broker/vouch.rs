@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use super::Broker;
 
 /// The number of checks within the time after which a core or a directory counts as stalled.
-const LOOKS: u32 = 4;
+const CHECKS_PER_STALL: u32 = 4;
 /// The value of `Pulse::asked` when no ping is pending.
 const NONE: u64 = u64::MAX;
 
@@ -40,11 +40,11 @@ pub struct Pulses(Mutex<Vec<Arc<Pulse>>>);
 
 /// The watchdog, which periodically checks the data cores and the data directories.
 #[derive(Debug)]
-pub(super) struct Watchman {
+pub(super) struct Watchdog {
     stall: Duration,
     failure: Duration,
     looked: MonoMillis,
-    is_sound: bool,
+    is_healthy: bool,
 }
 
 impl Pulse {
@@ -57,7 +57,7 @@ impl Pulse {
     }
 
     /// Returns the age of the pending ping. If none is pending, sends one and returns zero.
-    fn ask(&self, now: MonoMillis) -> Duration {
+    fn send_ping(&self, now: MonoMillis) -> Duration {
         let asked = self.asked.load(Ordering::Acquire);
         if asked == NONE {
             self.asked.store(now.as_millis(), Ordering::Release);
@@ -68,7 +68,7 @@ impl Pulse {
     }
 
     /// Sends a new ping, which replaces any pending one.
-    fn ask_anew(&self, now: MonoMillis) {
+    fn restart_ping(&self, now: MonoMillis) {
         self.asked.store(now.as_millis(), Ordering::Release);
         self.question.notify_one();
     }
@@ -90,43 +90,43 @@ impl Pulses {
     }
 }
 
-impl Watchman {
+impl Watchdog {
     /// Creates a watchdog that considers the data plane healthy until a check fails.
     pub(super) fn new(now: MonoMillis, broker: &Broker) -> Self {
         Self {
             stall: broker.config.storage.stall,
             failure: broker.config.storage.failure_timeout,
             looked: now,
-            is_sound: true,
+            is_healthy: true,
         }
     }
 
-    /// How often `look` must be called.
+    /// How often `check_health` must be called.
     pub(super) fn interval(&self) -> Duration {
-        (self.stall / LOOKS).max(Duration::from_millis(1))
+        (self.stall / CHECKS_PER_STALL).max(Duration::from_millis(1))
     }
 
     /// Returns whether the data plane is healthy. A directory that has hung for too long is taken offline.
-    pub(super) fn look(&mut self, now: MonoMillis, broker: &Broker) -> bool {
+    pub(super) fn check_health(&mut self, now: MonoMillis, broker: &Broker) -> bool {
         let pause = now.since(std::mem::replace(&mut self.looked, now));
         if pause >= self.stall / 2 {
             for pulse in broker.pulses.all().iter() {
-                pulse.ask_anew(now);
+                pulse.restart_ping(now);
             }
-            return self.is_sound;
+            return self.is_healthy;
         }
         let core = self.slowest_core(now, broker);
-        let is_serving = self.look_at_directories(broker);
-        let is_sound = core.is_none() && is_serving;
-        if is_sound != self.is_sound {
-            self.is_sound = is_sound;
+        let is_serving = self.check_directories(broker);
+        let is_healthy = core.is_none() && is_serving;
+        if is_healthy != self.is_healthy {
+            self.is_healthy = is_healthy;
             if let Some(age) = core {
                 tracing::warn!(
                     ?age,
                     "a request thread (data core) is not responding, so this broker asks to be fenced until it responds; \
                      check the node's CPU, memory and disks"
                 );
-            } else if is_sound {
+            } else if is_healthy {
                 tracing::info!(
                     "this broker's threads and disks respond again, so it asks to be unfenced"
                 );
@@ -137,17 +137,17 @@ impl Watchman {
                 );
             }
         }
-        is_sound
+        is_healthy
     }
 
     fn slowest_core(&self, now: MonoMillis, broker: &Broker) -> Option<Duration> {
         let pulses = broker.pulses.all();
-        let ages = pulses.iter().map(|pulse| pulse.ask(now));
+        let ages = pulses.iter().map(|pulse| pulse.send_ping(now));
         ages.max().filter(|age| *age >= self.stall)
     }
 
     /// Returns whether any directory responds. A hung directory goes offline temporarily after `stall`, and permanently after `failure`.
-    fn look_at_directories(&self, broker: &Broker) -> bool {
+    fn check_directories(&self, broker: &Broker) -> bool {
         let mut hanging = BTreeMap::new();
         let mut is_any_answering = false;
         for dir in broker.replicas.directories() {
@@ -168,7 +168,7 @@ impl Watchman {
             .set_hanging(hanging.keys().copied().collect_tree());
         for dir in broker.replicas.directories() {
             if changed.contains(&dir.id()) && dir.failure().is_none() {
-                tell_of(dir, hanging.get(&dir.id()));
+                log_directory_state(dir, hanging.get(&dir.id()));
             }
         }
         is_any_answering
@@ -176,7 +176,7 @@ impl Watchman {
 }
 
 /// Logs that a directory hangs or, if `age` is `None`, that it responds again.
-fn tell_of(dir: &LogDir, age: Option<&Duration>) {
+fn log_directory_state(dir: &LogDir, age: Option<&Duration>) {
     let path = dir.path().display();
     if let Some(age) = age {
         tracing::warn!(
@@ -195,19 +195,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_question_that_waits_grows_old_and_an_answer_ends_it() {
+    async fn a_ping_ages_until_the_core_answers() {
         let pulses = Pulses::default();
         let pulse = pulses.add();
         let at = MonoMillis::from_millis;
-        assert_eq!(pulse.ask(at(100)), Duration::ZERO);
-        assert_eq!(pulse.ask(at(350)), Duration::from_millis(250));
-        pulse.ask_anew(at(400));
-        assert_eq!(pulse.ask(at(410)), Duration::from_millis(10));
+        assert_eq!(pulse.send_ping(at(100)), Duration::ZERO);
+        assert_eq!(pulse.send_ping(at(350)), Duration::from_millis(250));
+        pulse.restart_ping(at(400));
+        assert_eq!(pulse.send_ping(at(410)), Duration::from_millis(10));
         let core = tokio::spawn(pulse.clone().beat());
         while pulse.asked.load(Ordering::Acquire) != NONE {
             tokio::task::yield_now().await;
         }
-        assert_eq!(pulse.ask(at(500)), Duration::ZERO);
+        assert_eq!(pulse.send_ping(at(500)), Duration::ZERO);
         core.abort();
     }
 }

@@ -34,15 +34,15 @@ type Job = Box<dyn FnOnce() + Send>;
 /// A broker's two thread pools. Their threads start on demand, and exit after being idle for a while.
 #[derive(Debug)]
 pub(super) struct Workers {
-    short: Line,
-    long: Line,
+    short: ThreadPool,
+    long: ThreadPool,
 }
 
 impl Default for Workers {
     fn default() -> Self {
         Self {
-            short: Line::new("short-work", SHORT_COUNT, 0),
-            long: Line::new("long-work", LONG_COUNT, LONG_NICENESS),
+            short: ThreadPool::new("short-work", SHORT_COUNT, 0),
+            long: ThreadPool::new("long-work", LONG_COUNT, LONG_NICENESS),
         }
     }
 }
@@ -73,7 +73,7 @@ impl Workers {
 
 /// A thread pool that runs jobs in arrival order.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct ThreadPool {
     name: &'static str,
     thread_count_max: usize,
     niceness: i32,
@@ -103,7 +103,7 @@ impl std::fmt::Debug for State {
     }
 }
 
-impl Line {
+impl ThreadPool {
     pub(crate) fn new(name: &'static str, thread_count_max: usize, niceness: i32) -> Self {
         let shared = Arc::default();
         Self {
@@ -153,7 +153,7 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for ThreadPool {
     fn drop(&mut self) {
         self.shared.state().is_closed = true;
         self.shared.pushed.notify_all();
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn work_is_begun_again_with_more() {
+    fn unfinished_work_is_retried_with_a_larger_budget() {
         let workers = Workers::default();
         let mut given = Vec::new();
         let done = run(workers.finish(move |work_max| {

@@ -48,7 +48,7 @@ fn voter(id: i32, directory: ottla_wire::Uuid, error: ErrorCode) -> Target {
 }
 
 /// Prefixes each target's detail with "validate only" if the request was a dry run.
-fn checked(validate_only: bool, mut targets: Vec<Target>) -> Vec<Target> {
+fn mark_validate_only(validate_only: bool, mut targets: Vec<Target>) -> Vec<Target> {
     for target in targets.iter_mut().filter(|_| validate_only) {
         target.detail = Some(
             format!("validate only {}", target.detail.take().unwrap_or_default())
@@ -81,7 +81,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .topics
                     .iter()
                     .map(|one| target(topic(&one.name), None, one.error_code));
-                checked(asked.validate_only, topics.collect())
+                mark_validate_only(asked.validate_only, topics.collect())
             }
         ),
         ApiKey::DeleteTopics => read!(
@@ -114,7 +114,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         one.error_code,
                     )
                 });
-                checked(asked.validate_only, topics.collect())
+                mark_validate_only(asked.validate_only, topics.collect())
             }
         ),
         ApiKey::DeleteRecords => read!(
@@ -147,7 +147,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .responses
                     .iter()
                     .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
-                checked(
+                mark_validate_only(
                     asked.validate_only,
                     configs(changes.collect_tree(), results),
                 )
@@ -175,7 +175,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                         .responses
                         .iter()
                         .map(|one| (one.resource_type, &*one.resource_name, one.error_code));
-                    checked(
+                    mark_validate_only(
                         asked.validate_only,
                         configs(changes.collect_tree(), results),
                     )
@@ -297,7 +297,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     .feature_updates
                     .iter()
                     .map(|one| format!("{}={}", one.feature, one.max_version_level));
-                checked(
+                mark_validate_only(
                     asked.validate_only,
                     vec![target(cluster(), joined(levels), told.error_code)],
                 )
@@ -383,7 +383,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                     );
                     target(name.clone(), changes.remove(&name), entry.error_code)
                 });
-                checked(asked.validate_only, entries.collect())
+                mark_validate_only(asked.validate_only, entries.collect())
             }
         ),
         ApiKey::AlterUserScramCredentials => {
@@ -467,7 +467,7 @@ pub(super) fn reader(api: ApiKey) -> Option<Read> {
                 let name = format!("Mirror:{}", asked.name);
                 let is_check =
                     MirrorChange::decode(&asked.change).is_some_and(|it| it.validate_only);
-                checked(is_check, vec![target(name, None, told.error_code)])
+                mark_validate_only(is_check, vec![target(name, None, told.error_code)])
             }
         ),
         ApiKey::DeferTxnMarker => read!(

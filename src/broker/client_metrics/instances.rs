@@ -21,7 +21,7 @@ pub(super) const SIZE_MAX: usize = 32 << 20;
 pub(super) const INSTANCE_SIZE_MAX: usize = 2 << 20;
 /// How long an instance is kept after its last request, so that a scrape can still see its last values. While its connection is
 /// open, it is kept for at least three push intervals.
-const KEPT: Duration = Duration::from_mins(1);
+const RETENTION_MIN: Duration = Duration::from_mins(1);
 /// The shortest time between two sweeps that requests trigger.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// How early a request may arrive. Clients count whole milliseconds on their own clocks, so a punctual client can appear early.
@@ -103,7 +103,7 @@ struct Pace {
 
 impl Pace {
     /// Returns `false` if the request is too early. Otherwise starts the next interval.
-    fn take_turn(&mut self, now: MonoMillis, interval: Duration, is_push: bool) -> bool {
+    fn try_start_interval(&mut self, now: MonoMillis, interval: Duration, is_push: bool) -> bool {
         let is_due = self
             .last_at
             .is_none_or(|last| now.since(last) + TOLERANCE >= interval);
@@ -123,9 +123,9 @@ impl Instances {
         subscriptions: &Subscriptions,
         client: Client,
     ) -> Result<Arc<Terms>, Refusal> {
-        let Instance { terms, pace, .. } = self.seen(now, subscriptions, client);
+        let Instance { terms, pace, .. } = self.touch_instance(now, subscriptions, client);
         let may_ask_again = std::mem::take(&mut pace.may_ask_again);
-        if pace.take_turn(now, terms.interval(), false) || may_ask_again {
+        if pace.try_start_interval(now, terms.interval(), false) || may_ask_again {
             Ok(terms.clone())
         } else {
             Err(Refusal::TooEarly)
@@ -141,11 +141,11 @@ impl Instances {
         push: &Push<'_>,
         size_max: usize,
     ) -> Result<Arc<Terms>, Refusal> {
-        let instance = self.seen(now, subscriptions, client);
+        let instance = self.touch_instance(now, subscriptions, client);
         let interval = instance.terms.interval();
         let admitted = if std::mem::replace(&mut instance.is_terminating, push.is_terminating) {
             Err(Refusal::Terminated)
-        } else if !instance.pace.take_turn(now, interval, true) && !push.is_terminating {
+        } else if !instance.pace.try_start_interval(now, interval, true) && !push.is_terminating {
             Err(Refusal::TooEarly)
         } else if push.subscription_id != instance.terms.id {
             Err(Refusal::UnknownSubscription)
@@ -211,7 +211,7 @@ impl Instances {
     }
 
     /// Finds or creates the instance of a client that has sent a request, and brings its terms up to date.
-    fn seen(
+    fn touch_instance(
         &mut self,
         now: MonoMillis,
         subscriptions: &Subscriptions,
@@ -237,7 +237,7 @@ impl Instances {
             account: None,
         });
         (instance.connection, instance.seen_at) = (connection, now);
-        self.size -= instance.follow(subscriptions);
+        self.size -= instance.refresh_terms(subscriptions);
         instance
     }
 
@@ -257,7 +257,7 @@ impl Instances {
         self.by_key.retain(|_, instance| {
             let is_kept = now.since(instance.seen_at) < instance.lifetime();
             self.size -= if is_kept {
-                instance.follow(subscriptions)
+                instance.refresh_terms(subscriptions)
             } else {
                 instance.series.size()
             };
@@ -269,14 +269,14 @@ impl Instances {
 impl Instance {
     fn lifetime(&self) -> Duration {
         if self.is_terminating || self.connection.strong_count() == 0 {
-            KEPT
+            RETENTION_MIN
         } else {
-            KEPT.max(self.terms.interval() * 3)
+            RETENTION_MIN.max(self.terms.interval() * 3)
         }
     }
 
     /// Recomputes the terms if the subscriptions have changed. Returns the bytes freed by dropping series that are no longer requested.
-    fn follow(&mut self, subscriptions: &Subscriptions) -> usize {
+    fn refresh_terms(&mut self, subscriptions: &Subscriptions) -> usize {
         if self.version == subscriptions.version {
             return 0;
         }

@@ -153,7 +153,7 @@ fn terms_are_the_union_of_what_matches_at_the_shortest_interval() {
 }
 
 #[test]
-fn a_client_keeps_to_its_interval_but_for_its_first_and_last_push() {
+fn only_the_first_and_last_push_may_come_early() {
     let mut world = World::with(&[["*", "1000", ""]]);
     let push = world.proper("a");
     world.ask("a").unwrap();
@@ -178,7 +178,7 @@ fn a_client_keeps_to_its_interval_but_for_its_first_and_last_push() {
 }
 
 #[test]
-fn a_client_may_ask_again_at_once_where_that_helps() {
+fn a_client_may_resubscribe_at_once_after_an_unknown_subscription_or_codec() {
     let mut world = World::with(&[["*", "1000", ""]]);
     let outdated = world.proper("a");
     world.push("a", &outdated).unwrap();
@@ -225,7 +225,7 @@ fn another_principal_does_not_get_at_an_instance_by_its_id() {
 }
 
 #[test]
-fn series_go_with_their_subscription() {
+fn series_are_dropped_with_their_subscription() {
     let mut world = World::with(&[["a.,b.", "1000", ""]]);
     world.store(
         "x",
@@ -254,7 +254,7 @@ fn an_instance_expires_after_three_intervals_or_a_minute_without_a_connection() 
 }
 
 #[test]
-fn a_full_cache_forgets_first_who_has_no_series() {
+fn a_full_cache_first_evicts_instances_without_series() {
     let mut world = World::with(&[["*", "1000", ""]]);
     world.store("pusher", vec![gauge("m", 1.0)]);
     world.now_ms = 1;
@@ -269,7 +269,7 @@ fn a_full_cache_forgets_first_who_has_no_series() {
 }
 
 #[test]
-fn the_bytes_of_an_instance_and_of_all_are_bounded_and_come_back() {
+fn series_memory_is_limited_and_is_freed_on_expiry() {
     let mut world = World::with(&[["*", "1000", ""]]);
     // An instance has room for two series of this size.
     let size = instances::INSTANCE_SIZE_MAX / 2 - 1000;

@@ -9,7 +9,7 @@ use ottla_storage::time::MonoMillis;
 
 /// The metadata must be stuck for this long, and for `ANSWERS` heartbeats, to count as stale. A single answer proves nothing, because
 /// after an election it can arrive before the new leader's entries.
-const PATIENCE: Duration = Duration::from_secs(4);
+const STALE_AFTER: Duration = Duration::from_secs(4);
 const ANSWERS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -61,7 +61,8 @@ impl Staleness {
             (since, answers.saturating_add(1))
         });
         self.stuck = (is_behind || self.is_deaf).then_some((own, since, answers));
-        let has_lasted = self.stuck.is_some() && answers >= ANSWERS && now.since(since) >= PATIENCE;
+        let has_lasted =
+            self.stuck.is_some() && answers >= ANSWERS && now.since(since) >= STALE_AFTER;
         let goes_on = self
             .awaited
             .is_some_and(|awaited| self.is_deaf || own < awaited);

@@ -18,15 +18,15 @@ const SHARE_MAX: usize = BYTES_MAX / 4;
 
 /// The memory that the connections of a node have left for their last fetches.
 #[derive(Debug)]
-pub(crate) struct Room(Arc<Semaphore>);
+pub(crate) struct LastFetchBudget(Arc<Semaphore>);
 
-impl Default for Room {
+impl Default for LastFetchBudget {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(BYTES_MAX)))
     }
 }
 
-/// The partitions of a connection's last full fetch, and their share of the [`Room`].
+/// The partitions of a connection's last full fetch, and their share of the [`LastFetchBudget`].
 #[derive(Debug, Default)]
 pub(crate) struct LastFetch(RefCell<Option<(Arc<Mutex<Session>>, OwnedSemaphorePermit)>>);
 
@@ -39,7 +39,7 @@ impl Clone for LastFetch {
 
 impl LastFetch {
     /// Starts a full request from the cached partitions. If the previous fetch is still using them, it starts with an empty set.
-    pub(crate) fn visit(&self, room: &Room, ask: &SessionAsk) -> Visit {
+    pub(crate) fn visit(&self, room: &LastFetchBudget, ask: &SessionAsk) -> Visit {
         let mut last = self.0.borrow_mut();
         // `Partitions` never frees memory, so also discard the cache if the client now fetches far fewer partitions.
         let fitting = (ask.partitions.len() * PARTITION_BYTES).saturating_mul(4);
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn connections_keep_their_last_fetches_as_far_as_there_is_room() {
-        let room = Room(Arc::new(Semaphore::new(3 * PARTITION_BYTES)));
+        let room = LastFetchBudget(Arc::new(Semaphore::new(3 * PARTITION_BYTES)));
         let (first, second) = (LastFetch::default(), LastFetch::default());
         let request = ask(0, -1, &[0, 1]);
         let kept = session_of(first.visit(&room, &request));
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_client_that_has_shrunk_gives_its_room_back() {
-        let (room, last) = (Room::default(), LastFetch::default());
+        let (room, last) = (LastFetchBudget::default(), LastFetch::default());
         last.visit(&room, &ask(0, -1, &[0, 1, 2, 3, 4]));
         last.visit(&room, &ask(0, -1, &[0]));
         assert_eq!(room.0.available_permits(), BYTES_MAX - PARTITION_BYTES);
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn two_fetches_that_wait_on_one_connection_leave_each_other_alone() {
-        let (room, last) = (Room::default(), LastFetch::default());
+        let (room, last) = (LastFetchBudget::default(), LastFetch::default());
         let first = last.visit(&room, &ask(0, -1, &[0, 1]));
         let second = last.visit(&room, &ask(0, -1, &[2]));
         let count = |visit: &Visit| visit.open().unwrap().partitions.count();

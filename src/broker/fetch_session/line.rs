@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Poll, Waker};
 
-/// The most fetches in flight that a follower can claim. This limits the length of `Line::unconfirmed`.
+/// The most fetches in flight that a follower can claim. This limits the length of `FetchQueue::unconfirmed`.
 const IN_FLIGHT_MAX: u64 = 128;
 
 /// The flow-control window: how much a follower allows its leader to send without an acknowledgement.
@@ -22,7 +22,7 @@ pub struct Grant {
 
 /// The queue of pending fetches, which are numbered in arrival order.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct FetchQueue {
     /// The oldest fetch that may still be answered.
     front: u64,
     latest: u64,
@@ -33,7 +33,7 @@ pub(super) struct Line {
     waiting: BTreeMap<u64, Waker>,
 }
 
-impl Line {
+impl FetchQueue {
     pub(super) fn latest(&self) -> u64 {
         self.latest
     }
@@ -77,7 +77,7 @@ impl Line {
     }
 
     /// Whether more fetches are pending than the follower's grant allows.
-    pub(super) fn is_crowded(&self) -> bool {
+    pub(super) fn exceeds_grant(&self) -> bool {
         self.grant
             .is_some_and(|it| self.front + u64::from(it.fetch_count) <= self.latest)
     }
@@ -108,7 +108,7 @@ impl Line {
 mod tests {
     use super::*;
 
-    fn join(line: &mut Line, in_flight: u32) -> u64 {
+    fn join(line: &mut FetchQueue, in_flight: u32) -> u64 {
         line.join(Some(Grant {
             fetch_count: 3,
             bytes: 100,
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_full_window_holds_the_next_answer_until_the_follower_confirms_one() {
-        let mut line = Line::default();
+        let mut line = FetchQueue::default();
         let [first, second, third] = [0, 1, 2].map(|in_flight| join(&mut line, in_flight));
         assert!(line.is_turn_of(first) && !line.is_turn_of(second));
         line.advance(60);
@@ -135,19 +135,19 @@ mod tests {
 
     #[test]
     fn a_fetch_beyond_the_granted_number_ends_the_oldest_wait() {
-        let mut line = Line::default();
+        let mut line = FetchQueue::default();
         for in_flight in 0..4 {
-            assert!(!line.is_crowded());
+            assert!(!line.exceeds_grant());
             join(&mut line, in_flight);
         }
-        assert!(line.is_crowded());
+        assert!(line.exceeds_grant());
         line.advance(0);
-        assert!(!line.is_crowded());
+        assert!(!line.exceeds_grant());
     }
 
     #[test]
     fn a_fetch_without_a_grant_replaces_all_others() {
-        let mut line = Line::default();
+        let mut line = FetchQueue::default();
         let [_, second] = [0, 1].map(|in_flight| join(&mut line, in_flight));
         assert!(line.poll_turn(second, false, Waker::noop()).is_pending());
         let plain = line.join(None);

@@ -25,10 +25,10 @@ use ottla_replica::{Replica, Watching};
 use super::{PARTITION_BYTES, PartitionAnswer, PartitionAsk, PartitionKey};
 use crate::handler::fetch::Follower;
 
-/// Writers stop recording changes for an absent reader after `PATIENCE` changes, plus `PATIENCE_PER_PARTITION` for each of its
-/// partitions. By then, recording them has cost about as much as watching all partitions again would.
-const PATIENCE: usize = 256;
-const PATIENCE_PER_PARTITION: usize = 16;
+/// Writers stop recording changes for an absent reader after `UNREAD_CHANGES_BASE` changes, plus `UNREAD_CHANGES_PER_PARTITION` for each
+/// of its partitions. By then, recording them has cost about as much as watching all partitions again would.
+const UNREAD_CHANGES_BASE: usize = 256;
+const UNREAD_CHANGES_PER_PARTITION: usize = 16;
 
 /// The inputs, other than the replica, on which a partition's result depends. If they change, all partitions wake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,7 +78,7 @@ enum State {
     /// The partition is awake, and may rest after the response to the current fetch.
     Awake,
     /// The partition has changed since the current fetch began, so the next fetch must read it again.
-    Stirred,
+    Changed,
     /// The partition's stream has ended with an error or a divergence. It is skipped until the follower starts a new stream, because
     /// repeating that result would use up the queued fetches.
     Suspended,
@@ -88,7 +88,7 @@ enum State {
 struct Entry {
     key: PartitionKey,
     ask: PartitionAsk,
-    told: Offsets,
+    last_sent: Offsets,
     /// The partition's position in the serving order. Lower values are served first.
     turn: u64,
     state: State,
@@ -136,7 +136,7 @@ impl Default for Partitions {
             next_turn: 0,
             begun_count: 0,
             name_bytes: 0,
-            news: Arc::new(News::new(PATIENCE)),
+            news: Arc::new(News::new(UNREAD_CHANGES_BASE)),
             viewpoint: Viewpoint::default(),
         }
     }
@@ -171,11 +171,11 @@ impl Partitions {
             if ask.stream_id != 0 && ask.stream_id == before.stream_id {
                 entry.ask.sent = before.sent.filter(|sent| sent.end > ask.fetch_offset);
             } else {
-                entry.told = Offsets::NONE;
+                entry.last_sent = Offsets::NONE;
                 entry.resume();
             }
         }
-        self.stir(place);
+        self.mark_changed(place);
     }
 
     pub(super) fn forget(&mut self, key: &PartitionKey) {
@@ -216,7 +216,7 @@ impl Partitions {
                 self.named.push(place);
             }
             if is_new || is_other {
-                self.stir(place);
+                self.mark_changed(place);
             }
         }
         if self.named.len() < self.count() {
@@ -242,7 +242,7 @@ impl Partitions {
             *entry = Some(Entry {
                 key: key.clone(),
                 ask,
-                told: Offsets::NONE,
+                last_sent: Offsets::NONE,
                 turn: self.next_turn,
                 state: State::Resting,
                 successor: place,
@@ -263,7 +263,7 @@ impl Partitions {
         self.gather();
         for place in &self.awake {
             if let Some(Some(entry)) = self.entries.get_mut(place.0)
-                && entry.state == State::Stirred
+                && entry.state == State::Changed
             {
                 entry.state = State::Awake;
             }
@@ -278,12 +278,12 @@ impl Partitions {
     /// Wakes the partitions whose replicas have changed. Returns whether any woke, in which case call [`Partitions::find`] again.
     pub fn gather(&mut self) -> bool {
         let before = self.awake.len();
-        let Ok(changed) = self.news.take(self.patience()) else {
+        let Ok(changed) = self.news.take(self.unread_changes_max()) else {
             self.watch_anew();
             return true;
         };
         for place in changed {
-            self.stir(place);
+            self.mark_changed(place);
         }
         self.awake.len() > before
     }
@@ -296,7 +296,7 @@ impl Partitions {
         mut find: impl FnMut(Place, &PartitionKey, &PartitionAsk) -> T,
         replica: impl Fn(&T) -> Option<&Arc<Replica>>,
     ) -> Vec<T> {
-        self.look_from(viewpoint);
+        self.set_viewpoint(viewpoint);
         self.sort_awake();
         let weigh = if viewpoint.follower.is_some() {
             Change::for_followers
@@ -312,7 +312,7 @@ impl Partitions {
             let (now, before) = (replica(&target), entry.watched.as_ref());
             if now.map(Arc::as_ptr) != before.map(|(before, _)| Arc::as_ptr(before)) {
                 // The metadata may have changed after they were loaded and before the watch begins.
-                entry.state = State::Stirred;
+                entry.state = State::Changed;
                 entry.watched = now.map(|replica| {
                     let subscriber = Subscriber::new(self.news.clone(), *place, weigh);
                     (replica.clone(), replica.watch(subscriber))
@@ -339,12 +339,12 @@ impl Partitions {
         let Some(entry) = self.entry(place) else {
             return answer.has_records;
         };
-        let before = std::mem::replace(&mut entry.told, answer.offsets);
+        let before = std::mem::replace(&mut entry.last_sent, answer.offsets);
         let has_moved = before.high_watermark != answer.offsets.high_watermark
             || before.log_start_offset != answer.offsets.log_start_offset;
         if answer.has_error {
             // This makes a later response include the partition once the error clears, even if its offsets are unchanged.
-            entry.told = Offsets::NONE;
+            entry.last_sent = Offsets::NONE;
         }
         if answer.has_records {
             entry.turn = turn;
@@ -364,7 +364,7 @@ impl Partitions {
     pub(crate) fn named(&self) -> impl Iterator<Item = (Place, &PartitionKey, Offsets)> {
         self.named.iter().filter_map(|place| {
             let entry = self.entries.get(place.0)?.as_ref()?;
-            Some((*place, &entry.key, entry.told))
+            Some((*place, &entry.key, entry.last_sent))
         })
     }
 
@@ -372,38 +372,38 @@ impl Partitions {
         self.entries.get_mut(place.0)?.as_mut()
     }
 
-    fn stir(&mut self, place: Place) {
+    fn mark_changed(&mut self, place: Place) {
         let Some(entry) = self.entry(place).filter(|it| it.state != State::Suspended) else {
             return;
         };
-        if std::mem::replace(&mut entry.state, State::Stirred) == State::Resting {
+        if std::mem::replace(&mut entry.state, State::Changed) == State::Resting {
             self.awake.push(place);
         }
     }
 
-    fn stir_all(&mut self) {
-        (0..self.entries.len()).for_each(|at| self.stir(Place(at)));
+    fn mark_all_changed(&mut self) {
+        (0..self.entries.len()).for_each(|at| self.mark_changed(Place(at)));
     }
 
     fn watch_anew(&mut self) {
-        self.news = Arc::new(News::new(self.patience()));
+        self.news = Arc::new(News::new(self.unread_changes_max()));
         for entry in self.entries.iter_mut().flatten() {
             entry.watched = None;
         }
-        self.stir_all();
+        self.mark_all_changed();
     }
 
-    fn patience(&self) -> usize {
-        PATIENCE + PATIENCE_PER_PARTITION * self.count()
+    fn unread_changes_max(&self) -> usize {
+        UNREAD_CHANGES_BASE + UNREAD_CHANGES_PER_PARTITION * self.count()
     }
 
-    fn look_from(&mut self, viewpoint: &Viewpoint) {
+    fn set_viewpoint(&mut self, viewpoint: &Viewpoint) {
         if self.viewpoint == *viewpoint {
             return;
         }
         // Followers and consumers wait for different changes.
         if self.viewpoint.follower.is_some() == viewpoint.follower.is_some() {
-            self.stir_all();
+            self.mark_all_changed();
         } else {
             self.watch_anew();
         }
@@ -415,7 +415,7 @@ impl Partitions {
         let entries = &self.entries;
         let turn = |place: &Place| {
             let entry = entries.get(place.0)?.as_ref()?;
-            matches!(entry.state, State::Awake | State::Stirred).then_some(entry.turn)
+            matches!(entry.state, State::Awake | State::Changed).then_some(entry.turn)
         };
         self.awake.retain(|place| turn(place).is_some());
         self.awake.sort_unstable_by_key(turn);

@@ -228,7 +228,7 @@ fn a_session_that_becomes_empty_is_closed() {
 }
 
 #[test]
-fn only_what_changed_is_named() {
+fn a_response_includes_only_changed_partitions() {
     let (mut cache, id) = with_session(&[0]);
     let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
     assert!(!learn(&session, 0, &quiet()));
@@ -264,7 +264,7 @@ fn a_partition_that_the_request_names_is_named_in_the_answer() {
 }
 
 #[test]
-fn the_recovery_from_an_error_is_named() {
+fn a_response_includes_a_partition_whose_error_has_cleared() {
     let (mut cache, id) = with_session(&[0]);
     let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
     let error = PartitionAnswer {
@@ -295,7 +295,7 @@ fn partitions_that_returned_records_go_to_the_tail() {
 }
 
 #[test]
-fn a_duplicate_in_between_makes_the_first_answer_stale() {
+fn a_later_fetch_supersedes_an_unanswered_one() {
     let (mut cache, id) = with_session(&[0]);
     let session = admitted(cache.admit(at(1), &ask(id, 1, &[])));
     assert!(session.open().is_some());
@@ -344,7 +344,7 @@ fn fill(cache: &mut SessionCache, count: i32, partitions: &[i32], is_follower: b
 }
 
 #[test]
-fn a_full_cache_creates_no_session_for_an_equal() {
+fn a_full_cache_does_not_evict_recent_sessions_for_a_consumer() {
     let mut cache = SessionCache::new(3);
     fill(&mut cache, 3, &[0], false);
     assert_eq!(create(&mut cache, at(60), &ask(0, 0, &[0]), ids()), 0);
@@ -356,7 +356,7 @@ fn a_full_cache_creates_no_session_for_an_equal() {
 }
 
 #[test]
-fn an_idle_session_yields_first() {
+fn an_idle_session_is_evicted_first() {
     let mut cache = SessionCache::new(3);
     fill(&mut cache, 3, &[0, 1, 2], true);
     assert!(create(&mut cache, at(121), &ask(0, 0, &[0]), ids()) > 0);
@@ -427,7 +427,7 @@ fn a_session_that_grows_too_large_is_gone() {
 }
 
 #[test]
-fn what_a_session_forgets_makes_room() {
+fn forgotten_partitions_free_their_slots() {
     let mut cache = small(2, 9);
     let id = create(&mut cache, at(0), &ask(0, 0, &[0, 1]), ids());
     let mut forget = ask(id, 1, &[]);

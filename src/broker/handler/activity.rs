@@ -45,10 +45,12 @@ pub(super) async fn entries(
                 let topic = &rows[0].topic;
                 match section {
                     _ if !is_wanted(topic) || !sees_topic(topic) => {}
-                    Section::Topics => entries.push(topic, &marked(&image, sum(topic, rows))),
-                    _ => rows
-                        .iter()
-                        .for_each(|row| entries.push(topic, &marked(&image, row.clone()))),
+                    Section::Topics => {
+                        entries.push(topic, &with_topic_status(&image, sum(topic, rows)))
+                    }
+                    _ => rows.iter().for_each(|row| {
+                        entries.push(topic, &with_topic_status(&image, row.clone()))
+                    }),
                 }
             }
             for topic in image.topics().iter() {
@@ -58,7 +60,7 @@ pub(super) async fn entries(
                     .map(|(index, _)| index.get())
                     .collect();
                 let row = |partition, leaderless| {
-                    marked(
+                    with_topic_status(
                         &image,
                         LogRow {
                             topic: name.to_owned(),
@@ -92,7 +94,7 @@ pub(super) async fn entries(
                     entries.push(group, &summary(&image, sample, &seen, !names.is_empty()));
                 } else {
                     for row in seen {
-                        entries.push(group, &unnamed(row));
+                        entries.push(group, &without_group_id(row));
                     }
                 }
             }
@@ -120,7 +122,7 @@ pub(super) async fn entries(
 
 /// Says why groups may be missing from the section that [`entries`] has just returned. Only the broker can tell, because the caller
 /// may lack the permission to describe the offsets topic.
-pub(super) fn gap(cx: &Context, section: &str) -> Option<String> {
+pub(super) fn missing_groups_reason(cx: &Context, section: &str) -> Option<String> {
     Section::named(section).filter(|it| matches!(it, Section::Groups | Section::Lag))?;
     let image = cx.broker.metadata.image();
     let mut partitions = image.topics().by_name(GROUP_TOPIC)?.partitions();
@@ -144,7 +146,7 @@ pub(super) fn gap(cx: &Context, section: &str) -> Option<String> {
 }
 
 /// Marks the row as tiered, mirrored or being restored, according to its topic's metadata.
-fn marked(image: &MetadataImage, mut row: LogRow) -> LogRow {
+fn with_topic_status(image: &MetadataImage, mut row: LogRow) -> LogRow {
     let Some(topic) = image.topics().by_name(&row.topic) else {
         return row;
     };
@@ -188,7 +190,7 @@ fn sum(topic: &str, partitions: &[LogRow]) -> LogRow {
     }
 }
 
-fn unnamed(row: &LagRow) -> LagRow {
+fn without_group_id(row: &LagRow) -> LagRow {
     LagRow {
         group: String::new(),
         topic: row.topic.clone(),
@@ -222,7 +224,7 @@ fn summary(
         worst: behind
             .filter(|row| row.behind_ms.map(|age| age.saturating_add(SAME_AGE_MS)) >= oldest)
             .max_by_key(|row| row.lag)
-            .map(|row| unnamed(row)),
+            .map(|row| without_group_id(row)),
         history: if is_whole && has_history {
             group.history.clone()
         } else {

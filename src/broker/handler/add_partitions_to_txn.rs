@@ -25,14 +25,14 @@ use crate::partitions::{Named, find_partition, find_topic};
 use crate::transactions;
 
 /// The first version that brokers send instead of producers.
-pub(crate) const OF_BROKERS_SINCE: i16 = 4;
+pub(crate) const SENT_BY_BROKERS_SINCE: i16 = 4;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: AddPartitionsToTxnRequest<'r>,
 ) -> AddPartitionsToTxnResponse<'r> {
     let mut response = AddPartitionsToTxnResponse::default();
-    if cx.version < OF_BROKERS_SINCE {
+    if cx.version < SENT_BY_BROKERS_SINCE {
         let asked = AddPartitionsToTxnTransaction {
             transactional_id: request.v3_and_below_transactional_id,
             producer_id: request.v3_and_below_producer_id,
@@ -87,7 +87,7 @@ async fn answer<'r>(
 }
 
 async fn decide(cx: &Context, asked: &AddPartitionsToTxnTransaction<'_>) -> Codes {
-    let is_of_client = cx.version < OF_BROKERS_SINCE;
+    let is_of_client = cx.version < SENT_BY_BROKERS_SINCE;
     if is_of_client
         && let Err(code) = transaction::check(cx, Operation::Write, &asked.transactional_id)
     {

@@ -26,7 +26,7 @@ pub(crate) async fn handle<'r>(
 ) -> AlterShareGroupOffsetsResponse<'r> {
     let (responses, refusal) = match alter(cx, request).await {
         Ok(responses) => (responses, Refusal::default()),
-        Err(refusal) => (Vec::new(), refusal.worded()),
+        Err(refusal) => (Vec::new(), refusal.with_default_message()),
     };
     AlterShareGroupOffsetsResponse {
         throttle_time_ms: 0,
@@ -70,7 +70,7 @@ async fn alter<'r>(
             let refusal = note(it.partition_index, it.start_offset)
                 .err()
                 .unwrap_or_default()
-                .worded();
+                .with_default_message();
             Partition {
                 partition_index: it.partition_index,
                 error_code: refusal.code,
@@ -99,7 +99,7 @@ async fn alter<'r>(
     .await?;
     // Notify the partitions' leaders of the reset. A leader that misses this call notices the reset at its next session, fetch or
     // acknowledgement.
-    inspect::everywhere(cx, &group, keys, true, &|_| false).await;
+    inspect::ask_all_leaders(cx, &group, keys, true, &|_| false).await;
     Ok(responses)
 }
 

@@ -47,17 +47,25 @@ pub(crate) async fn handle<'r>(
     };
     let rebalance_timeout = u64::try_from(request.rebalance_timeout_ms).ok();
     let names = request.subscribed_topic_names.as_ref();
-    let topics = names.map(|names| names.iter().map(|name| group::kept(name)).collect_tree());
+    let topics = names.map(|names| {
+        names
+            .iter()
+            .map(|name| group::owned_str(name))
+            .collect_tree()
+    });
     let heartbeat = ConsumerHeartbeat {
         group: GroupId::from(&*request.group_id),
         member,
         epoch: request.member_epoch,
         instance: request.instance_id.as_deref().map(InstanceId::from),
-        rack: request.rack_id.as_deref().map(group::kept),
+        rack: request.rack_id.as_deref().map(group::owned_str),
         rebalance_timeout: rebalance_timeout.map(Duration::from_millis),
         topics,
-        topics_regex: request.subscribed_topic_regex.as_deref().map(group::kept),
-        assignor: request.server_assignor.as_deref().map(group::kept),
+        topics_regex: request
+            .subscribed_topic_regex
+            .as_deref()
+            .map(group::owned_str),
+        assignor: request.server_assignor.as_deref().map(group::owned_str),
         owned: request.topic_partitions.as_deref().map(partitions),
         client: group::client(cx),
         sight: sight(cx),

@@ -21,7 +21,7 @@ pub(crate) async fn handle<'r>(
 ) -> DeleteShareGroupOffsetsResponse<'r> {
     let (responses, refusal) = match delete(cx, request).await {
         Ok(responses) => (responses, Refusal::default()),
-        Err(refusal) => (Vec::new(), refusal.worded()),
+        Err(refusal) => (Vec::new(), refusal.with_default_message()),
     };
     DeleteShareGroupOffsetsResponse {
         throttle_time_ms: 0,
@@ -54,7 +54,10 @@ async fn delete<'r>(
                     "There is no offset information to delete.",
                 ),
             ),
-            Err(missing) => (Uuid::nil(), Refusal::from(missing.error_code()).worded()),
+            Err(missing) => (
+                Uuid::nil(),
+                Refusal::from(missing.error_code()).with_default_message(),
+            ),
         };
         Topic {
             topic_name: asked.topic_name,

@@ -9,7 +9,7 @@ use ottla_wire::messages::describe_cluster::{
 use crate::authorize::{Operation, Resource, authorize, cluster_operations};
 use crate::context::Context;
 use crate::members;
-use crate::partitions::is_shown;
+use crate::partitions::is_advertised;
 
 /// The `endpoint_type` that asks for brokers.
 const ENDPOINTS_OF_BROKERS: i8 = 1;
@@ -87,7 +87,7 @@ fn brokers(cx: &Context, image: &MetadataImage, includes_fenced: bool) -> Listin
     let wanted = image
         .brokers()
         .iter()
-        .filter(|broker| includes_fenced || is_shown(broker));
+        .filter(|broker| includes_fenced || is_advertised(broker));
     let brokers = wanted.filter_map(|broker| {
         let endpoint = broker.endpoint(&cx.connection.listener)?;
         Some(DescribeClusterBroker {

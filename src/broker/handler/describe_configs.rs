@@ -28,7 +28,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeConfigsRequest<'r>,
 ) -> DescribeConfigsResponse<'r> {
-    let shape = Shape {
+    let shape = IncludedFields {
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
@@ -59,7 +59,8 @@ pub(crate) async fn handle<'r>(
         };
         let mut result = describe(resource, found, shape);
         if is_activity && !result.error_code.is_error() {
-            result.error_message = activity::gap(cx, &result.resource_name).map(Into::into);
+            result.error_message =
+                activity::missing_groups_reason(cx, &result.resource_name).map(Into::into);
         }
         results.push(result);
     }
@@ -71,7 +72,7 @@ pub(crate) async fn handle<'r>(
 
 /// The optional fields that the client has requested for each config.
 #[derive(Clone, Copy)]
-struct Shape {
+struct IncludedFields {
     synonyms: bool,
     documentation: bool,
 }
@@ -79,7 +80,7 @@ struct Shape {
 fn describe(
     resource: DescribeConfigsResource<'_>,
     found: Result<Vec<ConfigEntry>, Refusal>,
-    shape: Shape,
+    shape: IncludedFields,
 ) -> DescribeConfigsResult<'_> {
     let (error_code, error_message, entries) = match found {
         Ok(entries) => (ErrorCode::None, None, entries),
@@ -171,7 +172,7 @@ fn broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     if name.parse::<i32>() != Ok(own.get()) {
         let other = name.parse().ok().and_then(BrokerId::from_wire);
         if let Some(set) = other.and_then(|id| image.broker_overrides(id)) {
-            return Ok(only_set(Layers {
+            return Ok(dynamic_entries(Layers {
                 broker: Some(set),
                 ..Layers::of_static(&StaticConfig::default())
             }));
@@ -195,7 +196,7 @@ fn broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
 fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
     let image = cx.broker.metadata.image();
     let set = image.cluster_overrides();
-    let mut entries = only_set(Layers {
+    let mut entries = dynamic_entries(Layers {
         cluster: set,
         ..Layers::of_static(&StaticConfig::default())
     });
@@ -209,7 +210,7 @@ fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
 }
 
 /// Returns only the dynamic configs, which are stored in the metadata. This node does not know the static configs of other brokers.
-fn only_set(layers: Layers<'_>) -> Vec<ConfigEntry> {
+fn dynamic_entries(layers: Layers<'_>) -> Vec<ConfigEntry> {
     let mut entries = describe::broker_entries(&layers, 1);
     let is_set = |name: &str| {
         let layers = [layers.broker, layers.cluster];
@@ -222,7 +223,7 @@ fn only_set(layers: Layers<'_>) -> Vec<ConfigEntry> {
     entries
 }
 
-fn shown(entry: ConfigEntry, shape: Shape) -> DescribeConfigsResourceResult<'static> {
+fn shown(entry: ConfigEntry, shape: IncludedFields) -> DescribeConfigsResourceResult<'static> {
     let synonyms = if shape.synonyms {
         entry.synonyms
     } else {

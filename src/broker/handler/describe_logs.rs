@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::scrub::Pass;
 
 /// The maximum number of damaged replicas that are listed when the request names no partitions.
-const TROUBLED_MAX: usize = 10_000;
+const DAMAGED_REPLICAS_MAX: usize = 10_000;
 /// The most holes that are listed for one replica.
 const HOLES_MAX: usize = 100;
 
@@ -53,7 +53,7 @@ pub(crate) async fn handle(
         let keys = broker.replicas.damaged().into_iter().map(|it| it.key());
         by_topic(
             keys.map(|key| (key.topic.uuid(), key.partition.get())),
-            TROUBLED_MAX,
+            DAMAGED_REPLICAS_MAX,
         )
     };
     let image = broker.metadata.image();

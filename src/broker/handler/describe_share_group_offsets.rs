@@ -100,7 +100,7 @@ async fn describe<'r>(
     let wanted = wanted.unwrap_or_else(|| all_visible(cx, &image, &offsets));
     let mut topics: Vec<_> = wanted
         .into_iter()
-        .map(|it| without_figures(cx, &image, it))
+        .map(|it| empty_topic_response(cx, &image, it))
         .collect();
     let progress = |(topic, index): Key| {
         offsets
@@ -114,7 +114,7 @@ async fn describe<'r>(
             .iter()
             .map(|it| (topic.topic_id, it.partition_index))
     });
-    let inspected = inspect::everywhere(
+    let inspected = inspect::ask_all_leaders(
         cx,
         &group,
         keys.filter(|key| progress(*key).is_some()).collect(),
@@ -122,7 +122,7 @@ async fn describe<'r>(
         &|key| progress(key).is_some_and(Progress::has_work),
     )
     .await;
-    let mistake = problems::mistake(&cx.broker, &image, id);
+    let mistake = problems::settings_error(&cx.broker, &image, id);
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             let key = (topic.topic_id, partition.partition_index);
@@ -208,7 +208,7 @@ fn all_visible(
 
 /// Builds a topic's response without offsets or counts. A topic that the client may not describe gets a nil id, so the caller finds no
 /// values to fill in.
-fn without_figures<'r>(cx: &Context, image: &MetadataImage, wanted: Wanted<'r>) -> Topic<'r> {
+fn empty_topic_response<'r>(cx: &Context, image: &MetadataImage, wanted: Wanted<'r>) -> Topic<'r> {
     let (topic, refusal) =
         if authorize(cx, Operation::Describe, Resource::Topic(&wanted.topic_name)) {
             (
@@ -218,7 +218,7 @@ fn without_figures<'r>(cx: &Context, image: &MetadataImage, wanted: Wanted<'r>) 
         } else {
             (
                 None,
-                Refusal::from(ErrorCode::TopicAuthorizationFailed).worded(),
+                Refusal::from(ErrorCode::TopicAuthorizationFailed).with_default_message(),
             )
         };
     let partitions = wanted

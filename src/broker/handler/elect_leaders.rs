@@ -8,7 +8,7 @@ use ottla_wire::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
 
-use crate::admin::patience;
+use crate::admin::controller_timeout;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::{Broker, ToErrorCode, unclean_recovery};
@@ -60,7 +60,7 @@ pub(crate) async fn handle<'r>(
 /// Waits for the handovers that the elections have started, and replaces each successful result with the outcome of its handover.
 async fn await_handovers(broker: &Broker, outcome: &mut [TopicElections], timeout_ms: i32) {
     // Wait for only half of the request's timeout, so that the response arrives before the client times out.
-    let deadline = clock::mono().saturating_add(patience(timeout_ms) / 2);
+    let deadline = clock::mono().saturating_add(controller_timeout(timeout_ms) / 2);
     let mut versions = broker.metadata.versions();
     for TopicElections { topic, partitions } in outcome {
         for (index, result) in partitions.iter_mut().filter(|(_, it)| it.is_ok()) {

@@ -55,7 +55,7 @@ use targets::Target;
 pub use targets::standing;
 
 /// The first version in which consumers can fetch from a follower.
-const NEARBY_SINCE: i16 = 11;
+const FETCH_FROM_FOLLOWER_SINCE: i16 = 11;
 /// The first version that identifies topics by id instead of by name.
 const TOPIC_IDS_SINCE: i16 = 13;
 
@@ -286,7 +286,7 @@ fn decode(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
             follower,
             is_refused,
             is_read_committed: request.isolation_level == 1,
-            reads_anywhere: cx.version >= NEARBY_SINCE && follower.is_none(),
+            reads_anywhere: cx.version >= FETCH_FROM_FOLLOWER_SINCE && follower.is_none(),
             rack: request.rack_id.into_owned(),
             origin: Some((cx.connection.listener.clone(), cx.connection.peer.ip())),
         },

@@ -120,6 +120,6 @@ pub(super) fn distinct(mut names: Vec<Cow<'_, str>>) -> Vec<Cow<'_, str>> {
 }
 
 /// Copies a string out of the request's buffer, so that the coordinator can keep it.
-pub(super) fn kept(text: &str) -> Arc<str> {
+pub(super) fn owned_str(text: &str) -> Arc<str> {
     Arc::from(text)
 }

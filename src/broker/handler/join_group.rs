@@ -38,7 +38,7 @@ pub(crate) async fn handle<'r>(
     };
     let instance = request.group_instance_id.as_deref();
     let client = group::client(cx);
-    let name = beginning(instance.unwrap_or(&client.id));
+    let name = member_id_prefix(instance.unwrap_or(&client.id));
     let new_member = format!("{name}-{}", Uuid::new_v4());
     let timeout = if cx.version >= REBALANCE_TIMEOUT_SINCE {
         request.rebalance_timeout_ms
@@ -55,7 +55,7 @@ pub(crate) async fn handle<'r>(
         client,
         session_timeout: millis(request.session_timeout_ms),
         rebalance_timeout: millis(timeout),
-        protocol_type: group::kept(&request.protocol_type),
+        protocol_type: group::owned_str(&request.protocol_type),
         protocols: request.protocols.iter().map(protocol).collect(),
         reason: request.reason.as_deref().map(str::to_owned),
     };
@@ -76,14 +76,14 @@ pub(crate) async fn handle<'r>(
 }
 
 /// Truncates a name for use in a member id, which is stored and must fit into a protocol string.
-fn beginning(name: &str) -> &str {
+fn member_id_prefix(name: &str) -> &str {
     let end = name.floor_char_boundary(NAME_BYTES_MAX);
     name.get(..end).unwrap_or(name)
 }
 
 fn protocol(protocol: &JoinGroupRequestProtocol<'_>) -> Protocol {
     Protocol {
-        name: group::kept(&protocol.name),
+        name: group::owned_str(&protocol.name),
         metadata: Bytes::copy_from_slice(&protocol.metadata),
     }
 }

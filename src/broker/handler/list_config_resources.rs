@@ -10,7 +10,7 @@ use ottla_wire::messages::list_config_resources::{
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::handler::config_resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::partitions::is_shown;
+use crate::partitions::is_advertised;
 
 /// Every type that can be asked for.
 const TYPES: [i8; 5] = [TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
@@ -57,7 +57,10 @@ fn names(image: &MetadataImage, kind: i8) -> Vec<String> {
             topics.map(|topic| topic.name().to_string()).collect()
         }
         BROKER | LOGGERS => {
-            let live = image.brokers().iter().filter(|broker| is_shown(broker));
+            let live = image
+                .brokers()
+                .iter()
+                .filter(|broker| is_advertised(broker));
             live.map(|broker| broker.id.to_string()).collect()
         }
         GROUP => {

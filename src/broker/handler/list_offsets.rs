@@ -65,7 +65,7 @@ impl Wanted {
 
 /// The upper bound of the offsets that the client may see.
 #[derive(Clone, Copy, Debug)]
-enum Reach {
+enum UpperBound {
     /// The end of this broker's log, even if it is a follower.
     LocalLogEnd,
     LogEnd,
@@ -78,10 +78,10 @@ pub(crate) async fn handle<'r>(
     request: ListOffsetsRequest<'r>,
 ) -> ListOffsetsResponse<'r> {
     let reach = match (request.replica_id, request.isolation_level) {
-        (CONSUMER, READ_COMMITTED) => Reach::LastStable,
-        (CONSUMER, _) => Reach::HighWatermark,
-        (DEBUGGER, _) => Reach::LocalLogEnd,
-        _ => Reach::LogEnd,
+        (CONSUMER, READ_COMMITTED) => UpperBound::LastStable,
+        (CONSUMER, _) => UpperBound::HighWatermark,
+        (DEBUGGER, _) => UpperBound::LocalLogEnd,
+        _ => UpperBound::LogEnd,
     };
     let given = u64::try_from(request.timeout_ms)
         .ok()
@@ -149,13 +149,13 @@ async fn find(
     cx: &Context,
     topic: &str,
     asked: &ListOffsetsPartition,
-    reach: Reach,
+    reach: UpperBound,
     deadline: MonoMillis,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
     let wanted = Wanted::of(asked.timestamp, cx.version).ok_or(ErrorCode::UnsupportedVersion)?;
     let named = Named::Name(topic);
     let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
-    if matches!(reach, Reach::LocalLogEnd)
+    if matches!(reach, UpperBound::LocalLogEnd)
         && let Some((replica, followed)) =
             partitions::find_followed(cx, named, index, epoch).await?
     {
@@ -173,9 +173,9 @@ async fn find(
     }
     let (replica, led) = partitions::find_led_replica(cx, named, index, epoch).await?;
     let end = match reach {
-        Reach::LocalLogEnd | Reach::LogEnd => led.log.log_end(),
-        Reach::HighWatermark => led.high_watermark(),
-        Reach::LastStable => led.last_stable_offset(),
+        UpperBound::LocalLogEnd | UpperBound::LogEnd => led.log.log_end(),
+        UpperBound::HighWatermark => led.high_watermark(),
+        UpperBound::LastStable => led.last_stable_offset(),
     };
     // The log's last epoch equals the leader epoch unless the log is mirrored. Clients order positions by epoch, so the reported epoch must
     // not exceed the epoch of the next batch.
@@ -190,7 +190,7 @@ async fn find(
     )
     .await?;
     // KIP-207: a consumer must not get an end offset that may be lower than one that the previous leader reported.
-    let is_vouched = matches!(reach, Reach::LocalLogEnd | Reach::LogEnd)
+    let is_vouched = matches!(reach, UpperBound::LocalLogEnd | UpperBound::LogEnd)
         || led.high_watermark() >= led.state.epoch_start;
     let is_beyond = found.is_none_or(|hit| hit.offset >= end);
     match wanted {

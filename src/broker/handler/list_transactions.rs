@@ -18,7 +18,7 @@ use crate::authorize::{Operation, Resource, permits};
 use crate::context::Context;
 
 /// State names that Kafka accepts in a filter, although no listed transaction is ever in these states.
-const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -46,7 +46,7 @@ pub(crate) async fn handle<'r>(
         State::ALL
             .map(State::name)
             .into_iter()
-            .chain(PASSING_STATES)
+            .chain(TRANSIENT_STATES)
     };
     unknown_state_filters.sort_unstable();
     unknown_state_filters.dedup();

@@ -32,7 +32,7 @@ use crate::authorize::{
 use crate::context::{Body, Context};
 use crate::handler::create_topics::{create_needed, may_create, with_defaults};
 use crate::handler::topic_view::{is_alive, offline_replicas, raw};
-use crate::partitions::{Named, is_shown};
+use crate::partitions::{Named, is_advertised};
 use crate::registry;
 use crate::reply::{CloseReason, Reply};
 
@@ -51,11 +51,11 @@ const TOPIC_COUNT_MAX: usize = 200;
 /// A response with more partitions than this is built outside the data cores.
 const PARTITION_COUNT_MAX: usize = 2000;
 /// The maximum number of cached responses. Clients need different responses if, for example, they use different API versions.
-const KEPT_COUNT_MAX: usize = 16;
+const CACHED_RESPONSES_MAX: usize = 16;
 
 /// A cache of the encoded responses to requests for all topics.
 #[derive(Debug, Default)]
-pub(crate) struct AllTopics(Mutex<VecDeque<(AllTopicsKey, Made)>>);
+pub(crate) struct AllTopics(Mutex<VecDeque<(AllTopicsKey, CachedResponse)>>);
 
 /// The inputs on which a cached response depends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,24 +71,24 @@ struct AllTopicsKey {
 }
 
 /// A cache slot for an encoded response body. The first request that needs the body fills the slot.
-pub(crate) type Made = Arc<OnceCell<Result<Bytes, EncodeError>>>;
+pub(crate) type CachedResponse = Arc<OnceCell<Result<Bytes, EncodeError>>>;
 
 impl AllTopics {
-    fn find(&self, key: AllTopicsKey) -> Made {
+    fn find(&self, key: AllTopicsKey) -> CachedResponse {
         let mut kept = self.0.lock();
         if let Some((_, made)) = kept.iter().find(|(known, _)| *known == key) {
             return made.clone();
         }
         kept.retain(|(known, _)| known.image >= key.image);
-        kept.truncate(KEPT_COUNT_MAX - 1);
-        let made = Made::default();
+        kept.truncate(CACHED_RESPONSES_MAX - 1);
+        let made = CachedResponse::default();
         kept.push_front((key, made.clone()));
         made
     }
 }
 
 /// Returns the cache slot, which may still be empty, for a request for all topics. Returns `None` for any other request.
-pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<Made> {
+pub(crate) fn all_topics(cx: &Context, body: &Body) -> Option<CachedResponse> {
     let request = MetadataRequest::decode(&mut body.reader(), cx.version).ok()?;
     let with_operations = (
         request.include_topic_authorized_operations,
@@ -139,7 +139,7 @@ fn named_partition_count(cx: &Context, body: &Body) -> usize {
 }
 
 /// Answers a request for all topics from the cache slot `made`, filling the slot first if it is empty.
-pub(crate) fn answer_all(cx: Context, body: Body, made: Made) -> Reply {
+pub(crate) fn answer_all(cx: Context, body: Body, made: CachedResponse) -> Reply {
     let respond = |cx: &Context, made: &Result<Bytes, EncodeError>| match made {
         Ok(answer) if cx.version >= THROTTLE_SINCE && !answer.is_empty() => cx.respond(|writer| {
             writer.throttle_time(0);
@@ -185,7 +185,7 @@ pub(crate) async fn handle<'r>(cx: &Context, request: MetadataRequest<'r>) -> Me
             let image = cx.broker.metadata.image();
             let answers = wanted
                 .into_iter()
-                .map(|topic| one(cx, &image, topic, &created));
+                .map(|topic| describe_requested(cx, &image, topic, &created));
             answers.collect()
         }
         Asked::Illegal(topics) => topics,
@@ -284,7 +284,7 @@ async fn create_missing(
     let possible = allowed
         .into_iter()
         .filter(|name| check_name(name).is_ok() && !is_internal(name))
-        .filter(|name| !registry::creates_itself(&cx.broker, &image, name));
+        .filter(|name| !registry::is_created_by_registry(&cx.broker, &image, name));
     let topics: Vec<_> = possible.map(with_defaults).collect();
     let mut refusals = if topics.is_empty() {
         BTreeMap::new()
@@ -296,7 +296,7 @@ async fn create_missing(
     refusals
 }
 
-fn one<'r>(
+fn describe_requested<'r>(
     cx: &Context,
     image: &MetadataImage,
     wanted: Wanted<'r>,
@@ -404,7 +404,8 @@ fn has_just_left(cx: &Context, broker: BrokerId, named: &[MetadataResponseTopic<
 fn about_cluster(cx: &Context, named: &[MetadataResponseTopic<'_>]) -> MetadataResponse<'static> {
     let image = cx.broker.metadata.image();
     let listener = &cx.connection.listener;
-    let is_live = |broker: &BrokerImage| is_shown(broker) && broker.endpoint(listener).is_some();
+    let is_live =
+        |broker: &BrokerImage| is_advertised(broker) && broker.endpoint(listener).is_some();
     // A client that receives an empty broker list forgets the brokers that it knew. To avoid that, this broker lists itself even if fenced.
     let is_nobody_live = !image.brokers().iter().any(|broker| is_live(broker));
     let shown = image.brokers().iter().filter(|broker| {

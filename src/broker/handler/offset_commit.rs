@@ -114,7 +114,7 @@ pub(super) fn new_offset(
         },
         offset,
         leader_epoch,
-        metadata: group::kept(metadata.unwrap_or_default()),
+        metadata: group::owned_str(metadata.unwrap_or_default()),
     })
 }
 

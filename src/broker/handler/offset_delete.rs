@@ -46,7 +46,7 @@ async fn delete<'r>(
             let error_code = refusal(cx, &topic.name, partition).unwrap_or_default();
             if error_code == ErrorCode::None {
                 of.push(TopicPartition {
-                    topic: group::kept(&topic.name),
+                    topic: group::owned_str(&topic.name),
                     partition,
                 });
             }

@@ -180,7 +180,7 @@ fn name_of(cx: &Context, topic: &OffsetFetchRequestTopics<'_>) -> Result<Arc<str
         let found = image.topics().by_id(TopicId::new(topic.topic_id));
         found.ok_or(ErrorCode::UnknownTopicId)?.name().clone()
     } else {
-        group::kept(&topic.name)
+        group::owned_str(&topic.name)
     };
     if authorize(cx, Operation::Describe, Resource::Topic(&name)) {
         Ok(name)

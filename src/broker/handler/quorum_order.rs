@@ -14,7 +14,7 @@ use ottla_wire::error_code::ErrorCode;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The error code and the message of a response.
 pub(super) type Outcome = (ErrorCode, Option<Cow<'static, str>>);
@@ -57,7 +57,7 @@ pub(super) async fn carry_out(
         None if !image.supports(Feature::Nodes) => Err(OrderError::Unsupported),
         None => {
             let patience = Duration::from_millis(timeout_ms.try_into().unwrap_or(0));
-            let patience = patience.max(PATIENCE_MIN);
+            let patience = patience.max(TIMEOUT_MIN);
             let done = tokio::time::timeout(patience, cx.broker.admin.quorum.order(order));
             done.await.unwrap_or(Err(OrderError::OutcomeUnknown))
         }

@@ -11,7 +11,7 @@ use super::kept::{self, Outcome};
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 
-const PROMOTION_PATIENCE: Duration = Duration::from_secs(5);
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
@@ -61,7 +61,7 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> Outcome {
     };
     if !outcome.0.is_error() {
         let mut applied = cx.broker.applied.subscribe();
-        let _ = tokio::time::timeout(PROMOTION_PATIENCE, applied.wait_for(|_| !is_orphan())).await;
+        let _ = tokio::time::timeout(PROMOTION_TIMEOUT, applied.wait_for(|_| !is_orphan())).await;
     }
     outcome
 }

@@ -42,8 +42,13 @@ async fn answer<'r>(
         group,
         member,
         epoch: request.member_epoch,
-        rack: request.rack_id.as_deref().map(group::kept),
-        topics: names.map(|names| names.iter().map(|name| group::kept(name)).collect_tree()),
+        rack: request.rack_id.as_deref().map(group::owned_str),
+        topics: names.map(|names| {
+            names
+                .iter()
+                .map(|name| group::owned_str(name))
+                .collect_tree()
+        }),
         client: group::client(cx),
     };
     heartbeat

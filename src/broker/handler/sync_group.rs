@@ -41,8 +41,8 @@ async fn sync(cx: &Context, request: &SyncGroupRequest<'_>) -> Result<Synced, Er
             request.group_instance_id.as_deref(),
             request.generation_id,
         ),
-        protocol_type: request.protocol_type.as_deref().map(group::kept),
-        protocol: request.protocol_name.as_deref().map(group::kept),
+        protocol_type: request.protocol_type.as_deref().map(group::owned_str),
+        protocol: request.protocol_name.as_deref().map(group::owned_str),
         assignments: assignments.collect(),
     };
     let synced = group::ask(cx, &request.group_id, sync).await;

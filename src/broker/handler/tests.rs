@@ -69,9 +69,9 @@ impl QuorumView for FixedQuorum {
 
 /// A transport on which every call fails. Node 1 is its own controller, so it needs no network.
 #[derive(Debug)]
-struct NoWay;
+struct FailingTransport;
 
-impl Carry for NoWay {
+impl Carry for FailingTransport {
     fn carry<'a>(&'a self, _: &'a Peer, _: CarryClass, _: &'a [u8], _: Duration) -> Carried<'a> {
         Box::pin(async { Err(CarryError::NotSent("there is no way".into())) })
     }
@@ -123,7 +123,8 @@ pub(super) fn with_world<F: Future<Output = ()>>(
             publisher.clone(),
         );
         let handle = tokio::runtime::Handle::current();
-        let channel = ControllerChannel::new(service, quorum.clone(), Box::new(NoWay), handle);
+        let channel =
+            ControllerChannel::new(service, quorum.clone(), Box::new(FailingTransport), handle);
         let admin = Admin::new(CLUSTER_ID.into(), controller, quorum, channel);
         for dir in dirs.clone() {
             tokio::task::spawn_local(data::run_io(dir));

@@ -2,7 +2,7 @@
 
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 
-use crate::partitions::is_shown;
+use crate::partitions::is_advertised;
 
 /// Converts broker ids to the protocol's integers.
 pub(crate) fn raw(ids: &[BrokerId]) -> Vec<i32> {
@@ -29,5 +29,5 @@ pub(crate) fn is_alive(image: &MetadataImage, id: BrokerId) -> bool {
     image
         .brokers()
         .find(id)
-        .is_some_and(|broker| is_shown(broker))
+        .is_some_and(|broker| is_advertised(broker))
 }

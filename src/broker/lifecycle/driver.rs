@@ -28,7 +28,7 @@ use super::{Effect, Event, Life, Standing, State};
 use crate::Broker;
 use crate::controller_channel::{ControllerChannel, Unanswered};
 use crate::partitions;
-use crate::vouch::Watchman;
+use crate::vouch::Watchdog;
 
 /// The timeout of one call, including the time to find the controller.
 const CALL_WITHIN: Duration = Duration::from_secs(5);
@@ -63,10 +63,10 @@ pub enum End {
 /// A callback that is invoked at most once, when the process must exit.
 type OnEnd = Box<dyn Fn(End) + Send>;
 
-type Call = Pin<Box<dyn Future<Output = Called> + Send>>;
+type Call = Pin<Box<dyn Future<Output = DriverInput> + Send>>;
 
 /// The outcome of a call to the controller, or another input for the driver.
-enum Called {
+enum DriverInput {
     Event(Event),
     /// The controller's answer to a heartbeat, and its metadata version.
     Beaten(Standing, ImageVersion),
@@ -78,12 +78,12 @@ struct Driver {
     channel: ControllerChannel,
     registration: Registration,
     life: Life,
-    watchman: Watchman,
+    watchdog: Watchdog,
     full_disks: FullDisks,
     /// Whether the metadata were stale at the last check, so that only changes are logged.
     was_stale: bool,
     has_warned_of_handovers: bool,
-    looks: Interval,
+    health_checks: Interval,
     call: Option<Call>,
     events: mpsc::Receiver<Event>,
     state: watch::Sender<State>,
@@ -103,20 +103,20 @@ impl Lifecycle {
         let interval = broker.config.controller.heartbeat_interval;
         let life = Life::new(clock::mono(), interval);
         let (state_sender, state) = watch::channel(life.state());
-        let watchman = Watchman::new(clock::mono(), &broker);
+        let watchdog = Watchdog::new(clock::mono(), &broker);
         let looks = {
             let _runtime = runtime.enter();
-            let interval = watchman.interval().min(broker.contact.look_interval());
+            let interval = watchdog.interval().min(broker.contact.tick_interval());
             let mut looks = tokio::time::interval(interval);
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             looks
         };
         let driver = Driver {
-            watchman,
+            watchdog,
             full_disks: FullDisks::default(),
             was_stale: false,
             has_warned_of_handovers: false,
-            looks,
+            health_checks: looks,
             broker,
             channel,
             registration,
@@ -164,15 +164,15 @@ impl Driver {
                 self.act(effect);
             }
             if self.life.state() == State::ShuttingDown {
-                return self.broker.contact.stop_looking();
+                return self.broker.contact.stop_pause_detection();
             }
             event = match self.next().await {
-                Called::Event(event) => event,
-                Called::Beaten(standing, version) => {
+                DriverInput::Event(event) => event,
+                DriverInput::Beaten(standing, version) => {
                     self.compare_metadata(version);
                     Event::Beaten(standing)
                 }
-                Called::End(end) => return (self.on_end)(end),
+                DriverInput::End(end) => return (self.on_end)(end),
             };
             if let Event::Registered(epoch) = event {
                 self.registered(epoch);
@@ -181,7 +181,7 @@ impl Driver {
     }
 
     /// Waits for the next input: the result of a call, an event from the node, a change of a directory, or a timer.
-    async fn next(&mut self) -> Called {
+    async fn next(&mut self) -> DriverInput {
         let wait = self.life.next_deadline().map(|at| at.since(clock::mono()));
         let due = async {
             match wait {
@@ -201,29 +201,29 @@ impl Driver {
                 called
             }
             event = self.events.recv() => match event {
-                Some(event) => Called::Event(event),
+                Some(event) => DriverInput::Event(event),
                 // The node has dropped the handle, so stop without a controlled shutdown.
-                None => Called::Event(Event::Stop { patience: Duration::ZERO }),
+                None => DriverInput::Event(Event::Stop { patience: Duration::ZERO }),
             },
             () = self.broker.replicas.directory_lost() => self.directory_lost(),
-            () = self.broker.replicas.directory_states_changed() => Called::Event(Event::Urgent),
-            _ = self.looks.tick() => self.look(),
-            () = due => Called::Event(Event::Tick),
+            () = self.broker.replicas.directory_states_changed() => DriverInput::Event(Event::Urgent),
+            _ = self.health_checks.tick() => self.check_health(),
+            () = due => DriverInput::Event(Event::Tick),
         }
     }
 
-    fn look(&mut self) -> Called {
+    fn check_health(&mut self) -> DriverInput {
         let now = clock::mono();
-        let is_sound = self.watchman.look(now, &self.broker);
+        let is_healthy = self.watchdog.check_health(now, &self.broker);
         let is_stale = self.log_staleness();
-        Called::Event(if self.broker.contact.look(now) {
+        DriverInput::Event(if self.broker.contact.record_tick(now) {
             tracing::info!(
                 "this process was stopped for a while (suspended or starved of CPU), so it asks the controller which \
                  partitions it still leads"
             );
             Event::Urgent
         } else {
-            Event::Vouched(is_sound && !is_stale)
+            Event::Vouched(is_healthy && !is_stale)
         })
     }
 
@@ -254,7 +254,7 @@ impl Driver {
     /// - All directories have failed. The broker would be given leaderships that it cannot serve.
     /// - The directory with the quorum's log hangs. Nothing else would report that, and as the quorum's leader the node would block
     ///   all decisions.
-    fn directory_lost(&self) -> Called {
+    fn directory_lost(&self) -> DriverInput {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {
             return fatal(
@@ -272,7 +272,7 @@ impl Driver {
                     .to_owned(),
             );
         }
-        Called::Event(Event::Urgent)
+        DriverInput::Event(Event::Urgent)
     }
 
     fn registered(&mut self, epoch: BrokerEpoch) {
@@ -361,27 +361,27 @@ async fn register(
     channel: ControllerChannel,
     registration: Registration,
     broker: Arc<Broker>,
-) -> Called {
+) -> DriverInput {
     let request = request(&registration);
     let body = match channel.ask(&request, CALL_WITHIN).await {
         Ok(answered) => answered.body,
         // The quorum answers only its members, so a decommissioned node finds no controller.
         Err(Unanswered::NoController) if is_decommissioned(&broker) => {
-            return Called::End(End::Decommissioned);
+            return DriverInput::End(End::Decommissioned);
         }
         Err(error) => return failed(error, "register"),
     };
     let version = BrokerRegistrationRequest::API.served().max;
     let response = BrokerRegistrationResponse::decode(&mut Reader::new(&body), version);
     let Ok(response) = response else {
-        return Called::Event(Event::Failed);
+        return DriverInput::Event(Event::Failed);
     };
     match (
         response.error_code,
         BrokerEpoch::from_wire(response.broker_epoch),
     ) {
-        (ErrorCode::None, Some(epoch)) => Called::Event(Event::Registered(epoch)),
-        (ErrorCode::BrokerIdNotRegistered, _) => Called::End(End::Decommissioned),
+        (ErrorCode::None, Some(epoch)) => DriverInput::Event(Event::Registered(epoch)),
+        (ErrorCode::BrokerIdNotRegistered, _) => DriverInput::End(End::Decommissioned),
         // A retry would fail in the same way.
         (
             code @ (ErrorCode::InconsistentClusterId
@@ -400,7 +400,7 @@ async fn register(
                 _ => code.message(),
             };
             tracing::warn!(reason, "this broker is not registered yet, and will retry");
-            Called::Event(Event::Failed)
+            DriverInput::Event(Event::Failed)
         }
     }
 }
@@ -416,7 +416,7 @@ async fn beat(
     channel: ControllerChannel,
     request: BrokerHeartbeatRequest,
     broker: Arc<Broker>,
-) -> Called {
+) -> DriverInput {
     let sent = clock::mono();
     let is_waking = broker.contact.is_waking(sent);
     let answered = match channel.ask(&request, CALL_WITHIN).await {
@@ -427,7 +427,7 @@ async fn beat(
     let response = BrokerHeartbeatResponse::decode(&mut Reader::new(&answered.body), version);
     // If the answer proves its version, then that version contains any fence from before the answer.
     let is_proof = response.as_ref().is_ok_and(proves_the_version);
-    let may_lead = response.as_ref().is_ok_and(lets_it_lead);
+    let may_lead = response.as_ref().is_ok_and(confirms_unfenced);
     if is_proof && (is_waking || may_lead) && partitions::catch_up(&broker, answered.version).await
     {
         broker.contact.caught_up(sent);
@@ -435,9 +435,9 @@ async fn beat(
             broker.contact.heard(sent);
         }
     }
-    Called::Event(match response {
+    DriverInput::Event(match response {
         Ok(response) if response.error_code == ErrorCode::None => {
-            return Called::Beaten(
+            return DriverInput::Beaten(
                 Standing {
                     is_caught_up: response.is_caught_up,
                     is_fenced: response.is_fenced,
@@ -468,20 +468,20 @@ fn proves_the_version(response: &BrokerHeartbeatResponse) -> bool {
 }
 
 /// Whether the response confirms that the broker is unfenced, and may keep its leaderships.
-fn lets_it_lead(response: &BrokerHeartbeatResponse) -> bool {
+fn confirms_unfenced(response: &BrokerHeartbeatResponse) -> bool {
     response.error_code == ErrorCode::None && !response.is_fenced
 }
 
-const fn fatal(reason: String) -> Called {
-    Called::End(End::Fatal(reason))
+const fn fatal(reason: String) -> DriverInput {
+    DriverInput::End(End::Fatal(reason))
 }
 
-fn failed(error: Unanswered, what: &str) -> Called {
+fn failed(error: Unanswered, what: &str) -> DriverInput {
     if error == Unanswered::Diverged {
         return fatal(error.to_string());
     }
     tracing::info!(what, %error, "the controller did not answer, so this broker will retry; if this continues, see `ottla quorum status`");
-    Called::Event(Event::Failed)
+    DriverInput::Event(Event::Failed)
 }
 
 fn request(registration: &Registration) -> BrokerRegistrationRequest<'_> {

@@ -5,12 +5,12 @@ use super::*;
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The state machine with a simulated clock.
-struct Story {
+struct Harness {
     life: Life,
     now: MonoMillis,
 }
 
-impl Story {
+impl Harness {
     fn begin() -> Self {
         let now = MonoMillis::from_millis(1_000);
         Self {
@@ -50,8 +50,8 @@ impl Story {
 
 /// A broker with a hung disk must not keep its leaderships. While it is fenced, it sends heartbeats at the normal interval.
 #[test]
-fn a_broker_that_nobody_can_vouch_for_asks_to_be_fenced_until_somebody_can() {
-    let mut story = Story::running();
+fn an_unhealthy_broker_asks_to_be_fenced_until_it_recovers() {
+    let mut story = Harness::running();
     assert_eq!(story.on(Event::Vouched(true)), []);
     assert_eq!(story.on(Event::Vouched(false)), [beat(true, false)]);
     story.on(standing(true, true));
@@ -80,7 +80,7 @@ fn standing(is_caught_up: bool, is_fenced: bool) -> Event {
     })
 }
 
-const LET_GO: Event = Event::Beaten(Standing {
+const MAY_SHUT_DOWN: Event = Event::Beaten(Standing {
     is_caught_up: true,
     is_fenced: false,
     should_shut_down: true,
@@ -91,12 +91,15 @@ const STOP: Event = Event::Stop {
 };
 
 #[test]
-fn a_broker_registers_catches_up_makes_ready_and_is_let_in() {
-    let mut story = Story::begin();
+fn a_broker_registers_catches_up_gets_ready_and_is_unfenced() {
+    let mut story = Harness::begin();
     assert_eq!(story.on(Event::Tick), [Effect::Register]);
     assert_eq!(story.on(Event::Registered(epoch())), [beat(true, false)]);
     assert_eq!(story.on(standing(false, true)), []);
-    assert_eq!(story.next(), (SOON, vec![beat(true, false)]));
+    assert_eq!(
+        story.next(),
+        (FAST_HEARTBEAT_INTERVAL, vec![beat(true, false)])
+    );
     let entered = Effect::Entered(State::Recovery);
     assert_eq!(story.on(standing(true, true)), [entered]);
     // Nothing can change until the broker is ready, so it uses the normal interval.
@@ -111,8 +114,8 @@ fn a_broker_registers_catches_up_makes_ready_and_is_let_in() {
 
 /// A single node is ready before the controller says that it has caught up. It must not need another heartbeat to start running.
 #[test]
-fn a_broker_that_is_ready_early_is_let_in_by_one_answer() {
-    let mut story = Story::begin();
+fn a_broker_that_is_ready_early_runs_after_one_answer() {
+    let mut story = Harness::begin();
     story.on(Event::Tick);
     story.on(Event::Registered(epoch()));
     story.on(standing(false, true));
@@ -122,8 +125,8 @@ fn a_broker_that_is_ready_early_is_let_in_by_one_answer() {
 }
 
 #[test]
-fn an_answer_from_before_it_was_ready_lets_nobody_in() {
-    let mut story = Story::begin();
+fn a_broker_does_not_run_before_it_is_ready() {
+    let mut story = Harness::begin();
     story.on(Event::Tick);
     story.on(Event::Registered(epoch()));
     assert_eq!(
@@ -135,7 +138,7 @@ fn an_answer_from_before_it_was_ready_lets_nobody_in() {
 
 #[test]
 fn after_a_failure_the_next_call_waits_longer_each_time() {
-    let mut story = Story::begin();
+    let mut story = Harness::begin();
     story.on(Event::Tick);
     let mut last = Duration::ZERO;
     for _ in 0..20 {
@@ -153,8 +156,8 @@ fn after_a_failure_the_next_call_waits_longer_each_time() {
 }
 
 #[test]
-fn one_call_is_out_at_a_time() {
-    let mut story = Story::running();
+fn one_call_is_in_flight_at_a_time() {
+    let mut story = Harness::running();
     assert_eq!(story.on(Event::Urgent), [beat(false, false)]);
     assert_eq!(story.on(Event::Urgent), []);
     assert_eq!(story.life.next_deadline(), None);
@@ -165,36 +168,45 @@ fn one_call_is_out_at_a_time() {
 }
 
 #[test]
-fn a_lost_registration_is_made_again_and_a_lost_session_asked_for() {
-    let mut story = Story::running();
+fn a_broker_with_a_stale_epoch_registers_again_and_asks_to_be_unfenced() {
+    let mut story = Harness::running();
     story.next();
     assert_eq!(story.on(Event::Stale), [Effect::Register]);
     assert_eq!(story.on(Event::Registered(epoch())), [beat(false, false)]);
     assert_eq!(story.on(standing(false, true)), []);
-    assert_eq!(story.next(), (SOON, vec![beat(false, false)]));
+    assert_eq!(
+        story.next(),
+        (FAST_HEARTBEAT_INTERVAL, vec![beat(false, false)])
+    );
     story.on(standing(true, false));
     assert_eq!(story.life.state(), State::Running);
     assert_eq!(story.next().0, INTERVAL);
 }
 
 #[test]
-fn a_broker_is_let_go_before_it_stops() {
-    let mut story = Story::running();
+fn a_broker_waits_for_permission_to_shut_down() {
+    let mut story = Harness::running();
     let pending = Effect::Entered(State::PendingControlledShutdown);
     assert_eq!(story.on(STOP), [pending, beat(false, true)]);
     assert_eq!(story.on(standing(true, false)), []);
-    assert_eq!(story.next(), (SOON, vec![beat(false, true)]));
-    assert_eq!(story.on(LET_GO), [Effect::Entered(State::ShuttingDown)]);
+    assert_eq!(
+        story.next(),
+        (FAST_HEARTBEAT_INTERVAL, vec![beat(false, true)])
+    );
+    assert_eq!(
+        story.on(MAY_SHUT_DOWN),
+        [Effect::Entered(State::ShuttingDown)]
+    );
     assert_eq!(story.life.next_deadline(), None);
 }
 
 #[test]
-fn a_broker_that_was_never_let_in_or_is_alone_stops_at_once() {
+fn a_starting_or_single_broker_stops_at_once() {
     let over = [Effect::Entered(State::ShuttingDown)];
-    let mut story = Story::begin();
+    let mut story = Harness::begin();
     story.on(Event::Tick);
     assert_eq!(story.on(STOP), over);
-    let mut story = Story::running();
+    let mut story = Harness::running();
     let patience = Duration::ZERO;
     assert_eq!(story.on(Event::Stop { patience }), over);
 }
@@ -202,7 +214,7 @@ fn a_broker_that_was_never_let_in_or_is_alone_stops_at_once() {
 /// Regression: such a broker exited while it was still a leader, and its partitions were unavailable until its session expired.
 #[test]
 fn a_broker_whose_handovers_do_not_end_asks_to_be_fenced_before_it_stops() {
-    let mut story = Story::running();
+    let mut story = Harness::running();
     let stopped = story.now;
     let mut effects = story.on(STOP);
     while effects.contains(&beat(false, true)) {
@@ -214,10 +226,10 @@ fn a_broker_whose_handovers_do_not_end_asks_to_be_fenced_before_it_stops() {
 }
 
 #[test]
-fn no_controller_holds_up_a_stop_for_ever() {
+fn a_controlled_shutdown_always_times_out() {
     let over = vec![Effect::Entered(State::ShuttingDown)];
     // Every call to the controller fails.
-    let mut story = Story::running();
+    let mut story = Harness::running();
     let stopped = story.now;
     story.on(STOP);
     while story.life.state() != State::ShuttingDown {
@@ -226,11 +238,11 @@ fn no_controller_holds_up_a_stop_for_ever() {
     }
     assert_eq!(story.now.since(stopped), SILENCE_MAX);
     // A call that is never answered.
-    let mut story = Story::running();
+    let mut story = Harness::running();
     story.on(STOP);
     assert_eq!(story.next(), (SILENCE_MAX, over));
     // The controller answers, but never permits the shutdown.
-    let mut story = Story::running();
+    let mut story = Harness::running();
     let stopped = story.now;
     story.on(STOP);
     while story.life.state() != State::ShuttingDown {

@@ -9,7 +9,7 @@ use ottla_registry::{Code, Refusal, Work};
 use ottla_telemetry::clock;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
-use crate::workers::Line;
+use crate::workers::ThreadPool;
 
 /// The most schema text in one step on the threads for small schemas. Such a step takes some tens of milliseconds.
 const SMALL_BYTES_MAX: usize = 32 << 10;
@@ -30,7 +30,7 @@ pub(super) struct Parsers {
 
 #[derive(Debug)]
 struct Queue {
-    line: Line,
+    line: ThreadPool,
     places: Semaphore,
     step_bytes_max: usize,
 }
@@ -46,12 +46,12 @@ impl Default for Parsers {
     fn default() -> Self {
         Self {
             small: Queue {
-                line: Line::new("small-schemas", THREAD_COUNT, 0),
+                line: ThreadPool::new("small-schemas", THREAD_COUNT, 0),
                 places: Semaphore::new(SMALL_CALLS_MAX),
                 step_bytes_max: SMALL_BYTES_MAX,
             },
             large: Queue {
-                line: Line::new("large-schemas", THREAD_COUNT, LARGE_NICENESS),
+                line: ThreadPool::new("large-schemas", THREAD_COUNT, LARGE_NICENESS),
                 places: Semaphore::new(LARGE_CALLS_MAX),
                 step_bytes_max: usize::MAX,
             },

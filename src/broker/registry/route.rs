@@ -134,7 +134,7 @@ async fn without_topic(
     let began = clock::mono();
     loop {
         let read_only = awaited_from_mirror(broker, image);
-        let reply = sighted(broker, origin, call).answer_without_topic(read_only);
+        let reply = request_with_visibility(broker, origin, call).answer_without_topic(read_only);
         if !parse_for(broker, call, began).await? {
             return Ok(reply);
         }
@@ -202,7 +202,7 @@ async fn ask_machine(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Resu
     schemas.start()?;
     let reply = schemas
         .machine
-        .submit(partition, sighted(broker, origin, call))
+        .submit(partition, request_with_visibility(broker, origin, call))
         .get()
         .await
         .map_err(|why| {
@@ -236,7 +236,7 @@ fn check_current(broker: &Broker) -> Result<(), Refusal> {
     check_metadata(broker)
 }
 
-fn sighted(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Request {
+fn request_with_visibility(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Request {
     let (security, principal, address) = (
         broker.security.clone(),
         origin.principal.clone(),

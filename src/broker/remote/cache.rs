@@ -32,7 +32,7 @@ const FIRST_READ_WITHIN: Duration = Duration::from_secs(20);
 const NEXT_READ_WITHIN: Duration = Duration::from_secs(2);
 
 /// The upper limit of `Cache::patience`, the time for which a chunk is kept for a slow reader while others need its room.
-const PATIENCE_MAX: Duration = Duration::from_mins(2);
+const PROTECTION_MAX: Duration = Duration::from_mins(2);
 
 /// A chunk that has not been read for this long is removed, to free its disk space.
 const IDLE_MAX: Duration = Duration::from_mins(5);
@@ -92,7 +92,7 @@ pub struct Cache {
     wishes: BTreeMap<Place, usize>,
     /// The entries of chunks that were evicted before a reader had finished them. Their files are gone.
     evicted: BTreeMap<Place, Entry>,
-    /// The extended protection from eviction that `learn_patience` has set, and when it last did so.
+    /// The extended protection from eviction that `extend_protection` has set, and when it last did so.
     patience: Option<(Duration, MonoMillis)>,
     /// When a reader last found no room.
     crowded_at: Option<MonoMillis>,
@@ -105,7 +105,7 @@ impl Entry {
         self.is_busy || now.since(self.verified_at) < TRUSTED_FOR / 2
     }
 
-    fn yields(&self, now: MonoMillis, is_awaited: bool, learned: Duration) -> bool {
+    fn is_evictable(&self, now: MonoMillis, is_awaited: bool, learned: Duration) -> bool {
         let patience = match self.usage {
             Use::Passed => Duration::ZERO,
             Use::Ahead if is_awaited => Duration::ZERO,
@@ -164,7 +164,7 @@ impl Cache {
             is_news = std::mem::replace(&mut entry.usage, usage) != usage || !entry.is_fresh(now);
             entry.used_at = now;
         } else if reads_on {
-            self.learn_patience(now, place);
+            self.extend_protection(now, place);
         }
         if is_news && self.wishes.len() < WISHES_MAX {
             self.wishes.insert(place, ahead);
@@ -174,19 +174,19 @@ impl Cache {
 
     /// Adapts to slow readers. If a reader returns to a chunk that was evicted between two of its fetches, all chunks are from now on
     /// protected for twice the time between those fetches.
-    fn learn_patience(&mut self, now: MonoMillis, place @ (key, lineage, offset): Place) {
+    fn extend_protection(&mut self, now: MonoMillis, place @ (key, lineage, offset): Place) {
         let mut later = self
             .evicted
             .range_mut((Excluded(place), Included((key, lineage, Offset::MAX))));
         if let Some((_, entry)) = later.next()
             && entry.unfinished_at.take_if(|last| *last < offset).is_some()
         {
-            let needed = (2 * now.since(entry.used_at)).min(PATIENCE_MAX);
-            self.patience = Some((needed.max(self.learned_patience()), now));
+            let needed = (2 * now.since(entry.used_at)).min(PROTECTION_MAX);
+            self.patience = Some((needed.max(self.extended_protection()), now));
         }
     }
 
-    fn learned_patience(&self) -> Duration {
+    fn extended_protection(&self) -> Duration {
         self.patience.map_or(Duration::ZERO, |(time, _)| time)
     }
 
@@ -234,7 +234,7 @@ impl Cache {
         let yielding = self
             .entries
             .iter()
-            .filter(|(_, it)| it.yields(now, is_awaited, self.learned_patience()));
+            .filter(|(_, it)| it.is_evictable(now, is_awaited, self.extended_protection()));
         let mut yielding: Vec<_> = yielding
             .map(|(place, it)| (it.usage, it.used_at, *place, it.bytes))
             .collect();

@@ -15,7 +15,7 @@ use ottla_storage::time::MonoMillis;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct RepairSchedule {
     damaged: BTreeMap<ReplicaKey, Turn>,
     /// The damaged replicas that have no attempt running, by the time of their next one.
     waiting: BTreeSet<(MonoMillis, ReplicaKey)>,
@@ -30,7 +30,7 @@ struct Turn {
     due: MonoMillis,
 }
 
-impl Turns {
+impl RepairSchedule {
     /// Replaces the set of damaged replicas and their holes. A replica that is new, or whose holes have changed, is due at once.
     pub(super) fn set_damaged(&mut self, damaged: BTreeMap<ReplicaKey, Vec<Range<Offset>>>) {
         let mut before = std::mem::take(&mut self.damaged);
@@ -95,7 +95,8 @@ pub(super) mod tests {
 
     #[test]
     fn the_pause_grows_until_the_holes_change() {
-        let (mut turns, mut now, mut pauses) = (Turns::default(), MonoMillis::ZERO, Vec::new());
+        let (mut turns, mut now, mut pauses) =
+            (RepairSchedule::default(), MonoMillis::ZERO, Vec::new());
         for failures in 0..8 {
             turns.set_damaged(with_hole(10));
             assert_eq!(turns.take_due(now), Some((KEY, failures)));
@@ -112,7 +113,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_replica_has_one_attempt_at_a_time_and_none_once_it_is_whole() {
-        let mut turns = Turns::default();
+        let mut turns = RepairSchedule::default();
         turns.set_damaged(with_hole(10));
         assert!(turns.take_due(MonoMillis::ZERO).is_some());
         turns.set_damaged(with_hole(15));

@@ -19,7 +19,7 @@ use super::schedule::LOG_BYTES_MIN;
 
 const STEP_BYTES: u64 = 1 << 20;
 /// How long a pass waits for a log to be opened, recovered or salvaged.
-const PATIENCE: Duration = Duration::from_mins(2);
+const WAIT_MAX: Duration = Duration::from_mins(2);
 /// How many times a failed step is retried before the pass continues with the next segment.
 const REPEATS_MAX: u32 = 4;
 
@@ -135,7 +135,7 @@ impl Walk {
                 self.finish(&reading);
                 0
             }
-            Err(Obstacle::NotNow) if reading.is_patient() => {
+            Err(Obstacle::NotNow) if reading.may_keep_waiting() => {
                 self.reading = Some(reading);
                 return Stepped::Waits;
             }
@@ -208,9 +208,9 @@ impl Reading {
         Ok(Some(scrubbed.bytes))
     }
 
-    fn is_patient(&mut self) -> bool {
+    fn may_keep_waiting(&mut self) -> bool {
         let now = clock::mono();
-        now.since(*self.waits_since.get_or_insert(now)) < PATIENCE
+        now.since(*self.waits_since.get_or_insert(now)) < WAIT_MAX
     }
 }
 

@@ -82,7 +82,7 @@ impl Applied {
     pub(crate) async fn confirm(self, deadline: MonoMillis) -> Vec<(Key, Refusal)> {
         for (_, receipt) in &self.receipts {
             if let Ok(Some((lender, revision))) = receipt {
-                lender.hurry(*revision);
+                lender.save_now(*revision);
             }
         }
         let mut outcomes = Vec::with_capacity(self.receipts.len());

@@ -52,7 +52,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
             .with_window(|window, _| window.dead_letters())
             .unwrap_or_default();
         if letters.is_empty() {
-            *lender.trouble.lock() = None;
+            *lender.dead_letter_error.lock() = None;
             dying.notified().await;
             continue;
         }
@@ -74,7 +74,7 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                 incomplete,
             }) => {
                 backoff.reset();
-                *lender.trouble.lock() = None;
+                *lender.dead_letter_error.lock() = None;
                 if let Some(offset) = incomplete.first() {
                     warnings::letter_incomplete(&cx.broker, lender, *offset);
                 }
@@ -85,7 +85,13 @@ pub(super) async fn write_all(cx: &Context, lender: &Lender, dying: &Notify) {
                 });
             }
             Err(reason) => {
-                if lender.trouble.lock().replace(reason.clone()).as_ref() != Some(&reason) {
+                if lender
+                    .dead_letter_error
+                    .lock()
+                    .replace(reason.clone())
+                    .as_ref()
+                    != Some(&reason)
+                {
                     let (group, topic) =
                         (shortened(lender.group.as_str()), &**lender.replica.topic());
                     tracing::warn!(

@@ -230,7 +230,7 @@ impl Driver {
 
     async fn store(&self, state: Stored) -> Result<Stored, ErrorCode> {
         let (group, key) = (self.lender.group.clone(), self.lender.replica.key());
-        store::anywhere(
+        store::at_coordinator(
             &self.cx.broker,
             StoreShare {
                 group,

@@ -17,7 +17,7 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
-use super::lender::{Lender, Prospect};
+use super::lender::{Availability, Lender};
 use super::session::{Holding, Session};
 use super::{Key, Refusal, downloads, find_readable, log};
 use crate::context::Context;
@@ -263,20 +263,20 @@ impl<'a> Gathering<'a> {
             return Ok(Again::Never);
         };
         match lender.prospect(&self.session.inbox, rules) {
-            Prospect::From(offset, led) => {
+            Availability::From(offset, led) => {
                 Ok(self.borrow(key, lender, (offset, &led), rules).await?)
             }
-            Prospect::Nothing => Ok(Again::Never),
-            Prospect::Loading => {
+            Availability::Nothing => Ok(Again::Never),
+            Availability::Loading => {
                 self.loading.insert(key);
                 Ok(Again::Never)
             }
-            Prospect::Unsettled => {
+            Availability::Unsettled => {
                 replica.ask_open();
                 lender.work.notify_one();
                 Ok(Again::Soon)
             }
-            Prospect::Ended(refusal) => {
+            Availability::Ended(refusal) => {
                 self.session.drop_lender(key);
                 refusal.map_or(Ok(Again::Now), Err)
             }

@@ -19,13 +19,13 @@ use crate::context::Context;
 use crate::partitions::{self, Named};
 
 /// The timeout for a leader's answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks all leaders in parallel. The result omits the partitions whose leader did not answer.
 ///
 /// With `was_reset`, the leaders drop the windows that an offset reset has made obsolete. For each partition that `has_work` selects,
 /// the leader loads the group's progress even if no member is fetching.
-pub(crate) async fn everywhere(
+pub(crate) async fn ask_all_leaders(
     cx: &Context,
     group: &GroupId,
     keys: Vec<Key>,
@@ -68,7 +68,7 @@ pub(crate) async fn everywhere(
         };
         calls.push((
             keys,
-            tokio::task::spawn_local(tokio::time::timeout(PATIENCE, call)),
+            tokio::task::spawn_local(tokio::time::timeout(ANSWER_TIMEOUT, call)),
         ));
     }
     let mut inspected = BTreeMap::new();
@@ -131,14 +131,14 @@ async fn inspect(
         if was_reset && let Some(revision) = lender.verify() {
             // After a reset, the coordinator rejects this save, which stops the lender.
             let _ = lender
-                .await_save(revision, clock::mono().saturating_add(PATIENCE))
+                .await_save(revision, clock::mono().saturating_add(ANSWER_TIMEOUT))
                 .await;
         }
         answer.lent = lender
             .with_window(|window, _| window.lent_count())
             .unwrap_or(0);
         answer.trouble = lender
-            .trouble
+            .dead_letter_error
             .lock()
             .as_ref()
             .map(|reason| problems::explain(reason).into());
@@ -146,7 +146,7 @@ async fn inspect(
             // The group's settings may have changed.
             lender.work.notify_one();
         }
-    } else if wanted.has_work && !rests(cx, wanted) {
+    } else if wanted.has_work && !is_progress_frozen(cx, wanted) {
         Lender::attach(cx, group, &replica).detach();
     }
     let led = partitions::open_view(cx, &replica, LeaderEpoch::ZERO).await?;
@@ -162,7 +162,7 @@ async fn inspect(
 
 /// Whether no lender may be started, because the topic is mirrored or the cluster is read-only. The source cluster writes the dead
 /// letters and times the retry delays, and doing that here too would change the copied progress.
-fn rests(cx: &Context, wanted: &WantedPartition) -> bool {
+fn is_progress_frozen(cx: &Context, wanted: &WantedPartition) -> bool {
     let image = cx.broker.metadata.load();
     let writer = image.mirrors().writer_of(TopicId::new(wanted.topic_id));
     writer.is_some() || image.read_only().is_some()

@@ -31,7 +31,7 @@ pub(super) struct Lender {
     /// Whether the driver will soon check the window without being woken. The driver updates this before each check.
     pub(super) is_lingering: AtomicBool,
     /// Why the dead letters cannot be written.
-    pub(super) trouble: Mutex<Option<String>>,
+    pub(super) dead_letter_error: Mutex<Option<String>>,
     /// Wakes the requests that wait for a save.
     saves: Notify,
     me: Weak<Self>,
@@ -45,7 +45,7 @@ struct State {
     /// The last saved revision. It is kept outside the window, so that a request that wakes after the lender has ended still sees it.
     saved: Revision,
     session_count: usize,
-    line: VecDeque<Arc<Inbox>>,
+    waiting_sessions: VecDeque<Arc<Inbox>>,
 }
 
 #[derive(Debug)]
@@ -58,7 +58,7 @@ enum Phase {
 
 /// Whether a lender has records for a fetch.
 #[derive(Debug)]
-pub(super) enum Prospect {
+pub(super) enum Availability {
     /// Records may be available from this offset on.
     From(i64, Led),
     /// No records are available, so the session waits in the lender's queue.
@@ -89,7 +89,7 @@ impl Lender {
             replica: replica.clone(),
             work: Notify::new(),
             is_lingering: AtomicBool::new(false),
-            trouble: Mutex::default(),
+            dead_letter_error: Mutex::default(),
             saves: Notify::new(),
             me: me.clone(),
             state: Mutex::new(State {
@@ -97,7 +97,7 @@ impl Lender {
                 rules: super::rules(&cx.broker, group),
                 saved: Revision::default(),
                 session_count: 1,
-                line: VecDeque::new(),
+                waiting_sessions: VecDeque::new(),
             }),
         });
         lenders.insert(key, lender.clone());
@@ -112,7 +112,10 @@ impl Lender {
     }
 
     pub(super) fn leave_line(&self, inbox: &Arc<Inbox>) {
-        self.state.lock().line.retain(|it| !Arc::ptr_eq(it, inbox));
+        self.state
+            .lock()
+            .waiting_sessions
+            .retain(|it| !Arc::ptr_eq(it, inbox));
     }
 
     /// Forces a save, to detect whether the group's progress was reset or deleted. If so, the save fails and the lender stops.
@@ -125,17 +128,21 @@ impl Lender {
     }
 
     /// Tells a fetch where to read. If there is nothing to read yet, it removes the partition from `inbox` and queues the session.
-    pub(super) fn prospect(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Prospect {
+    pub(super) fn prospect(&self, inbox: &Arc<Inbox>, rules: ShareRules) -> Availability {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.rules, rules) != rules {
             // A retry delay may now end earlier.
             self.work.notify_one();
         }
         let prospect = self.look(&state);
-        if matches!(prospect, Prospect::Nothing | Prospect::Loading) {
+        if matches!(prospect, Availability::Nothing | Availability::Loading) {
             inbox.unlist(self.key());
-            if !state.line.iter().any(|it| Arc::ptr_eq(it, inbox)) {
-                state.line.push_back(inbox.clone());
+            if !state
+                .waiting_sessions
+                .iter()
+                .any(|it| Arc::ptr_eq(it, inbox))
+            {
+                state.waiting_sessions.push_back(inbox.clone());
             }
         }
         prospect
@@ -143,16 +150,18 @@ impl Lender {
 
     /// Checks for available records. The view is read under the lender's lock, so that a session queued as a result cannot miss a
     /// later change of the log.
-    fn look(&self, state: &State) -> Prospect {
+    fn look(&self, state: &State) -> Availability {
         match (&state.phase, &**self.replica.view()) {
-            (Phase::Loading, _) => Prospect::Loading,
-            (Phase::Ended(refusal), _) => Prospect::Ended(refusal.clone()),
+            (Phase::Loading, _) => Availability::Loading,
+            (Phase::Ended(refusal), _) => Availability::Ended(refusal.clone()),
             (Phase::Serving(epoch, window), View::Led(led)) if led.state.leader_epoch == *epoch => {
                 let next = window.next_offset(&state.rules);
                 let next = next.filter(|next| *next < log::visible_end(led, &state.rules).get());
-                next.map_or(Prospect::Nothing, |next| Prospect::From(next, led.clone()))
+                next.map_or(Availability::Nothing, |next| {
+                    Availability::From(next, led.clone())
+                })
             }
-            (Phase::Serving(..), _) => Prospect::Unsettled,
+            (Phase::Serving(..), _) => Availability::Unsettled,
         }
     }
 
@@ -162,11 +171,14 @@ impl Lender {
     }
 
     fn offer_in(&self, state: &mut State) {
-        if !state.line.is_empty()
-            && !matches!(self.look(state), Prospect::Nothing | Prospect::Loading)
+        if !state.waiting_sessions.is_empty()
+            && !matches!(
+                self.look(state),
+                Availability::Nothing | Availability::Loading
+            )
         {
             while state
-                .line
+                .waiting_sessions
                 .pop_front()
                 .is_some_and(|inbox| !inbox.list(self.key(), self.me.clone()))
             {}
@@ -207,7 +219,7 @@ impl Lender {
     }
 
     /// Wakes the driver to save `revision` now, unless it is already saved.
-    pub(super) fn hurry(&self, revision: Revision) {
+    pub(super) fn save_now(&self, revision: Revision) {
         if self.state.lock().saved < revision {
             self.work.notify_one();
         }
@@ -269,7 +281,7 @@ impl Lender {
 
     fn enter(&self, state: &mut State, phase: Phase) {
         state.phase = phase;
-        for inbox in state.line.drain(..) {
+        for inbox in state.waiting_sessions.drain(..) {
             inbox.list(self.key(), Weak::new());
         }
         self.saves.notify_waiters();

@@ -27,7 +27,7 @@ const BYTES_MAX: u64 = 8 << 20;
 const SPARSE_BYTES_MAX: usize = 64 << 10;
 const UNPACKED_BYTES_MAX: usize = 2 << 20;
 /// The timeout for looking up a timestamp in the object store.
-const SEARCH_PATIENCE: Duration = Duration::from_secs(30);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The limits of a read. The first batch is returned even if it exceeds them.
 #[derive(Clone, Copy, Debug)]
@@ -167,7 +167,7 @@ pub(super) async fn initial_offset(
         OffsetReset::Latest => return Ok(latest.get()),
         OffsetReset::ByDuration(age) => clock::wall().saturating_sub(age),
     };
-    let deadline = clock::mono().saturating_add(SEARCH_PATIENCE);
+    let deadline = clock::mono().saturating_add(SEARCH_TIMEOUT);
     let hit = cx
         .broker
         .find_time(

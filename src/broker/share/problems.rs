@@ -13,7 +13,7 @@ use crate::Broker;
 /// Reports the groups coordinated here whose dead-letter topic is unusable. It needs only the metadata, so it works before any fetch.
 pub(crate) fn of_settings(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     configured_groups(broker, image)
-        .filter_map(|group| Some(blocked(group, &mistake(broker, image, group)?)))
+        .filter_map(|group| Some(blocked(group, &settings_error(broker, image, group)?)))
         .collect()
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem>
         .lock()
         .values()
         .filter_map(|it| {
-            it.trouble
+            it.dead_letter_error
                 .lock()
                 .clone()
                 .map(|reason| (it.group.clone(), reason))
@@ -48,14 +48,18 @@ pub(crate) fn of_lenders(broker: &Broker, image: &MetadataImage) -> Vec<Problem>
     let failing = failing
         .iter()
         .map(|(group, reason)| (group.as_str(), reason));
-    let unexplained = failing.filter(|(group, _)| mistake(broker, image, group).is_none());
+    let unexplained = failing.filter(|(group, _)| settings_error(broker, image, group).is_none());
     unexplained
         .map(|(group, reason)| blocked(group, reason))
         .collect()
 }
 
 /// Returns the reason if the settings prevent the group from writing dead letters.
-pub(crate) fn mistake(broker: &Broker, image: &MetadataImage, group: &str) -> Option<String> {
+pub(crate) fn settings_error(
+    broker: &Broker,
+    image: &MetadataImage,
+    group: &str,
+) -> Option<String> {
     let config = settings_of(broker, image, group);
     if config.topic.is_empty() {
         return None;

@@ -28,7 +28,10 @@ pub(crate) async fn here(broker: &Broker, store: StoreShare) -> Result<Stored, E
         .map_err(|error| error.code())
 }
 
-pub(super) async fn anywhere(broker: &Broker, store: StoreShare) -> Result<Stored, ErrorCode> {
+pub(super) async fn at_coordinator(
+    broker: &Broker,
+    store: StoreShare,
+) -> Result<Stored, ErrorCode> {
     let group = store.group.clone();
     let locate = |image: &MetadataImage| broker.coordinators.locate(image, group.as_str());
     let located = locate(&broker.metadata.load());

@@ -63,7 +63,7 @@ async fn attend(broker: &Arc<Broker>, group: GroupId) -> Option<()> {
     let own = broker.clone();
     let work = move |core| async move {
         let cx = Context::of_node(own, core, ApiKey::InspectSharePartitions);
-        inspect::everywhere(&cx, &group, keys, false, &|_| true).await;
+        inspect::ask_all_leaders(&cx, &group, keys, false, &|_| true).await;
     };
     broker.aside.run(work).await
 }

@@ -28,7 +28,7 @@ use crate::wait::{Wait, outcome_or_timeout};
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
 
 /// The state of a marker's write to one partition: rejected, submitted to the replica, or submitted to the group coordinator.
-enum Begun {
+enum MarkerWrite {
     Refused(ErrorCode),
     InLog(Arc<Replica>),
     WithGroups(Pending<MarkerAppend>),
@@ -53,14 +53,16 @@ pub(crate) async fn write_markers(
         let of_groups =
             PartitionIndex::from_wire(of.partition).filter(|_| *of.topic == *GROUP_TOPIC);
         begun.push(match (leader, of_groups) {
-            (Err(code), _) => Begun::Refused(code),
+            (Err(code), _) => MarkerWrite::Refused(code),
             (Ok(_), Some(index)) if super::lacks_replicas(broker, GROUP_TOPIC, index) => {
-                Begun::Refused(ErrorCode::NotEnoughReplicas)
+                MarkerWrite::Refused(ErrorCode::NotEnoughReplicas)
             }
-            (Ok(_), Some(index)) => Begun::WithGroups(broker.coordinators.ask(index, *marker)),
+            (Ok(_), Some(index)) => {
+                MarkerWrite::WithGroups(broker.coordinators.ask(index, *marker))
+            }
             (Ok(replica), None) => {
                 submit(&replica, marker, &bytes, deadline, wait.ask(part)).await;
-                Begun::InLog(replica)
+                MarkerWrite::InLog(replica)
             }
         });
     }
@@ -71,14 +73,14 @@ pub(crate) async fn write_markers(
     let mut codes = Vec::with_capacity(begun.len());
     for (begun, outcome) in begun.into_iter().zip(wait.take()) {
         codes.push(match begun {
-            Begun::Refused(code) => code,
-            Begun::InLog(replica) => {
+            MarkerWrite::Refused(code) => code,
+            MarkerWrite::InLog(replica) => {
                 if is_late {
                     replica.tick();
                 }
                 outcome_or_timeout(outcome).map_or_else(|error| error.code(), |_| ErrorCode::None)
             }
-            Begun::WithGroups(pending) => match pending.answer().await {
+            MarkerWrite::WithGroups(pending) => match pending.answer().await {
                 Ok(()) => ErrorCode::None,
                 Err(GroupError::Producer(error)) => error.code(),
                 // The marker's sender does not expect a group coordinator's error codes, but it retries after this one.

@@ -36,7 +36,7 @@ fn resting() -> Partitions {
 }
 
 #[test]
-fn a_full_request_wakes_only_what_it_asks_differently_in_whatever_order() {
+fn a_full_request_wakes_only_partitions_with_changed_parameters() {
     let mut partitions = resting();
     partitions.replace(&asks(&[(2, 5), (3, 5), (0, 6), (2, 5)]));
     assert_eq!(looked_at(&mut partitions), [3, 0]);

@@ -54,7 +54,7 @@ pub(super) async fn wait(
     let mut must_look = admitted.is_overtaken();
     loop {
         if must_look {
-            reading = look(&cx, &mut admitted).await;
+            reading = read_again(&cx, &mut admitted).await;
         }
         must_look = !reading.is_due(&admitted.fetch)
             && sleep(&cx, &admitted, &reading, &mut place, start).await;
@@ -120,7 +120,7 @@ async fn sleep(
 }
 
 /// Reads all awake partitions again, including any that have woken since the last read.
-async fn look(cx: &Context, admitted: &mut Admitted) -> Reading {
+async fn read_again(cx: &Context, admitted: &mut Admitted) -> Reading {
     let unknown = |admitted: &Admitted| admitted.targets.iter().filter(|it| it.is_unknown).count();
     let unknown_before = unknown(admitted);
     let has_woken = admitted

@@ -32,18 +32,18 @@ pub struct PartitionRead {
     /// Another replica that the consumer should read from.
     pub nearby: Option<BrokerId>,
     /// Whether the response must send the log start offset to the follower, even if the session has sent it before.
-    must_tell_start: bool,
+    must_send_log_start: bool,
     /// Whether the fetch offset has reached the end of the range that the client may read.
     is_at_end: bool,
     /// The end of the returned records, at which a follower's next in-flight fetch continues. It is set only if the fetch has a stream id.
     sent: Option<Sent>,
     /// Whether the read was deferred, although the partition has records for the client.
-    pub(super) is_put_off: bool,
+    pub(super) is_deferred: bool,
 }
 
 /// A snapshot of a partition's log and offsets, taken from either a leader's or a follower's view.
 #[derive(Debug)]
-struct Moment<'v> {
+struct PartitionSnapshot<'v> {
     leader_epoch: LeaderEpoch,
     high_watermark: Offset,
     last_stable_offset: Offset,
@@ -51,7 +51,7 @@ struct Moment<'v> {
     led: Option<&'v Led>,
 }
 
-impl<'v> From<&'v Led> for Moment<'v> {
+impl<'v> From<&'v Led> for PartitionSnapshot<'v> {
     fn from(led: &'v Led) -> Self {
         Self {
             leader_epoch: led.state.leader_epoch,
@@ -63,7 +63,7 @@ impl<'v> From<&'v Led> for Moment<'v> {
     }
 }
 
-impl<'v> From<&'v Followed> for Moment<'v> {
+impl<'v> From<&'v Followed> for PartitionSnapshot<'v> {
     fn from(followed: &'v Followed) -> Self {
         Self {
             leader_epoch: followed.leader_epoch,
@@ -139,7 +139,7 @@ impl Reading {
             self.bytes += found.range.as_ref().map_or(0, FileRange::len);
             // If the read had to leave records behind, waiting for new records cannot add anything to this partition's result.
             self.is_urgent |=
-                found.is_put_off || found.range.as_ref().is_some_and(FileRange::has_more);
+                found.is_deferred || found.range.as_ref().is_some_and(FileRange::has_more);
             self.is_urgent |= found.error_code.is_error() && !is_opening(&found)
                 || found.diverging_epoch != EpochEndOffset::default()
                 || found.nearby.is_some();
@@ -183,7 +183,7 @@ impl PartitionRead {
             has_error: self.error_code.is_error(),
             is_diverging,
             sent: self.sent,
-            must_be_named: is_diverging || self.nearby.is_some() || self.must_tell_start,
+            must_be_named: is_diverging || self.nearby.is_some() || self.must_send_log_start,
         }
     }
 
@@ -195,7 +195,7 @@ impl PartitionRead {
         }
     }
 
-    fn of(moment: &Moment<'_>) -> Self {
+    fn of(moment: &PartitionSnapshot<'_>) -> Self {
         Self::without_records(Offsets {
             high_watermark: moment.high_watermark.get(),
             last_stable_offset: moment.last_stable_offset.get(),
@@ -213,16 +213,16 @@ impl PartitionRead {
             range: None,
             aborted: Vec::new(),
             nearby: None,
-            must_tell_start: false,
+            must_send_log_start: false,
             is_at_end: false,
             sent: None,
-            is_put_off: false,
+            is_deferred: false,
         }
     }
 }
 
 /// Reads a log as [`LogView::read`] does, or defers the read by returning `None`.
-pub(super) type Look = fn(&LogView, Offset, ReadLimits) -> Result<Option<FileRange>, ReadError>;
+pub(super) type ReadFn = fn(&LogView, Offset, ReadLimits) -> Result<Option<FileRange>, ReadError>;
 
 /// The error for a partition whose log is not open yet. Clients retry it, and it does not signal a change of leader.
 const OPENING: ErrorCode = ErrorCode::OffsetNotAvailable;
@@ -235,7 +235,7 @@ pub(super) fn read_target(
     target: &Target,
     admitted: &Admitted,
     reading: &mut Reading,
-    look: Look,
+    look: ReadFn,
 ) -> PartitionRead {
     let fetch = &admitted.fetch;
     let replica = match &target.replica {
@@ -250,7 +250,7 @@ pub(super) fn read_target(
         is_one_batch_due: reading.bytes == 0,
     };
     let ask = target.ask.continued();
-    let mut read_tiers = |moment: Moment<'_>| {
+    let mut read_tiers = |moment: PartitionSnapshot<'_>| {
         let read = match &admitted.remote {
             Some(remote) => tiered::read((remote, replica), &moment, &ask, (reader, look), reading),
             None => read_moment(&moment, &ask, reader, look),
@@ -293,15 +293,15 @@ pub(super) fn read_target(
 /// # Errors
 /// Returns the error code for this partition in the fetch response.
 pub fn read_led(led: &Led, ask: &PartitionAsk, reader: Reader) -> Result<PartitionRead, ErrorCode> {
-    let look: Look = |log, offset, limits| log.read(offset, limits).map(Some);
+    let look: ReadFn = |log, offset, limits| log.read(offset, limits).map(Some);
     read_moment(&led.into(), &ask.continued(), reader, look)
 }
 
 fn read_moment(
-    moment: &Moment<'_>,
+    moment: &PartitionSnapshot<'_>,
     ask: &PartitionAsk,
     reader: Reader,
-    look: Look,
+    look: ReadFn,
 ) -> Result<PartitionRead, ErrorCode> {
     check_epoch(moment.leader_epoch, ask.current_leader_epoch)?;
     let mut read = PartitionRead::of(moment);
@@ -316,7 +316,7 @@ fn read_moment(
             ..read
         });
     }
-    read.must_tell_start = reader.is_follower && is_unverifiable(moment, ask);
+    read.must_send_log_start = reader.is_follower && is_unverifiable(moment, ask);
     let limits = ReadLimits {
         bytes_max: u64::try_from(ask.max_bytes)
             .unwrap_or(0)
@@ -362,7 +362,7 @@ fn read_moment(
         }
         code
     })?;
-    read.is_put_off = range.is_none();
+    read.is_deferred = range.is_none();
     read.range = range;
     Ok(read)
 }
@@ -421,7 +421,7 @@ pub fn progress_of(
 
 /// Whether the follower's records are all from earlier leader epochs and end exactly at this log's start. They may have diverged, and the
 /// leader has deleted the epochs needed to check that. The follower's progress counts only after it has dropped those records.
-fn is_unverifiable(moment: &Moment<'_>, ask: &PartitionAsk) -> bool {
+fn is_unverifiable(moment: &PartitionSnapshot<'_>, ask: &PartitionAsk) -> bool {
     ask.fetch_offset == moment.log.log_start().get()
         && (0..ask.fetch_offset).contains(&ask.log_start_offset)
         && ask.last_fetched_epoch < moment.leader_epoch.get()
@@ -430,7 +430,7 @@ fn is_unverifiable(moment: &Moment<'_>, ask: &PartitionAsk) -> bool {
 /// Checks whether the client's log has diverged from this log, given the epoch of the client's last record. If so, returns the epoch and
 /// the end offset that the client needs for truncation.
 fn divergence(
-    moment: &Moment<'_>,
+    moment: &PartitionSnapshot<'_>,
     offset: Offset,
     last_fetched_epoch: i32,
 ) -> Result<Option<EpochEndOffset>, ErrorCode> {

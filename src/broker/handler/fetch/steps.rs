@@ -9,7 +9,7 @@ use ottla_storage::{FileRange, LogView, Offset, ReadError, ReadLimits};
 use ottla_telemetry::clock;
 
 use super::Admitted;
-use super::read::{Look, Reading, read_target};
+use super::read::{ReadFn, Reading, read_target};
 use crate::cold_reads::{self, DiskReads};
 use crate::context::Context;
 
@@ -21,7 +21,7 @@ const CHECK_AFTER: Duration = Duration::from_micros(500);
 const THREAD_STEP_TIME: Duration = Duration::from_millis(20);
 /// After waiting this long for the disk, a fetch returns the records that it has, if any, and leaves the remaining partitions to the next
 /// fetch. Otherwise a client that reads thousands of cold partitions would time out again and again.
-const DISK_PATIENCE: Duration = Duration::from_secs(1);
+const DISK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The outcome of one step on the data core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(super) async fn finish(
             Progress::Done => return reading,
             Progress::Paused => tokio::task::yield_now().await,
             Progress::NeedsDisk => {
-                let deadline = *deadline.get_or_insert_with(|| clock::uptime() + DISK_PATIENCE);
+                let deadline = *deadline.get_or_insert_with(|| clock::uptime() + DISK_WAIT_MAX);
                 reading = Box::pin(on_threads(cx, admitted, reading, deadline)).await;
             }
         }
@@ -69,7 +69,7 @@ pub(super) fn on_core(cx: &Context, admitted: &Admitted, reading: &mut Reading) 
     if reading.is_complete(admitted) {
         return Progress::Done;
     }
-    let look: Look = if cold_reads::is_expected(cx) {
+    let look: ReadFn = if cold_reads::is_expected(cx) {
         read_if_at_end
     } else {
         cold_reads::read_if_warm
@@ -79,7 +79,7 @@ pub(super) fn on_core(cx: &Context, admitted: &Admitted, reading: &mut Reading) 
     let mut progress = Progress::Paused;
     for target in reading.unread(admitted).iter().take(CORE_STEP_COUNT) {
         let found = read_target(target, admitted, reading, look);
-        if found.is_put_off {
+        if found.is_deferred {
             progress = Progress::NeedsDisk;
             break;
         }
@@ -121,7 +121,7 @@ async fn on_threads(
     let admitted = Arc::new(admitted.clone());
     while !reading.is_complete(&admitted) {
         let is_late = reading.has_needed_disk && reading.bytes > 0 && clock::uptime() >= deadline;
-        let look: Look = if is_late { read_if_at_end } else { load };
+        let look: ReadFn = if is_late { read_if_at_end } else { load };
         let admitted = admitted.clone();
         let step = move || on_thread(&admitted, reading, look);
         reading = cx.broker.cold_reads.run(step).await;
@@ -132,7 +132,7 @@ async fn on_threads(
     reading
 }
 
-fn on_thread(admitted: &Admitted, mut reading: Reading, look: Look) -> Reading {
+fn on_thread(admitted: &Admitted, mut reading: Reading, look: ReadFn) -> Reading {
     let before = DiskReads::now();
     let end = clock::uptime() + THREAD_STEP_TIME;
     for target in reading.unread(admitted) {

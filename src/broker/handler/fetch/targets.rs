@@ -99,7 +99,9 @@ impl Admitted {
             let leader = followed.map_or(leader, Ok);
             let nearby = here
                 .filter(|_| !is_followed && sends_nearby)
-                .and_then(|topic| partitions::find_nearby(cx, image, topic, key.partition, rack));
+                .and_then(|topic| {
+                    partitions::find_replica_in_rack(cx, image, topic, key.partition, rack)
+                });
             is_behind |= matches!(leader, Err(Missing::NotApplied));
             let is_unknown =
                 follower.is_none() && !is_refused && matches!(leader, Err(Missing::Unknown(_)));

@@ -65,7 +65,7 @@ pub(super) fn is_required(cx: &Context, plan: &Plan) -> bool {
 }
 
 /// Returns the producer, epochs and sequence by which an idempotent batch is ordered among its producer's other batches.
-fn place(cx: &Context, topic: &str, partition: i32, batch: &[u8]) -> Option<Unsent> {
+fn batch_order(cx: &Context, topic: &str, partition: i32, batch: &[u8]) -> Option<Unsent> {
     let header = *BatchView::parse(batch).ok()?.header();
     let image = cx.broker.metadata.load();
     let partition = image
@@ -95,7 +95,7 @@ pub(super) async fn verify(cx: &Context, plan: &mut Plan, checks: &mut Checks) {
         };
         let (key, place) = (
             replica.key(),
-            place(cx, &topic.name, part.partition, &batch.bytes),
+            batch_order(cx, &topic.name, part.partition, &batch.bytes),
         );
         let earlier = first_unchecked
             .borrow_mut()

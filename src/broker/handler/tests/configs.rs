@@ -53,7 +53,7 @@ fn change<'a>(
 }
 
 #[test]
-fn values_come_with_where_they_stand() {
+fn values_are_described_with_their_source() {
     with_world(&[("log.retention.hours", "2")], |world| async move {
         world.create("t", 1).await;
         let resources = vec![
@@ -346,7 +346,7 @@ fn loggers_are_those_of_the_broker_that_is_asked() {
 
 /// Regression: kafka-configs.sh reported "Completed updating config" for keys that are read only at startup, or never.
 #[test]
-fn what_would_not_take_effect_is_refused_with_the_reason() {
+fn a_change_without_effect_is_rejected_with_the_reason() {
     with_world(&[], |world| async move {
         for (key, new, reason) in [
             ("listeners", "PLAINTEXT://:9", "restart it"),
@@ -435,7 +435,7 @@ fn a_broker_that_is_gone_for_good_is_forgotten() {
 }
 
 #[test]
-fn the_feature_level_is_told_and_changed() {
+fn the_feature_level_is_reported_and_changed() {
     with_world(&[], |world| async move {
         let change = |version: i16, level: i16, upgrade_type: i8| {
             let allow_downgrade = version == 0 && upgrade_type != 1;

@@ -28,12 +28,12 @@ const VERSION: i16 = 1;
 
 /// A transport that counts its calls, and answers each with the same bytes.
 #[derive(Debug, Default)]
-struct Parrot {
+struct FixedAnswerTransport {
     says: &'static [u8],
     calls: Arc<AtomicUsize>,
 }
 
-impl Carry for Parrot {
+impl Carry for FixedAnswerTransport {
     fn carry<'a>(&'a self, _: &'a Peer, _: CarryClass, _: &'a [u8], _: Duration) -> Carried<'a> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         Box::pin(async { Ok(self.says.to_vec()) })
@@ -42,13 +42,13 @@ impl Carry for Parrot {
 
 /// A fake controller that registers and unfences every broker, and records the heartbeats that it receives.
 #[derive(Clone, Debug, Default)]
-struct Clerk {
+struct RecordingController {
     told: Arc<Mutex<Vec<BrokerHeartbeatRequest>>>,
     /// The error code with which heartbeats are answered.
     code: Arc<Mutex<ErrorCode>>,
 }
 
-impl Clerk {
+impl RecordingController {
     fn last(&self) -> Option<BrokerHeartbeatRequest> {
         self.told.lock().last().cloned()
     }
@@ -64,7 +64,7 @@ impl Clerk {
     }
 }
 
-impl Carry for Clerk {
+impl Carry for RecordingController {
     fn carry<'a>(&'a self, _: &'a Peer, _: CarryClass, body: &'a [u8], _: Duration) -> Carried<'a> {
         let call = BrokerCall::decode(body).unwrap();
         let mut writer = Writer::new();
@@ -188,7 +188,7 @@ fn a_heartbeat_is_answered_and_vouches_for_its_registration() {
 
 /// M1: a node must stop if its image differs from the controller's image at the same version.
 #[test]
-fn strangers_and_diverged_nodes_are_told_so() {
+fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     with_world(&[], |world| async move {
         let right = envelope(&world);
         let cluster = Uuid::from_u128(8);
@@ -234,7 +234,7 @@ fn strangers_and_diverged_nodes_are_told_so() {
 ///
 /// Regression: such a call got no answer, so its sender assumed that the node was still starting and retried 300 times.
 #[test]
-fn what_is_no_call_is_told_so() {
+fn a_malformed_call_is_rejected_explicitly() {
     with_world(&[], |world| async move {
         let service = service(&world, FixedQuorum);
         let told = |served: Served| {
@@ -250,7 +250,7 @@ fn what_is_no_call_is_told_so() {
 }
 
 /// Returns a channel that reaches the quorum's leader, node 2, through `carry`.
-fn way_to(world: &World, carry: impl Carry + 'static) -> ControllerChannel {
+fn channel_to_leader(world: &World, carry: impl Carry + 'static) -> ControllerChannel {
     let led_by = || LedBy(Some(NodeId(2)));
     let runtime = tokio::runtime::Handle::current();
     let quorum = Arc::new(led_by());
@@ -260,10 +260,10 @@ fn way_to(world: &World, carry: impl Carry + 'static) -> ControllerChannel {
 /// Regression: a node that was decommissioned while it was cut off knew no leader to ask, so it kept running and never learned of its
 /// removal.
 #[test]
-fn who_knows_of_no_leader_asks_any_member() {
+fn a_node_that_knows_no_leader_asks_any_member() {
     with_world(&[], |world| async move {
         let quorum = Arc::new(LedBy(None));
-        let clerk = Box::new(Clerk::default());
+        let clerk = Box::new(RecordingController::default());
         let runtime = tokio::runtime::Handle::current();
         let channel = ControllerChannel::new(service(&world, LedBy(None)), quorum, clerk, runtime);
         let request = heartbeat(&world, epoch(&world).get());
@@ -273,8 +273,8 @@ fn who_knows_of_no_leader_asks_any_member() {
 }
 
 /// Starts the broker's lifecycle task, which panics if it decides to stop the node.
-fn begin_life(world: &World, clerk: &Clerk) -> Lifecycle {
-    let channel = way_to(world, clerk.clone());
+fn start_lifecycle(world: &World, clerk: &RecordingController) -> Lifecycle {
+    let channel = channel_to_leader(world, clerk.clone());
     let registration = Registration {
         cluster_id: CLUSTER_ID.into(),
         command: testing::registration(1),
@@ -292,14 +292,14 @@ fn begin_life(world: &World, clerk: &Clerk) -> Lifecycle {
 
 /// Regression: a broker whose data cores hung kept sending heartbeats, so it remained the leader of partitions that no client could reach.
 #[test]
-fn a_core_that_does_not_answer_has_the_broker_ask_to_be_fenced_until_it_does() {
+fn a_broker_asks_to_be_fenced_while_a_data_core_hangs() {
     let flags = [
         ("broker.heartbeat.interval.ms", "60000"),
         ("log.dir.stall.ms", "100"),
     ];
     with_world(&flags, |world| async move {
-        let clerk = Clerk::default();
-        let life = begin_life(&world, &clerk);
+        let clerk = RecordingController::default();
+        let life = start_lifecycle(&world, &clerk);
         life.ready();
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
@@ -319,11 +319,11 @@ fn a_core_that_does_not_answer_has_the_broker_ask_to_be_fenced_until_it_does() {
 /// Regression: a controller was paused together with its broker, and the quorum went on without it. After the pause, the broker took that
 /// controller's inconclusive answer as confirmation of its leaderships, and accepted writes.
 #[test]
-fn after_a_pause_only_an_answer_that_proves_something_ends_the_doubt() {
+fn after_a_pause_the_broker_waits_for_a_conclusive_heartbeat_response() {
     let interval = ("broker.heartbeat.interval.ms", "20");
     with_world(&[interval], |world| async move {
-        let clerk = Clerk::default();
-        let life = begin_life(&world, &clerk);
+        let clerk = RecordingController::default();
+        let life = start_lifecycle(&world, &clerk);
         life.ready();
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
@@ -348,11 +348,11 @@ fn after_a_pause_only_an_answer_that_proves_something_ends_the_doubt() {
 
 /// Regression: a failed directory was reported only with the next regular heartbeat, and its partitions had no leader until then.
 #[test]
-fn a_lost_directory_is_told_at_once() {
+fn a_failed_directory_is_reported_at_once() {
     let interval = ("broker.heartbeat.interval.ms", "60000");
     with_world(&[interval, ("log.dirs", "a,b")], |world| async move {
-        let clerk = Clerk::default();
-        let life = begin_life(&world, &clerk);
+        let clerk = RecordingController::default();
+        let life = start_lifecycle(&world, &clerk);
         life.ready();
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
@@ -385,22 +385,22 @@ fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
     with_world(&[], |world| async move {
         // The cases are an answer that lacks its image version, `Answer::Unanswerable`, and an answer that only a later release knows.
         for says in [&b"\0"[..], b"\x04", b"\x7f"] {
-            let parrot = Parrot {
+            let parrot = FixedAnswerTransport {
                 says,
-                ..Parrot::default()
+                ..FixedAnswerTransport::default()
             };
             let calls = parrot.calls.clone();
             let request = heartbeat(&world, epoch(&world).get());
-            let channel = way_to(&world, parrot);
+            let channel = channel_to_leader(&world, parrot);
             let answered = channel.ask(&request, Duration::from_secs(5)).await;
             assert_eq!(answered, Err(Unanswered::OutcomeUnknown), "{says:?}");
             assert_eq!(calls.load(Ordering::Relaxed), 1, "{says:?}");
         }
         // An empty answer means that the node is still starting, so the call is retried.
-        let parrot = Parrot::default();
+        let parrot = FixedAnswerTransport::default();
         let calls = parrot.calls.clone();
         let request = heartbeat(&world, epoch(&world).get());
-        let channel = way_to(&world, parrot);
+        let channel = channel_to_leader(&world, parrot);
         let stopping = async {
             while calls.load(Ordering::Relaxed) < 2 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -419,14 +419,14 @@ fn an_answer_that_can_not_be_read_is_not_asked_for_again() {
 
 /// A malformed request body closes the connection, even if the controller is on another node.
 #[test]
-fn a_request_that_is_none_is_passed_on_once() {
+fn a_malformed_request_is_forwarded_only_once() {
     with_world(&[], |world| async move {
-        let parrot = Parrot {
+        let parrot = FixedAnswerTransport {
             says: b"\x04",
-            ..Parrot::default()
+            ..FixedAnswerTransport::default()
         };
         let calls = parrot.calls.clone();
-        let channel = way_to(&world, parrot);
+        let channel = channel_to_leader(&world, parrot);
         let controller = world.broker.admin.controller.clone();
         let quorum = Arc::new(LedBy(Some(NodeId(2))));
         let admin = Admin::new(CLUSTER_ID.into(), controller, quorum, channel);
@@ -471,7 +471,7 @@ fn a_node_asks_itself_without_a_socket_and_gives_up_where_nobody_leads() {
             let channel = ControllerChannel::new(
                 service(&world, LedBy(led_by)),
                 Arc::new(LedBy(led_by)),
-                Box::new(NoWay),
+                Box::new(FailingTransport),
                 runtime.clone(),
             );
             let request = heartbeat(&world, epoch(&world).get());
@@ -492,7 +492,7 @@ fn a_node_asks_itself_without_a_socket_and_gives_up_where_nobody_leads() {
 #[test]
 fn a_node_that_stops_waits_for_no_controller() {
     with_world(&[], |world| async move {
-        let channel = way_to(&world, NoWay);
+        let channel = channel_to_leader(&world, FailingTransport);
         let request = heartbeat(&world, epoch(&world).get());
         let asking = channel.ask(&request, Duration::from_hours(1));
         let stopping = async {

@@ -58,7 +58,7 @@ impl World {
 }
 
 #[test]
-fn the_metadata_show_where_replicas_lie_and_what_a_hanging_directory_costs() {
+fn the_metadata_show_replica_directories_and_the_loss_of_a_hanging_one() {
     with_world(TWO, |world| async move {
         let [first, second] = [0, 1].map(|at| world.broker.replicas.directories()[at].id());
         world.create("t", 6).await;
@@ -211,7 +211,7 @@ fn a_topic_that_is_deleted_meanwhile_holds_up_no_report() {
 
 /// Regression: the quorum's leader hung while syncing its own log. It could commit nothing, but kept asserting its leadership.
 #[test]
-fn a_node_whose_part_of_the_quorum_hangs_for_good_ends() {
+fn a_node_exits_if_its_quorum_directory_hangs_permanently() {
     for (at, must_end) in [(0, true), (1, false)] {
         with_world(TWO, |world| async move {
             let dirs = world.broker.replicas.directories().iter();

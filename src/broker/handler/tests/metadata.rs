@@ -295,7 +295,7 @@ fn librdkafka_hears_of_a_dead_broker_for_a_moment() {
 }
 
 #[test]
-fn a_leader_without_the_clients_listener_is_told_apart() {
+fn a_missing_listener_is_distinguished_from_a_missing_leader() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         for (version, code) in [

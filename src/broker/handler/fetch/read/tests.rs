@@ -10,7 +10,7 @@ use crate::handler::tests::with_world;
 /// Guards against KAFKA-9807 and KAFKA-9835. Kafka read the last stable offset before the high watermark and the records, so records
 /// appended in between reached consumers that must not see them.
 #[test]
-fn what_an_answer_says_and_the_records_in_it_come_from_one_view() {
+fn offsets_and_records_come_from_one_view() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         world.append().await;

@@ -7,14 +7,17 @@ use ottla_replica::Replica;
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 
-use super::{Look, Moment, PartitionAsk, PartitionRead, Reader, Reading, check_epoch, read_moment};
+use super::{
+    PartitionAsk, PartitionRead, PartitionSnapshot, ReadFn, Reader, Reading, check_epoch,
+    read_moment,
+};
 use crate::remote::Remote;
 
 pub(super) fn read(
     (remote, replica): (&Remote, &Replica),
-    moment: &Moment<'_>,
+    moment: &PartitionSnapshot<'_>,
     ask: &PartitionAsk,
-    (reader, look): (Reader, Look),
+    (reader, look): (Reader, ReadFn),
     reading: &mut Reading,
 ) -> Result<PartitionRead, ErrorCode> {
     check_epoch(moment.leader_epoch, ask.current_leader_epoch)?;
@@ -48,7 +51,7 @@ pub(super) fn read(
             let before = chunk.epoch_at(offset.saturating_sub(1));
             let is_replaced = ask.last_fetched_epoch < LeaderEpoch::to_wire(before);
             read_moment(
-                &Moment {
+                &PartitionSnapshot {
                     log: &chunk,
                     led: None,
                     ..*moment

@@ -214,7 +214,7 @@ fn a_fetch_waits_for_its_bytes() {
 
 /// Regression: a consumer of one idle topic and one deleted topic got an immediate response to every fetch, and so never waited.
 #[test]
-fn what_nobody_knows_does_not_end_the_wait_for_the_others() {
+fn an_unknown_partition_does_not_end_a_consumers_wait() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -342,7 +342,7 @@ fn only_a_consumer_waits_for_a_log_to_be_opened() {
 }
 
 #[test]
-fn who_waits_when_the_node_stops_is_answered() {
+fn a_waiting_fetch_is_answered_when_the_node_stops() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -470,7 +470,7 @@ fn a_fetch_whose_session_has_moved_on_waits_no_more() {
 }
 
 #[test]
-fn no_other_broker_is_a_replica_here() {
+fn a_broker_without_a_replica_cannot_fetch_as_a_follower() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -525,7 +525,7 @@ fn a_fetch_of_an_older_process_of_a_broker_is_refused() {
 
 /// KIP-516: a client that reads or writes a topic by id never reaches a newer topic with the same name.
 #[test]
-fn a_topic_made_anew_is_not_the_one_that_was_asked_for() {
+fn an_old_topic_id_does_not_reach_a_recreated_topic() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();

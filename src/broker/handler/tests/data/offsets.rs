@@ -200,7 +200,7 @@ fn a_topic_that_only_compacts_loses_no_records_by_offset() {
 }
 
 #[test]
-fn log_directories_tell_their_bytes() {
+fn log_directories_report_their_sizes() {
     with_world(&[], |world| async move {
         world.create("t", 2).await;
         let client = world.client();
@@ -228,7 +228,7 @@ fn log_directories_tell_their_bytes() {
 /// KIP-207: a new leader's high watermark may be lower than the one that the previous leader reported. A consumer that reset to it would
 /// move backwards.
 #[test]
-fn a_new_leader_tells_no_end_before_what_it_took_over_is_committed() {
+fn a_new_leader_reports_no_end_offset_until_earlier_epochs_are_committed() {
     with_world(&[("min.insync.replicas", "2")], |world| async move {
         let controller = &world.broker.admin.controller;
         testing::join(controller, registration(2)).await;
@@ -263,7 +263,7 @@ fn a_new_leader_tells_no_end_before_what_it_took_over_is_committed() {
 /// Regression: a broker lost a leadership and regained it, and its metadata showed the new epoch before its replica did. The replica
 /// answered from its old epoch, with an offset that could be lower than one that the intervening leader had reported.
 #[test]
-fn an_earlier_leader_epoch_of_the_same_broker_is_not_asked() {
+fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();

@@ -203,7 +203,7 @@ fn each_record_that_is_wrong_is_named() {
 /// Regression: a small batch that decompressed to gigabytes blocked every connection on its data core. Only later requests of the same
 /// connection must wait, so that batches keep their order.
 #[test]
-fn a_long_check_is_not_for_the_core() {
+fn a_long_validation_runs_outside_the_data_core() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -297,7 +297,7 @@ fn unknown_names_ids_and_partitions_are_refused() {
 
 /// The request's timeout applies to acknowledgements, so even a timeout of zero leaves time to open the log.
 #[test]
-fn without_any_time_a_batch_still_opens_its_log() {
+fn a_batch_with_zero_timeout_still_opens_its_log() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let client = world.client();
@@ -313,7 +313,7 @@ fn without_any_time_a_batch_still_opens_its_log() {
 /// Regression: reading a new partition left its log open but not yet created on disk. The first batch then got no extra time for the
 /// creation, and was dropped.
 #[test]
-fn without_any_time_a_batch_still_makes_the_log_of_a_partition_that_was_looked_at() {
+fn a_batch_with_zero_timeout_still_creates_an_unwritten_log() {
     with_world(&[], |world| async move {
         world.create("t", 1).await;
         let topic = TopicId::new(world.topic_id("t"));
@@ -353,7 +353,7 @@ fn without_acks_a_failure_closes_the_connection() {
 }
 
 #[test]
-fn several_partitions_are_decided_each_for_itself() {
+fn partitions_succeed_or_fail_independently() {
     with_world(&[], |world| async move {
         world.create("t", 3).await;
         let client = world.client();
@@ -385,7 +385,7 @@ fn several_partitions_are_decided_each_for_itself() {
 }
 
 #[test]
-fn the_brokers_time_is_told_where_it_counts() {
+fn the_log_append_time_is_returned_if_configured() {
     with_world(
         &[("log.message.timestamp.type", "LogAppendTime")],
         |world| async move {
@@ -453,7 +453,7 @@ fn bytes_behind_a_request_are_ignored() {
 
 /// After a pause, a leader must learn whether it was replaced before it handles the requests that have queued up in its sockets.
 #[test]
-fn after_a_pause_a_write_waits_for_the_news() {
+fn after_a_pause_a_write_waits_for_the_controller() {
     for (is_replaced, expected) in [
         (false, ErrorCode::None),
         (true, ErrorCode::NotLeaderOrFollower),
