@@ -146,7 +146,7 @@ mod tests {
     ///
     /// Regression: the log stored this epoch only for the partitions that the member kept, so a failover made such a commit fail.
     #[test]
-    fn c2_a_member_has_what_it_is_to_give_up_since_the_same_epoch_after_a_move() {
+    fn c2_the_assignment_epoch_of_a_revoking_partition_is_stored() {
         let topic = TopicId::from_wire([1; 16]).unwrap();
         let index = |index| PartitionIndex::from_wire(index).unwrap();
         let written = Record {

@@ -3,7 +3,7 @@
 
 mod accounts;
 mod codec;
-mod crowd;
+mod pacer;
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
@@ -27,7 +27,7 @@ use super::group::request::{AskId, Question, Request, Response};
 use super::group::shard::{Action, Event, Shard};
 use super::runtime::{Answer, Coordinators, Encoded, Machine, Output};
 use accounts::Accounts;
-use crowd::Crowd;
+use pacer::Pacer;
 
 /// The group coordinator for one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ pub struct GroupMachine {
     shard: Shard,
     actions: Vec<Action>,
     /// The `JoinGroup` and `SyncGroup` responses that are being sent gradually.
-    crowd: Crowd<(AskId, Response)>,
+    pacer: Pacer<(AskId, Response)>,
     accounts: Accounts,
     ranking: Ranking,
 }
@@ -152,11 +152,11 @@ impl Machine for GroupMachine {
         self.shard.flush(&mut self.actions);
         log_expiries(self.shard.take_expiries(false));
         self.recount();
-        let (mut outputs, mut crowd) = (Vec::new(), Vec::new());
+        let (mut outputs, mut paced) = (Vec::new(), Vec::new());
         for action in self.actions.drain(..) {
             match action {
                 Action::Answer(ask, response @ (Response::Join(_) | Response::Sync(_))) => {
-                    crowd.push((ask, response));
+                    paced.push((ask, response));
                 }
                 Action::Answer(ask, response) => outputs.push(Output::Answer(ask, response)),
                 Action::Note(group, note) => {
@@ -195,19 +195,19 @@ impl Machine for GroupMachine {
                 })),
             }
         }
-        let due = self.crowd.pass(cx.now, crowd).into_iter();
+        let due = self.pacer.pass(cx.now, paced).into_iter();
         outputs.extend(due.map(|(ask, response)| Output::Answer(ask, response)));
         Ok(outputs)
     }
 
     fn next_deadline(&self) -> Option<MonoMillis> {
-        let both = [self.shard.next_deadline(), self.crowd.next()];
+        let both = [self.shard.next_deadline(), self.pacer.next()];
         both.into_iter().flatten().min()
     }
 
     fn end(mut self) -> Vec<(AskId, Response)> {
         log_expiries(self.shard.take_expiries(true));
-        self.crowd.rest().into()
+        self.pacer.rest().into()
     }
 }
 

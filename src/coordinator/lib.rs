@@ -54,7 +54,7 @@ mod tests {
 
     /// The expected values are those of Kafka's `Utils.abs(groupId.hashCode()) % 50`, for both positive and negative hashes.
     #[test]
-    fn a_group_is_where_kafka_has_it() {
+    fn a_group_maps_to_the_same_partition_as_in_kafka() {
         let at = |group| partition_of(group, 50).unwrap().get();
         assert_eq!(at(""), 0);
         assert_eq!(at("a"), 47);

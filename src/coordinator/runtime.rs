@@ -28,7 +28,7 @@ use super::batch::{UnreadableError, UnwritableError};
 use super::caller::Caller;
 use super::core::{AskId, BatchId, Cx, Event, Unserved};
 use super::partition_of;
-use inbox::{Asked, Inbox, News};
+use inbox::{Inbox, MetadataUpdate, QueuedRequest};
 
 /// The runtime's interface to a shard: a state machine together with the format of its records.
 pub trait Machine: Debug + Default + Send + 'static {
@@ -238,7 +238,7 @@ impl<M: Machine> Coordinators<M> {
         let mut deleted: Vec<_> = deleted.map(|(_, topic)| topic.name().clone()).collect();
         let released = delta.topics_released.keys();
         deleted.extend(released.map(|id| crate::group::kept::name(*id)));
-        self.inbox.news(News {
+        self.inbox.news(MetadataUpdate {
             image: image.clone(),
             concerns_shards: has_grown || !deleted.is_empty(),
             deleted,
@@ -278,7 +278,7 @@ impl<M: Machine> Coordinators<M> {
         request: M::Request,
     ) -> Answer<M> {
         let (to, answered) = oneshot::channel();
-        let asked = Asked {
+        let asked = QueuedRequest {
             partition,
             request,
             caller,

@@ -38,7 +38,7 @@ pub struct Uncommitted<Contents, Waiter> {
     record_count: usize,
     waiters: BTreeMap<BatchId, Vec<Waiter>>,
     /// The time at which each batch's waiters time out. The queue is sorted by time, because all waiters have the same timeout.
-    patience: VecDeque<(MonoMillis, BatchId)>,
+    timeouts: VecDeque<(MonoMillis, BatchId)>,
 }
 
 impl<Contents, Waiter> Default for Uncommitted<Contents, Waiter> {
@@ -48,7 +48,7 @@ impl<Contents, Waiter> Default for Uncommitted<Contents, Waiter> {
             next: BatchId::default(),
             record_count: 0,
             waiters: BTreeMap::new(),
-            patience: VecDeque::new(),
+            timeouts: VecDeque::new(),
         }
     }
 }
@@ -87,7 +87,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
     pub fn wait(&mut self, id: BatchId, until: MonoMillis, waiter: Waiter) {
         let waiters = self.waiters.entry(id).or_default();
         if waiters.is_empty() {
-            self.patience.push_back((until, id));
+            self.timeouts.push_back((until, id));
         }
         waiters.push(waiter);
     }
@@ -129,7 +129,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         let last = last?;
         let later = self.waiters.split_off(&BatchId(last.0 + 1));
         let due = std::mem::replace(&mut self.waiters, later);
-        self.patience.retain(|(_, id)| *id > last);
+        self.timeouts.retain(|(_, id)| *id > last);
         Some(Reached {
             last,
             contents,
@@ -140,7 +140,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
     /// Removes and returns the waiters that have timed out.
     pub fn overdue(&mut self, now: MonoMillis) -> Vec<Waiter> {
         let mut overdue = Vec::new();
-        while let Some((_, id)) = self.patience.pop_front_if(|(until, _)| *until <= now) {
+        while let Some((_, id)) = self.timeouts.pop_front_if(|(until, _)| *until <= now) {
             overdue.extend(self.waiters.remove(&id).into_iter().flatten());
         }
         overdue
@@ -148,6 +148,6 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
 
     /// The time at which the next waiter times out.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
-        self.patience.front().map(|(until, _)| *until)
+        self.timeouts.front().map(|(until, _)| *until)
     }
 }

@@ -131,7 +131,7 @@ impl ClassicGroup {
         for id in self.members.ids_of(|_| true) {
             self.refresh_session(cx, &id);
         }
-        let has_nothing = |member: &Member| member.known.assignment.is_empty();
+        let has_nothing = |member: &Member| member.details.assignment.is_empty();
         let is_unsettled = !self.members.is_empty() && self.members.iter().all(has_nothing);
         if is_unsettled || self.members.len() > cx.settings.size_max {
             let why = "the loaded group has no stored assignment, or has more members than group.max.size";
@@ -165,13 +165,13 @@ impl ClassicGroup {
         let stable = self.protocol.as_ref();
         let stable = stable.filter(|_| self.state == State::Stable);
         let members = self.members.iter().map(|member| DescribedMember {
-            member: member.known.member.clone(),
-            instance: member.known.instance.clone(),
-            client: member.known.client.clone(),
+            member: member.details.member.clone(),
+            instance: member.details.instance.clone(),
+            client: member.details.client.clone(),
             metadata: stable
-                .map(|it| member.known.metadata(it))
+                .map(|it| member.details.metadata(it))
                 .unwrap_or_default(),
-            assignment: member.known.assignment.clone(),
+            assignment: member.details.assignment.clone(),
         });
         Described {
             state: self.state.name(),
@@ -202,7 +202,7 @@ impl ClassicGroup {
     }
 
     /// Whether the group already has this member id, possibly as a pending member, or this instance id.
-    pub(super) fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
+    pub(super) fn contains_member(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         self.members.get(member).is_some()
             || self.members.is_pending(member)
             || instance.is_some_and(|it| self.members.of_instance(it).is_some())
@@ -218,7 +218,7 @@ impl ClassicGroup {
             protocol: self.protocol.clone(),
             leader: self.members.leader_id().cloned(),
             state_since: self.state_since,
-            members: members.map(|it| it.known.value(protocol)).collect(),
+            members: members.map(|it| it.details.value(protocol)).collect(),
         }
     }
 
@@ -233,7 +233,7 @@ impl ClassicGroup {
 
     /// Writes a new generation with empty assignments, so that the next coordinator never reuses its number. Kafka omits this record,
     /// so there a delayed `SyncGroup` from an old leader can set the assignment of another generation with the same number.
-    fn write_unsettled(&mut self, fx: &mut Effects) {
+    fn write_unassigned(&mut self, fx: &mut Effects) {
         let mut value = self.value();
         for member in &mut value.members {
             member.assignment = Bytes::new();
@@ -253,7 +253,7 @@ impl ClassicGroup {
     /// Restarts the member's session timeout.
     fn refresh_session(&mut self, cx: &Cx<'_>, id: &MemberId) {
         if let Some(member) = self.members.get(id) {
-            let end = cx.now.saturating_add(member.known.session_timeout);
+            let end = cx.now.saturating_add(member.details.session_timeout);
             self.timers.set(Timer::Session(id.clone()), end);
         }
     }

@@ -49,7 +49,7 @@ const JOIN: i32 = 0;
 /// The epoch with which a member leaves.
 const LEAVE: i32 = -1;
 /// The epoch with which a static member leaves temporarily. The member keeps this epoch until it returns.
-const LEAVE_FOR_A_WHILE: i32 = -2;
+const LEAVE_TEMPORARILY: i32 = -2;
 
 /// The pause between two rounds of removing timed-out members. It lets the thread serve other groups.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(1);
@@ -127,8 +127,8 @@ impl ConsumerGroup {
     pub fn start(&mut self, cx: &Cx<'_>) {
         let ids: Vec<MemberId> = self.facts.members().keys().cloned().collect();
         for id in ids {
-            self.watch_session(cx, &id);
-            self.watch_revocation(cx, &id);
+            self.restart_session_timer(cx, &id);
+            self.restart_revocation_timer(cx, &id);
         }
     }
 
@@ -180,7 +180,7 @@ impl ConsumerGroup {
     }
 
     /// Whether the group already has this member id or this instance id.
-    pub(super) fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
+    pub(super) fn contains_member(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         self.facts.member(member).is_some()
             || instance.is_some_and(|it| self.facts.of_instance(it).is_some())
     }
@@ -212,7 +212,7 @@ impl ConsumerGroup {
     }
 
     /// Restarts the member's session timeout.
-    fn watch_session(&mut self, cx: &Cx<'_>, id: &MemberId) {
+    fn restart_session_timer(&mut self, cx: &Cx<'_>, id: &MemberId) {
         if let Some(member) = self.facts.member(id) {
             let classic = member.classic.as_ref();
             let timeout = classic.map_or_else(
@@ -226,7 +226,7 @@ impl ConsumerGroup {
 
     /// Restarts the member's rebalance timeout if it has partitions to revoke, and otherwise cancels that timeout. A classic member
     /// gets a deadline for rejoining instead.
-    fn watch_revocation(&mut self, cx: &Cx<'_>, id: &MemberId) {
+    fn restart_revocation_timer(&mut self, cx: &Cx<'_>, id: &MemberId) {
         let state = MemberState::of(self.facts.current(id));
         let member = self
             .facts

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offset_expires_only_when_nobody_has_had_a_use_for_it() {
+    fn an_offset_expires_only_when_it_is_unused() {
         use Expiry::{Never, SinceCommit, SinceEmpty};
         use Reason::{Abandoned, NotRenewed, Requested, Unsubscribed};
         let at = WallMillis::from_millis;

@@ -116,7 +116,7 @@ struct Group {
     offsets: Offsets,
     /// Set when offsets were deleted by an operator or with their topic. As in Kafka, the group then exists until the next expiry
     /// check, so an operator can delete first the offsets and then the group without an error.
-    is_kept: bool,
+    outlives_offsets: bool,
     /// The timestamp of the last record about the members. For an empty consumer group, this is the epoch record written when its last
     /// member left. Compaction keeps that record and its timestamp.
     members_changed_at: Option<WallMillis>,
@@ -133,7 +133,7 @@ impl Group {
         Self {
             kind: Kind::none(id),
             offsets: Offsets::default(),
-            is_kept: false,
+            outlives_offsets: false,
             members_changed_at: None,
             metadata_changes: 0,
             closed_until: MonoMillis::ZERO,
@@ -179,15 +179,15 @@ impl Group {
             Kind::Consumer(group) => group.is_nothing(),
             Kind::Share(_) => false,
         };
-        is_unwritten && self.offsets.is_empty() && !self.is_kept
+        is_unwritten && self.offsets.is_empty() && !self.outlives_offsets
     }
 
     /// Writes tombstones for the group and all its offsets. This includes uncommitted offsets, which precede the tombstones in the log.
     fn delete(&mut self, id: &GroupId, fx: &mut Effects) {
-        forget(id, self.offsets.all(), fx);
+        write_offset_tombstones(id, self.offsets.all(), fx);
         write_all(id, self.kind.tombstones(), fx);
         self.kind = Kind::none(id);
-        self.is_kept = false;
+        self.outlives_offsets = false;
         self.closed_until = MonoMillis::ZERO;
     }
 }
@@ -201,7 +201,11 @@ fn write_all(group: &GroupId, facts: Vec<Fact>, fx: &mut Effects) {
     }
 }
 
-fn forget(group: &GroupId, all: impl IntoIterator<Item = TopicPartition>, fx: &mut Effects) {
+fn write_offset_tombstones(
+    group: &GroupId,
+    all: impl IntoIterator<Item = TopicPartition>,
+    fx: &mut Effects,
+) {
     let facts = all.into_iter().map(|of| Fact::Offset(of, None));
     write_all(group, facts.collect(), fx);
 }
@@ -317,7 +321,7 @@ impl Groups {
             .all
             .entry(id.clone())
             .or_insert_with(|| Group::new(&id));
-        group.offsets.arrived(&of, true);
+        group.offsets.remove_in_flight(&of, true);
         group.offsets.set_pending(of, producer, value);
         self.touched.insert(id.clone());
         self.transactions.entry(producer).or_default().insert(id);
@@ -329,7 +333,7 @@ impl Groups {
             if let Some(group) = self.all.get_mut(&id) {
                 group.offsets.end_transaction(producer, is_commit);
                 self.walk.is_wanted |= std::mem::take(&mut group.awaits_transaction);
-                self.looked_at(&id);
+                self.reschedule_or_drop(&id);
             }
         }
     }
@@ -356,7 +360,7 @@ impl Groups {
         for (id, fx) in &mut outcomes {
             self.downgrade(cx, id, fx);
         }
-        self.noted(outcomes)
+        self.track_outcomes(outcomes)
     }
 
     /// Handles a request. The outcome of a listing or a survey has an empty group id, because it concerns no single group.
@@ -386,7 +390,7 @@ impl Groups {
                 let (id, is_in_transaction) = (commit.group.clone(), commit.transaction.is_some());
                 let answer = self.commit(cx, commit, &mut fx);
                 fx.answer(ask, Response::CommitOffsets(answer));
-                return self.noted_as(vec![(id, fx)], is_in_transaction);
+                return self.track_outcomes_as(vec![(id, fx)], is_in_transaction);
             }
             Request::FetchOffsets(fetch) => {
                 fx.answer(ask, Response::FetchOffsets(self.fetch(cx.image, &fetch)));
@@ -487,7 +491,7 @@ impl Groups {
             Request::TakeCensus(_) => unreachable!("the machine ranks the groups"),
             Request::EndTransaction(_) => unreachable!("the shard writes markers"),
         };
-        self.noted(vec![(id, fx)])
+        self.track_outcomes(vec![(id, fx)])
     }
 
     /// Handles the due timers of one group. Returns `None` if no group has a due timer.
@@ -504,7 +508,7 @@ impl Groups {
             None => {}
         }
         self.downgrade(cx, &id, &mut fx);
-        self.noted(vec![(id, fx)]).pop()
+        self.track_outcomes(vec![(id, fx)]).pop()
     }
 
     /// When [`Groups::tick`] or [`Groups::sweep`] has something to do.
@@ -543,9 +547,9 @@ impl Groups {
     pub fn committed(&mut self, record: Record) {
         let Record { group: id, fact } = record;
         if let (Fact::Offset(of, value), Some(group)) = (fact, self.all.get_mut(&id)) {
-            group.offsets.arrived(&of, false);
+            group.offsets.remove_in_flight(&of, false);
             group.offsets.set(&of, value);
-            self.looked_at(&id);
+            self.reschedule_or_drop(&id);
         }
     }
 
@@ -553,8 +557,8 @@ impl Groups {
     pub fn refused(&mut self, record: &Record) {
         if let (Fact::Offset(of, _), Some(group)) = (&record.fact, self.all.get_mut(&record.group))
         {
-            group.offsets.arrived(of, true);
-            self.looked_at(&record.group);
+            group.offsets.remove_in_flight(of, true);
+            self.reschedule_or_drop(&record.group);
         }
     }
 
@@ -562,15 +566,15 @@ impl Groups {
     pub fn is_committing(&self, group: &GroupId) -> bool {
         self.all
             .get(group)
-            .is_some_and(|group| group.offsets.is_on_the_way())
+            .is_some_and(|group| group.offsets.has_in_flight())
     }
 
     /// Tracks the offset records in `outcomes` as in flight until they are committed, and updates each group's deadline.
-    fn noted(&mut self, outcomes: Outcomes) -> Outcomes {
-        self.noted_as(outcomes, false)
+    fn track_outcomes(&mut self, outcomes: Outcomes) -> Outcomes {
+        self.track_outcomes_as(outcomes, false)
     }
 
-    fn noted_as(&mut self, outcomes: Outcomes, is_in_transaction: bool) -> Outcomes {
+    fn track_outcomes_as(&mut self, outcomes: Outcomes, is_in_transaction: bool) -> Outcomes {
         for record in outcomes.iter().flat_map(|(_, fx)| &fx.records) {
             if let (Fact::Offset(of, value), Some(group)) =
                 (&record.fact, self.all.get_mut(&record.group))
@@ -580,17 +584,17 @@ impl Groups {
                 } else {
                     Written::Plain(value.clone())
                 };
-                group.offsets.wrote(of, written);
+                group.offsets.add_in_flight(of, written);
             }
         }
         for (id, _) in &outcomes {
-            self.looked_at(id);
+            self.reschedule_or_drop(id);
         }
         outcomes
     }
 
     /// Updates the group's deadline after a change, or drops the group if it has no state left.
-    fn looked_at(&mut self, id: &GroupId) {
+    fn reschedule_or_drop(&mut self, id: &GroupId) {
         self.touched.insert(id.clone());
         let Some(group) = self.all.get(id) else {
             return self.deadlines.cancel(id);
@@ -901,7 +905,7 @@ impl Groups {
         let mut offsets = known.fetch(self.homes(image), fetch.of.as_deref(), fetch.require_stable);
         // Only consumers must wait for a restore. A request for all offsets comes from an admin tool.
         if fetch.of.is_some() {
-            restored::hold_awaited(image, &mut offsets, fetch.require_stable)?;
+            restored::defer_during_restore(image, &mut offsets, fetch.require_stable)?;
         }
         Ok(FetchedOffsets { offsets })
     }
@@ -930,8 +934,8 @@ impl Groups {
             Ok(())
         });
         let deleted = deleted.collect();
-        group.is_kept |= !forgotten.is_empty();
-        forget(&delete.group, forgotten, fx);
+        group.outlives_offsets |= !forgotten.is_empty();
+        write_offset_tombstones(&delete.group, forgotten, fx);
         Ok(deleted)
     }
 
@@ -951,10 +955,10 @@ impl Groups {
         }
         let mut fx = Effects::default();
         let part = group.offsets.after(None).take(DELETION_PART);
-        forget(id, part.map(|it| it.key()), &mut fx);
+        write_offset_tombstones(id, part.map(|it| it.key()), &mut fx);
         // The request waits no longer than this for the part to be committed.
         group.closed_until = cx.now.saturating_add(cx.settings.commit_timeout);
-        Some(self.noted(vec![(id.clone(), fx)]))
+        Some(self.track_outcomes(vec![(id.clone(), fx)]))
     }
 
     /// The groups that pass the filter.

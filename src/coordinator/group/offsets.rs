@@ -59,7 +59,7 @@ impl Entry<'_> {
     }
 
     /// Whether both offsets have the same topic name and origin, and therefore belong under the same name.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn has_same_origin(&self, other: &Self) -> bool {
         Arc::ptr_eq(self.topic, other.topic) && self.origin() == other.origin()
     }
 }
@@ -69,7 +69,7 @@ impl Entry<'_> {
 pub(super) struct Offsets {
     committed: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
     /// The in-flight records of each partition, in log order.
-    on_the_way: BTreeMap<TopicPartition, VecDeque<Written>>,
+    in_flight: BTreeMap<TopicPartition, VecDeque<Written>>,
     /// The offsets of open transactions, in log order. A value is `None` if a later offset has already superseded it.
     pending: BTreeMap<TopicPartition, Vec<(ProducerId, Option<OffsetValue>)>>,
     /// The number of values in `committed`. `heap_bytes` is their estimated memory use.
@@ -101,39 +101,39 @@ impl Offsets {
     }
 
     /// Whether any offset record is in flight.
-    pub(super) fn is_on_the_way(&self) -> bool {
-        !self.on_the_way.is_empty()
+    pub(super) fn has_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
     /// Whether an offset record for this topic is in flight.
-    pub(super) fn is_on_the_way_in(&self, topic: &str) -> bool {
-        self.on_the_way.keys().any(|of| &*of.topic == topic)
+    pub(super) fn has_in_flight_in(&self, topic: &str) -> bool {
+        self.in_flight.keys().any(|of| &*of.topic == topic)
     }
 
     /// Tracks a newly written record as in flight.
-    pub(super) fn wrote(&mut self, of: &TopicPartition, written: Written) {
-        let records = self.on_the_way.entry(of.clone()).or_default();
+    pub(super) fn add_in_flight(&mut self, of: &TopicPartition, written: Written) {
+        let records = self.in_flight.entry(of.clone()).or_default();
         records.push_back(written);
     }
 
     /// Stops tracking an in-flight record, because the log has committed or rejected it.
-    pub(super) fn arrived(&mut self, of: &TopicPartition, is_in_transaction: bool) {
-        if let Some(records) = self.on_the_way.get_mut(of) {
+    pub(super) fn remove_in_flight(&mut self, of: &TopicPartition, is_in_transaction: bool) {
+        if let Some(records) = self.in_flight.get_mut(of) {
             let is_it = |it: &Written| matches!(it, Written::InTransaction(_)) == is_in_transaction;
             records.remove(records.iter().position(is_it).unwrap_or(0));
             if records.is_empty() {
-                self.on_the_way.remove(of);
+                self.in_flight.remove(of);
             }
         }
     }
 
     /// The partitions that have an in-flight or a pending offset.
     fn undecided(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.on_the_way.keys().chain(self.pending.keys())
+        self.in_flight.keys().chain(self.pending.keys())
     }
 
     pub(super) fn is_undecided(&self, of: &TopicPartition) -> bool {
-        self.on_the_way.contains_key(of) || self.pending.contains_key(of)
+        self.in_flight.contains_key(of) || self.pending.contains_key(of)
     }
 
     /// The origins of the partition's transactional offsets that may still take effect.
@@ -141,7 +141,7 @@ impl Offsets {
         let pending = self.pending.get(of).into_iter().flatten();
         let pending = pending.filter_map(|(_, value)| value.as_ref());
         let mut origins: Vec<_> = pending.map(Origin::of).collect();
-        for written in self.on_the_way.get(of).into_iter().flatten() {
+        for written in self.in_flight.get(of).into_iter().flatten() {
             match written {
                 Written::InTransaction(origin) => origins.push(*origin),
                 Written::Plain(_) => origins.clear(),
@@ -152,7 +152,7 @@ impl Offsets {
 
     /// The value that the partition will have once all in-flight records are committed, ignoring transactions.
     fn latest(&self, of: &TopicPartition) -> Option<&OffsetValue> {
-        let records = self.on_the_way.get(of).into_iter().flatten();
+        let records = self.in_flight.get(of).into_iter().flatten();
         let last = records.rev().find_map(|written| match written {
             Written::Plain(value) => Some(value.as_ref()),
             Written::InTransaction(_) => None,
@@ -179,7 +179,7 @@ impl Offsets {
         }
         let to = TopicPartition { topic, ..*of };
         let copy = self.copy(homes, of, &to);
-        let rescue = copy.as_ref().and_then(|_| self.rescue(homes, &to));
+        let rescue = copy.as_ref().and_then(|_| self.save_displaced(homes, &to));
         [rescue, copy, removal].into_iter().flatten().collect()
     }
 
@@ -209,7 +209,7 @@ impl Offsets {
 
     /// Returns the fact that saves another topic's offset before its key is overwritten. The copy is stored under that topic's id
     /// instead of its name, because two restored topics may have swapped their names.
-    fn rescue(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
+    fn save_displaced(&self, homes: Homes<'_>, of: &TopicPartition) -> Option<Fact> {
         let id = homes.topic(&of.topic, Origin::of(self.latest(of)?))?;
         if kept::home(homes.image, id)? == of.topic {
             return None;
@@ -330,7 +330,7 @@ impl Offsets {
     ) -> std::vec::IntoIter<(TopicPartition, &OffsetValue)> {
         let stored: Vec<_> = self.after(None).collect();
         let mut all = Vec::with_capacity(stored.len());
-        for run in stored.chunk_by(Entry::is_like) {
+        for run in stored.chunk_by(Entry::has_same_origin) {
             let home = run.first().and_then(|it| homes.of(it.topic, it.origin()));
             let Some(home) = home.filter(|it| !kept::is_name(it)) else {
                 continue;
@@ -379,9 +379,9 @@ impl Offsets {
             after.map_or(Bound::Unbounded, Bound::Excluded),
             last.map_or(Bound::Unbounded, Bound::Included),
         );
-        let on_the_way = self.on_the_way.range::<TopicPartition, _>(range);
+        let in_flight = self.in_flight.range::<TopicPartition, _>(range);
         let pending = self.pending.range::<TopicPartition, _>(range);
-        let keys = on_the_way.map(|it| it.0).chain(pending.map(|it| it.0));
+        let keys = in_flight.map(|it| it.0).chain(pending.map(|it| it.0));
         keys.cloned().collect()
     }
 

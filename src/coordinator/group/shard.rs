@@ -82,7 +82,7 @@ pub struct Shard {
     open_in: Option<InTransaction>,
     uncommitted: Uncommitted<Contents, (AskId, Held)>,
     /// For each group, the last uncommitted batch with a record about its members.
-    about_members: BTreeMap<GroupId, BatchId>,
+    last_member_batch: BTreeMap<GroupId, BatchId>,
     /// The batch that the next slice waits for.
     last_slice: Option<BatchId>,
 }
@@ -140,7 +140,7 @@ impl Shard {
     /// Starts the shard. The whole log must have been replayed, and must be committed.
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         let outcomes = self.groups.start(cx);
-        self.settle(cx, outcomes, actions);
+        self.apply_outcomes(cx, outcomes, actions);
         self.slice(cx, Groups::sweep_briefly, actions);
         self.flush(actions);
     }
@@ -152,7 +152,7 @@ impl Shard {
             Event::Tick => self.tick(cx, actions),
             Event::Metadata(deleted) => {
                 let outcomes = self.groups.metadata_changed(cx.image, &deleted);
-                self.settle(cx, outcomes, actions);
+                self.apply_outcomes(cx, outcomes, actions);
                 self.slice(cx, Groups::sweep_briefly, actions);
             }
             Event::Appended(id, end) => self.uncommitted.appended(id, end),
@@ -200,7 +200,7 @@ impl Shard {
     ) {
         let outcomes = sweep(&mut self.groups, cx);
         let is_writing = outcomes.iter().any(|(_, fx)| !fx.records.is_empty());
-        self.settle(cx, outcomes, actions);
+        self.apply_outcomes(cx, outcomes, actions);
         if is_writing {
             self.last_slice = Some(self.last_batch());
         }
@@ -220,8 +220,8 @@ impl Shard {
             let refused = request.refused(GroupError::TooLarge);
             return actions.push(Action::Answer(ask, refused));
         }
-        let moves = self.groups.make_room(cx, &request);
-        self.settle(cx, moves, actions);
+        let moves = self.groups.relocate_for_request(cx, &request);
+        self.apply_outcomes(cx, moves, actions);
         match &request {
             Request::FetchOffsets(fetch)
                 if fetch.require_stable && self.groups.is_committing(&fetch.group) =>
@@ -250,12 +250,12 @@ impl Shard {
         if let Request::DeleteGroup(id) = &request
             && let Some(part) = self.groups.delete_part(cx, id)
         {
-            self.settle(cx, part, actions);
+            self.apply_outcomes(cx, part, actions);
             let last = self.last_batch();
             return self.hold(cx, last, ask, Held::Question(request));
         }
         let outcomes = self.groups.ask(cx, ask, request);
-        self.settle(cx, outcomes, actions);
+        self.apply_outcomes(cx, outcomes, actions);
     }
 
     fn tick(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
@@ -270,7 +270,7 @@ impl Shard {
             let Some(outcome) = self.groups.tick(cx) else {
                 break;
             };
-            self.settle(cx, vec![outcome], actions);
+            self.apply_outcomes(cx, vec![outcome], actions);
         }
         if self.last_slice.is_none() {
             self.slice(cx, Groups::sweep, actions);
@@ -315,7 +315,8 @@ impl Shard {
         if self.last_slice.is_none() && self.groups.wants_pass() {
             self.slice(cx, Groups::sweep_briefly, actions);
         }
-        self.about_members.retain(|_, last| *last > reached.last);
+        self.last_member_batch
+            .retain(|_, last| *last > reached.last);
         for (ask, held) in reached.waiters {
             match held {
                 Held::Answer(response) => actions.push(Action::Answer(ask, response)),
@@ -328,7 +329,7 @@ impl Shard {
 
     /// Adds the outcomes' records to the open batch. Sends each response, or holds it until the records that it depends on are
     /// committed.
-    fn settle(&mut self, cx: &Cx<'_>, outcomes: Outcomes, actions: &mut Vec<Action>) {
+    fn apply_outcomes(&mut self, cx: &Cx<'_>, outcomes: Outcomes, actions: &mut Vec<Action>) {
         for (group, fx) in outcomes {
             let Effects {
                 records,
@@ -345,12 +346,12 @@ impl Shard {
             self.open_bytes += bytes;
             if records.iter().any(Record::is_about_members) {
                 self.groups.members_changed(&group, cx.wall);
-                self.about_members
+                self.last_member_batch
                     .insert(group.clone(), self.uncommitted.next());
             }
             self.open.extend(records);
             let own = is_writing.then_some(self.uncommitted.next());
-            let rests_on = own.max(self.about_members.get(&group).copied());
+            let rests_on = own.max(self.last_member_batch.get(&group).copied());
             for (ask, response) in answers {
                 match rests_on {
                     Some(id) => self.hold(cx, id, ask, Held::Answer(response)),

@@ -192,7 +192,7 @@ impl ShareGroup {
         )
     }
 
-    pub(super) fn has_place_for(&self, member: &MemberId) -> bool {
+    pub(super) fn contains_member(&self, member: &MemberId) -> bool {
         self.members.contains_key(member)
     }
 

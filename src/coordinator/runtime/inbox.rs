@@ -26,14 +26,14 @@ pub(super) type ReplyTo<M> = oneshot::Sender<Result<<M as Machine>::Response, Un
 
 /// A client's request.
 #[derive(Debug)]
-pub(super) struct Asked<M: Machine> {
+pub(super) struct QueuedRequest<M: Machine> {
     pub(super) partition: PartitionIndex,
     pub(super) request: M::Request,
     pub(super) caller: Option<Caller>,
     pub(super) to: ReplyTo<M>,
 }
 
-impl<M: Machine> Asked<M> {
+impl<M: Machine> QueuedRequest<M> {
     pub(super) fn refuse(self, why: Unserved) {
         // Sending fails only if the caller has stopped waiting.
         let _ = self.to.send(Err(why));
@@ -53,7 +53,7 @@ pub(super) struct Appended {
 
 /// A metadata update, with the topics that were deleted since the previous update.
 #[derive(Debug)]
-pub(super) struct News<M: Machine> {
+pub(super) struct MetadataUpdate<M: Machine> {
     pub(super) image: Arc<MetadataImage>,
     pub(super) deleted: Vec<Arc<str>>,
     /// Whether topics were created, deleted or expanded, the feature level fell, or the cluster became read-only or writable.
@@ -63,19 +63,19 @@ pub(super) struct News<M: Machine> {
 
 /// The contents of the inbox, which the thread takes all at once.
 #[derive(Debug, Default)]
-pub(super) struct Mail<M: Machine> {
-    pub(super) asked: VecDeque<Asked<M>>,
+pub(super) struct Inputs<M: Machine> {
+    pub(super) asked: VecDeque<QueuedRequest<M>>,
     pub(super) appended: Vec<Appended>,
     pub(super) done: Vec<Job<M>>,
     /// The partitions whose replica has changed, or that have more of their log to load.
     pub(super) changed: BTreeSet<PartitionIndex>,
-    pub(super) news: Option<News<M>>,
+    pub(super) news: Option<MetadataUpdate<M>>,
     pub(super) is_stopping: bool,
     /// The number of requests that the thread has taken but did not handle in its last turn. They count towards `ASKS_MAX`.
     taken_count: usize,
 }
 
-impl<M: Machine> Mail<M> {
+impl<M: Machine> Inputs<M> {
     fn is_empty(&self) -> bool {
         self.asked.is_empty()
             && self.appended.is_empty()
@@ -89,8 +89,8 @@ impl<M: Machine> Mail<M> {
 /// The thread's input queue.
 #[derive(Debug)]
 pub(super) struct Inbox<M: Machine> {
-    mail: Mutex<Mail<M>>,
-    came: Condvar,
+    mail: Mutex<Inputs<M>>,
+    wakeup: Condvar,
     /// The outgoing channel for the shards' jobs.
     pub(super) jobs: mpsc::UnboundedSender<Job<M>>,
 }
@@ -99,19 +99,19 @@ impl<M: Machine> Inbox<M> {
     pub(super) fn new(jobs: mpsc::UnboundedSender<Job<M>>) -> Self {
         Self {
             mail: Mutex::default(),
-            came: Condvar::new(),
+            wakeup: Condvar::new(),
             jobs,
         }
     }
 
-    fn put(&self, put: impl FnOnce(&mut Mail<M>)) {
+    fn put(&self, put: impl FnOnce(&mut Inputs<M>)) {
         put(&mut self.mail.lock());
-        self.came.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// # Errors
     /// The inbox is full, or the thread is stopping.
-    pub(super) fn ask(&self, asked: Asked<M>) -> Result<(), Unserved> {
+    pub(super) fn ask(&self, asked: QueuedRequest<M>) -> Result<(), Unserved> {
         let mut mail = self.mail.lock();
         if mail.is_stopping {
             return Err(Unserved::NotCoordinator);
@@ -121,7 +121,7 @@ impl<M: Machine> Inbox<M> {
         }
         mail.asked.push_back(asked);
         drop(mail);
-        self.came.notify_one();
+        self.wakeup.notify_one();
         Ok(())
     }
 
@@ -140,7 +140,7 @@ impl<M: Machine> Inbox<M> {
         });
     }
 
-    pub(super) fn news(&self, news: News<M>) {
+    pub(super) fn news(&self, news: MetadataUpdate<M>) {
         self.put(|mail| match &mut mail.news {
             Some(waiting) => {
                 waiting.image = news.image;
@@ -162,11 +162,11 @@ impl<M: Machine> Inbox<M> {
 
     /// Takes the contents of the inbox, waiting up to `wait` while it is empty. `undecided` is the number of requests that the thread
     /// has taken earlier and not handled yet.
-    pub(super) fn take(&self, wait: Duration, undecided: usize) -> Mail<M> {
+    pub(super) fn take(&self, wait: Duration, undecided: usize) -> Inputs<M> {
         let mut mail = self.mail.lock();
         mail.taken_count = undecided;
         let mut mail = self
-            .came
+            .wakeup
             .wait_timeout_while(mail, wait, |mail| mail.is_empty());
 
         let is_stopping = mail.is_stopping;

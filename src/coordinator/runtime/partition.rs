@@ -27,7 +27,7 @@ use ottla_telemetry::holdings::Holdings;
 use ottla_telemetry::problems::{Code, Problem, Reporter};
 use ottla_telemetry::steps;
 
-use super::inbox::{Appended, Asked, Inbox, News, ReplyTo};
+use super::inbox::{Appended, Inbox, MetadataUpdate, QueuedRequest, ReplyTo};
 use super::load::Load;
 use super::{Encoded, Job, Machine, Output};
 use crate::core::{AskId, BatchId, Cx, Event, Unserved};
@@ -65,13 +65,13 @@ pub(super) struct Partition<M: Machine> {
 #[derive(Debug)]
 enum State<M: Machine> {
     /// No shard is loaded, usually because another broker is the coordinator.
-    Elsewhere,
+    Unloaded,
     /// The log is being opened. Contains the time at which to ask the replica again.
     Opening(MonoMillis),
     /// The log is being replayed up to the end that it had at the election.
     Loading(LeaderEpoch, Arc<LogView>, Box<M>),
     /// The shard waits for the log to be committed up to this offset.
-    Settling(LeaderEpoch, Offset, Box<M>),
+    AwaitingCommit(LeaderEpoch, Offset, Box<M>),
     Serving(Box<Serving<M>>),
     /// The log is damaged. It is loaded again as soon as it has been repaired.
     Damaged(LeaderEpoch),
@@ -164,7 +164,7 @@ impl<M: Machine> Partition<M> {
             _watching: replica.watch(watcher.clone()),
             replica,
             waker: Waker::from(watcher),
-            state: State::Elsewhere,
+            state: State::Unloaded,
             load: Load::default(),
             log_end: Offset::ZERO,
             reporter: counters.problems.reporter(),
@@ -177,7 +177,7 @@ impl<M: Machine> Partition<M> {
         Arc::ptr_eq(&self.replica, replica)
     }
 
-    pub(super) fn ask(&mut self, cx: &Cx<'_, M::Settings>, asked: Asked<M>) {
+    pub(super) fn ask(&mut self, cx: &Cx<'_, M::Settings>, asked: QueuedRequest<M>) {
         let why = match &mut self.state {
             State::Serving(serving) => {
                 let ask = AskId(serving.next_ask);
@@ -193,8 +193,8 @@ impl<M: Machine> Partition<M> {
                     serving.shard.handle_request(cx, ask, asked.request, caller);
                 });
             }
-            State::Elsewhere => Unserved::NotCoordinator,
-            State::Settling(_, _, shard) => {
+            State::Unloaded => Unserved::NotCoordinator,
+            State::AwaitingCommit(_, _, shard) => {
                 if let Some(listing) = shard.list(cx, &asked.request) {
                     // Sending fails only if the caller has stopped waiting.
                     let _ = asked.to.send(Ok(listing));
@@ -216,7 +216,7 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    pub(super) fn news(&mut self, cx: &Cx<'_, M::Settings>, news: &News<M>) {
+    pub(super) fn news(&mut self, cx: &Cx<'_, M::Settings>, news: &MetadataUpdate<M>) {
         if let State::Serving(serving) = &mut self.state
             && news.concerns_shards
         {
@@ -238,11 +238,11 @@ impl<M: Machine> Partition<M> {
                 Event::Refused(appended.batch, error)
             }
             // Keep the shard's state and retry the batch. The shard itself times out the requests that wait too long.
-            Err(error) if may_pass(&error) => {
+            Err(error) if is_transient(&error) => {
                 serving.sending = Sending::Again(cx.now.saturating_add(APPEND_PAUSE));
                 return;
             }
-            Err(error) => return self.read_again(cx.now, &error),
+            Err(error) => return self.schedule_reload(cx.now, &error),
         };
         serving.unsent.pop_front();
         serving.sending = Sending::Not;
@@ -281,7 +281,10 @@ impl<M: Machine> Partition<M> {
 
     fn next_deadline(&self) -> Option<MonoMillis> {
         match &self.state {
-            State::Elsewhere | State::Loading(..) | State::Settling(..) | State::Damaged(_) => None,
+            State::Unloaded
+            | State::Loading(..)
+            | State::AwaitingCommit(..)
+            | State::Damaged(_) => None,
             State::Opening(at) | State::Broken(_, at) => Some(*at),
             State::Serving(serving) => {
                 let again = match serving.sending {
@@ -307,7 +310,7 @@ impl<M: Machine> Partition<M> {
             View::Closed => self.opening(cx.now),
             View::Refused(_) | View::Followed(_) => {
                 self.reporter.clear();
-                if !matches!(self.state, State::Elsewhere) {
+                if !matches!(self.state, State::Unloaded) {
                     self.unload(Unserved::NotCoordinator);
                 }
             }
@@ -317,7 +320,7 @@ impl<M: Machine> Partition<M> {
     fn opening(&mut self, now: MonoMillis) {
         match &self.state {
             State::Opening(at) if *at > now => {}
-            State::Opening(_) | State::Elsewhere => {
+            State::Opening(_) | State::Unloaded => {
                 self.replica.ask_open();
                 self.state = State::Opening(now.saturating_add(OPEN_PAUSE));
             }
@@ -328,8 +331,8 @@ impl<M: Machine> Partition<M> {
     fn led(&mut self, cx: &Cx<'_, M::Settings>, led: &Led) {
         let epoch = led.state.leader_epoch;
         let is_of_epoch = match &self.state {
-            State::Elsewhere | State::Opening(_) => false,
-            State::Loading(of, ..) | State::Settling(of, ..) => *of == epoch,
+            State::Unloaded | State::Opening(_) => false,
+            State::Loading(of, ..) | State::AwaitingCommit(of, ..) => *of == epoch,
             State::Damaged(of) => *of == epoch && is_damaged(&led.log),
             State::Broken(of, until) => *of == epoch && *until > cx.now,
             State::Serving(serving) => serving.epoch == epoch,
@@ -347,8 +350,8 @@ impl<M: Machine> Partition<M> {
         if !self.load(cx.now, led) {
             return;
         }
-        self.state = match std::mem::replace(&mut self.state, State::Elsewhere) {
-            State::Settling(epoch, end, mut shard) if may_serve(end, high_watermark) => {
+        self.state = match std::mem::replace(&mut self.state, State::Unloaded) {
+            State::AwaitingCommit(epoch, end, mut shard) if may_serve(end, high_watermark) => {
                 let (partition, count) = (self.index.get(), shard.start(cx));
                 if count > 0 {
                     tracing::info!(partition, %epoch, count, "{}: this broker is now coordinating a partition", M::SUBJECT);
@@ -368,7 +371,7 @@ impl<M: Machine> Partition<M> {
     fn load(&mut self, now: MonoMillis, led: &Led) -> bool {
         let (epoch, committed) = (led.state.leader_epoch, led.high_watermark());
         let read = match &mut self.state {
-            State::Loading(_, _, shard) | State::Settling(_, _, shard) if M::FOLLOWS_LOG => {
+            State::Loading(_, _, shard) | State::AwaitingCommit(_, _, shard) if M::FOLLOWS_LOG => {
                 self.load.read(&led.log, committed, &mut **shard)
             }
             State::Serving(serving) if M::FOLLOWS_LOG => {
@@ -380,7 +383,7 @@ impl<M: Machine> Partition<M> {
         match read {
             Ok(true) => {
                 if let State::Loading(_, log, shard) = &mut self.state {
-                    self.state = State::Settling(epoch, log.log_end(), std::mem::take(shard));
+                    self.state = State::AwaitingCommit(epoch, log.log_end(), std::mem::take(shard));
                 }
                 return true;
             }
@@ -415,7 +418,7 @@ impl<M: Machine> Partition<M> {
 
     /// Discards the shard, and rejects its waiting requests with `why`.
     fn unload(&mut self, why: Unserved) {
-        let state = std::mem::replace(&mut self.state, State::Elsewhere);
+        let state = std::mem::replace(&mut self.state, State::Unloaded);
         let is_large = self.log_end >= Offset::ZERO.saturating_add(SMALL_RECORD_COUNT);
         match state {
             State::Serving(mut serving) => {
@@ -423,10 +426,10 @@ impl<M: Machine> Partition<M> {
                 serving.life = Arc::default();
                 free(is_large, move || serving.refuse_all(why));
             }
-            State::Loading(_, _, shard) | State::Settling(_, _, shard) => {
+            State::Loading(_, _, shard) | State::AwaitingCommit(_, _, shard) => {
                 free(is_large, move || drop(shard));
             }
-            State::Elsewhere | State::Opening(_) | State::Damaged(_) | State::Broken(..) => {}
+            State::Unloaded | State::Opening(_) | State::Damaged(_) | State::Broken(..) => {}
         }
     }
 
@@ -437,7 +440,7 @@ impl<M: Machine> Partition<M> {
         };
         let outputs = match serving.shard.flush(cx) {
             Ok(outputs) => outputs,
-            Err(error) => return self.read_again(cx.now, &error),
+            Err(error) => return self.schedule_reload(cx.now, &error),
         };
         for output in outputs {
             match output {
@@ -495,7 +498,7 @@ impl<M: Machine> Partition<M> {
     }
 
     /// Discards the shard after a failed write and schedules a reload, because its memory no longer matches the log.
-    fn read_again(&mut self, now: MonoMillis, error: &(dyn std::error::Error + 'static)) {
+    fn schedule_reload(&mut self, now: MonoMillis, error: &(dyn std::error::Error + 'static)) {
         self.warn("a write to this partition of the internal topic failed, so the coordinator's state is read back from the log", error);
         let State::Serving(serving) = &self.state else {
             return;
@@ -560,7 +563,7 @@ fn is_damaged(log: &LogView) -> bool {
 }
 
 /// Whether the error is transient, so that the same batch can be retried without reloading the shard.
-fn may_pass(error: &RequestError) -> bool {
+fn is_transient(error: &RequestError) -> bool {
     use PrepareError::{DiskFull, Truncating};
     match error {
         RequestError::Prepare(error) => matches!(error, DiskFull | Truncating),

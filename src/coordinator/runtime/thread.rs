@@ -1,8 +1,8 @@
 //! The coordinator's thread. It takes the contents of its inbox, passes them to the partitions, and sleeps until more work is due.
 //!
 //! Each turn of its loop has three phases: handling requests, sending their appends and responses, and background work (timers, slices
-//! and loading). The first and the last phase serve the partitions round-robin, and stop after [`SHARE`]. So no kind of work can starve
-//! the others.
+//! and loading). The first and the last phase serve the partitions round-robin, and stop after [`PHASE_BUDGET`]. So no kind of work can
+//! starve the others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use ottla_replica::Replicas;
 use ottla_telemetry::{clock, steps};
 
 use super::Machine;
-use super::inbox::{Asked, Inbox, Mail, News};
+use super::inbox::{Inbox, Inputs, MetadataUpdate, QueuedRequest};
 use super::partition::Partition;
-use super::turns::Turns;
+use super::turns::RoundRobin;
 use crate::core::deadlines::Deadlines;
 use crate::core::{Cx, Unserved};
 
 /// The longest time that the thread sleeps, even without a deadline. Such rare wake-ups cost almost nothing.
-const NAP_MAX: Duration = Duration::from_mins(1);
+const SLEEP_MAX: Duration = Duration::from_mins(1);
 /// The time budget of one phase of a turn. Once it is used up, the phase starts no further work.
-const SHARE: Duration = Duration::from_millis(1);
+const PHASE_BUDGET: Duration = Duration::from_millis(1);
 /// How long background work may be postponed while the thread has input. An offset commit takes several turns, and background work in
 /// each of them would add to its latency.
 const WORK_WAITS_MAX: Duration = Duration::from_millis(5);
@@ -35,7 +35,7 @@ pub(super) struct Worker<M: Machine> {
     image: Arc<MetadataImage>,
     partitions: BTreeMap<PartitionIndex, Partition<M>>,
     deadlines: Deadlines<PartitionIndex>,
-    asked: Turns<Asked<M>>,
+    asked: RoundRobin<QueuedRequest<M>>,
     /// The partitions whose deadline has passed, in the order in which their background work runs.
     due: VecDeque<PartitionIndex>,
     /// When the phase for background work last ran.
@@ -57,7 +57,7 @@ impl<M: Machine> Worker<M> {
             image: Arc::default(),
             partitions: BTreeMap::new(),
             deadlines: Deadlines::default(),
-            asked: Turns::new(),
+            asked: RoundRobin::new(),
             due: VecDeque::new(),
             worked_at: Duration::ZERO,
         }
@@ -66,24 +66,24 @@ impl<M: Machine> Worker<M> {
     pub(super) fn run(mut self) {
         self.replicas.counters().steps.attach();
         loop {
-            let mail = self.inbox.take(self.nap(), self.asked.count());
+            let mail = self.inbox.take(self.sleep_time(), self.asked.count());
             if mail.is_stopping {
                 return self.stop(mail.asked);
             }
-            self.see_to(mail);
+            self.run_turn(mail);
         }
     }
 
     /// How long the thread may sleep while its inbox is empty.
-    fn nap(&self) -> Duration {
+    fn sleep_time(&self) -> Duration {
         if self.asked.count() > 0 || !self.due.is_empty() {
             return Duration::ZERO;
         }
         let next = self.deadlines.next();
-        next.map_or(NAP_MAX, |next| next.since(clock::mono()).min(NAP_MAX))
+        next.map_or(SLEEP_MAX, |next| next.since(clock::mono()).min(SLEEP_MAX))
     }
 
-    fn see_to(&mut self, mail: Mail<M>) {
+    fn run_turn(&mut self, mail: Inputs<M>) {
         let mut touched = mail.changed;
         if let Some(mut news) = mail.news {
             news.concerns_shards |= news.image.feature_level() < self.image.feature_level();
@@ -116,7 +116,7 @@ impl<M: Machine> Worker<M> {
         for asked in mail.asked {
             self.asked.push(asked.partition, asked);
         }
-        for asked in for_a_share(|| self.asked.pop()) {
+        for asked in within_budget(|| self.asked.pop()) {
             match self.partitions.get_mut(&asked.partition) {
                 Some(partition) => {
                     touched.insert(asked.partition);
@@ -141,7 +141,7 @@ impl<M: Machine> Worker<M> {
         if is_needed && clock::uptime() < self.worked_at + WORK_WAITS_MAX {
             return;
         }
-        for index in for_a_share(|| self.due.pop_front()) {
+        for index in within_budget(|| self.due.pop_front()) {
             if let Some(partition) = self.partitions.get_mut(&index) {
                 let cause = format_args!("the loading or the timers of {}-{index}", M::TOPIC);
                 let next = steps::time(&cause, || partition.work(&cx));
@@ -152,7 +152,7 @@ impl<M: Machine> Worker<M> {
     }
 
     /// Applies a metadata update. Adds the partitions that this broker now leads, and unloads all others.
-    fn news(&mut self, news: &News<M>, touched: &mut BTreeSet<PartitionIndex>) {
+    fn news(&mut self, news: &MetadataUpdate<M>, touched: &mut BTreeSet<PartitionIndex>) {
         self.image = news.image.clone();
         self.settings = news.settings.clone();
         let topic = self.image.topics().by_name(M::TOPIC);
@@ -190,7 +190,7 @@ impl<M: Machine> Worker<M> {
         }
     }
 
-    fn stop(mut self, asked: impl IntoIterator<Item = Asked<M>>) {
+    fn stop(mut self, asked: impl IntoIterator<Item = QueuedRequest<M>>) {
         for asked in std::iter::from_fn(|| self.asked.pop()).chain(asked) {
             asked.refuse(Unserved::NotCoordinator);
         }
@@ -198,13 +198,13 @@ impl<M: Machine> Worker<M> {
     }
 }
 
-/// Yields the first item, and further ones until [`SHARE`] has passed since then.
-fn for_a_share<T>(mut next: impl FnMut() -> Option<T>) -> impl Iterator<Item = T> {
+/// Yields the first item, and further ones until [`PHASE_BUDGET`] has passed since then.
+fn within_budget<T>(mut next: impl FnMut() -> Option<T>) -> impl Iterator<Item = T> {
     let mut began = None;
     std::iter::from_fn(move || {
         let now = clock::uptime();
         let spent = now.saturating_sub(*began.get_or_insert(now));
-        if spent < SHARE { next() } else { None }
+        if spent < PHASE_BUDGET { next() } else { None }
     })
 }
 
@@ -213,13 +213,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_has_one_item_however_long_that_takes_and_loses_none() {
+    fn a_phase_handles_at_least_one_item_and_keeps_the_rest() {
         let mut waiting = VecDeque::from([1, 2, 3]);
         let mut taken = Vec::new();
-        for item in for_a_share(|| waiting.pop_front()) {
+        for item in within_budget(|| waiting.pop_front()) {
             taken.push(item);
             let began = clock::uptime();
-            while clock::uptime() < began + SHARE {
+            while clock::uptime() < began + PHASE_BUDGET {
                 std::thread::yield_now();
             }
         }

@@ -6,14 +6,14 @@ use ottla_metadata::PartitionIndex;
 
 /// One FIFO queue for each partition.
 #[derive(Debug)]
-pub(super) struct Turns<T> {
+pub(super) struct RoundRobin<T> {
     queues: BTreeMap<PartitionIndex, VecDeque<T>>,
     /// The partitions with queued items, in the order in which they are served.
     order: VecDeque<PartitionIndex>,
     count: usize,
 }
 
-impl<T> Turns<T> {
+impl<T> RoundRobin<T> {
     pub(super) const fn new() -> Self {
         Self {
             queues: BTreeMap::new(),
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn a_quiet_partition_does_not_wait_for_all_of_a_busy_one() {
         let index = |number| PartitionIndex::from_wire(number).unwrap();
-        let mut turns = Turns::new();
+        let mut turns = RoundRobin::new();
         for item in 0..4 {
             turns.push(index(0), item);
         }

@@ -333,7 +333,7 @@ impl Window {
                 run.state = State::Available;
             }
         }
-        self.tidy();
+        self.merge_runs();
     }
 
     /// Applies all acknowledgements or none, and returns the revision that confirms them. As in Kafka, offsets below the start
@@ -392,7 +392,7 @@ impl Window {
                 run.fail(rules);
             }
             self.touch();
-            self.tidy();
+            self.merge_runs();
         }
     }
 
@@ -415,7 +415,7 @@ impl Window {
         }
         if has_changed {
             self.touch();
-            self.tidy();
+            self.merge_runs();
         }
     }
 
@@ -618,11 +618,11 @@ impl Window {
                 self.runs.push(part);
             }
         }
-        self.tidy();
+        self.merge_runs();
     }
 
     /// Merges equal neighbouring runs, and advances the start offset past finished records.
-    fn tidy(&mut self) {
+    fn merge_runs(&mut self) {
         self.runs.dedup_by(|next, run| {
             let is_same = run.state == next.state && run.failures == next.failures;
             if is_same {

@@ -156,12 +156,12 @@ impl Shard {
         self.scheduling = ids.next().and(last).map(|id| (cx.now, id.clone()));
     }
 
-    fn records_on_their_way(&self) -> usize {
+    fn uncommitted_record_count(&self) -> usize {
         self.uncommitted.record_count() + self.open.len()
     }
 
     fn has_room_for_due(&self) -> bool {
-        self.records_on_their_way() < DUE_RECORDS_MAX
+        self.uncommitted_record_count() < DUE_RECORDS_MAX
     }
 
     /// Handles one event. Its records normally wait for [`Shard::flush`], so that several events share a batch.
@@ -295,7 +295,7 @@ impl Shard {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
             return Ok(step);
         };
-        if self.records_on_their_way() >= RECORDS_MAX {
+        if self.uncommitted_record_count() >= RECORDS_MAX {
             return Err(Unserved::NotAvailable.into());
         }
         if next.state == State::Ongoing

@@ -345,7 +345,7 @@ fn c3_neither_an_answer_nor_a_marker_leaves_before_the_outcome_is_committed() {
 }
 
 #[test]
-fn who_waits_for_markers_goes_on_when_they_are_written() {
+fn a_waiting_request_continues_once_the_markers_are_written() {
     let mut world = Start::Ongoing.world();
     let second = world.begin(ID, init(None, None));
     world.commit();

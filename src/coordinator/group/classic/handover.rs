@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::join::answer_parked;
+use super::join::reject_waiting_requests;
 use super::member::{ClassicMember, Member};
 use super::state::State;
 use super::{CONSUMER, ClassicGroup};
@@ -20,8 +20,8 @@ impl ClassicGroup {
         let members = self.members.iter();
         members
             .map(|member| {
-                answer_parked(member, &GroupError::RebalanceInProgress, fx);
-                member.known.clone()
+                reject_waiting_requests(member, &GroupError::RebalanceInProgress, fx);
+                member.details.clone()
             })
             .collect()
     }

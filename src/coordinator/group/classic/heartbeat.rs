@@ -9,11 +9,11 @@ use crate::group::request::{AskId, Heartbeat, Identity, Response};
 impl ClassicGroup {
     /// Answers a `Heartbeat` request.
     pub fn heartbeat(&mut self, cx: &Cx<'_>, ask: AskId, heartbeat: &Heartbeat, fx: &mut Effects) {
-        let outcome = self.heard(cx, &heartbeat.by);
+        let outcome = self.apply_heartbeat(cx, &heartbeat.by);
         fx.answer(ask, Response::Heartbeat(outcome));
     }
 
-    fn heard(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
+    fn apply_heartbeat(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
         self.members.check(&by.member, by.instance.as_ref())?;
         if by.generation != self.generation {
             return Err(GroupError::IllegalGeneration);

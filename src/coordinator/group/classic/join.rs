@@ -24,9 +24,9 @@ impl ClassicGroup {
     /// Handles a `JoinGroup` request. The member is answered immediately, or when the next generation starts.
     pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
         let outcome = if let Err(error) = self.check_room(cx, join) {
-            self.turn_away(cx, join, &error, fx);
+            self.reject_for_size(cx, join, &error, fx);
             Err(error)
-        } else if !self.can_speak_with(join) {
+        } else if !self.is_protocol_compatible(join) {
             Err(GroupError::InconsistentGroupProtocol)
         } else if join.member.is_empty() {
             self.join_without_id(cx, ask, join, fx)
@@ -49,7 +49,7 @@ impl ClassicGroup {
         };
         let own = own.and_then(|id| self.members.get(id));
         let size_max = cx.settings.size_max;
-        let before = own.map_or(0, |member| member.known.unassigned_bytes());
+        let before = own.map_or(0, |member| member.details.unassigned_bytes());
         let id = if join.member.is_empty() {
             &join.new_member
         } else {
@@ -74,7 +74,7 @@ impl ClassicGroup {
 
     /// Logs that a member does not fit, and removes the member if it is pending or the group is preparing a rebalance. A member of a
     /// running generation stays until its session ends, because only a rebalance gives its partitions to other members.
-    fn turn_away(&mut self, cx: &Cx<'_>, join: &Join, error: &GroupError, fx: &mut Effects) {
+    fn reject_for_size(&mut self, cx: &Cx<'_>, join: &Join, error: &GroupError, fx: &mut Effects) {
         fx.note(format_args!("a member was refused: {error}"));
         let id = &join.member;
         let is_own = self.members.check(id, join.instance.as_ref()).is_ok();
@@ -86,11 +86,12 @@ impl ClassicGroup {
     }
 
     /// Whether the joining member has the group's protocol type, and offers a protocol that all members support.
-    pub(super) fn can_speak_with(&self, join: &Join) -> bool {
+    pub(super) fn is_protocol_compatible(&self, join: &Join) -> bool {
         if self.is_empty() {
             return !join.protocol_type.is_empty() && !join.protocols.is_empty();
         }
-        self.protocol_type == join.protocol_type && self.members.can_agree_with(&join.protocols)
+        self.protocol_type == join.protocol_type
+            && self.members.has_common_protocol(&join.protocols)
     }
 
     fn join_without_id(
@@ -105,7 +106,7 @@ impl ClassicGroup {
             if self.members.of_instance(instance).is_none() {
                 return self.add(cx, ask, &id, join, fx);
             }
-            self.come_back(cx, ask, instance, join, fx);
+            self.rejoin_static(cx, ask, instance, join, fx);
             return Ok(());
         }
         if !join.must_know_id {
@@ -135,7 +136,7 @@ impl ClassicGroup {
         self.members.check(&join.member, join.instance.as_ref())?;
         let member = self.members.get(&join.member);
         let member = member.ok_or(GroupError::UnknownMemberId)?;
-        let is_as_before = member.known.protocols == join.protocols;
+        let is_as_before = member.details.protocols == join.protocols;
         let is_leader = self.members.is_leader(&join.member);
         let needs_no_generation = match self.state {
             // The member has missed the response to its previous join.
@@ -153,7 +154,7 @@ impl ClassicGroup {
         self.members.update(known);
         self.park_join(&join.member, ask, fx);
         let (id, said) = (&join.member, Said(join.reason.as_deref()));
-        self.rebalance_or_go_on(cx, format_args!("{id} rejoins{said}"), fx);
+        self.start_or_advance_rebalance(cx, format_args!("{id} rejoins{said}"), fx);
         Ok(())
     }
 
@@ -173,12 +174,12 @@ impl ClassicGroup {
         }
         self.protocol_type = Arc::clone(&join.protocol_type);
         if let State::Preparing(Preparing::Initial(delay)) = &mut self.state {
-            delay.is_joined = true;
+            delay.has_new_member = true;
         }
         let end = cx.now.saturating_add(NEW_MEMBER_JOIN_TIMEOUT);
         self.timers.set(Timer::Session(id.clone()), end);
         let said = Said(join.reason.as_deref());
-        self.rebalance_or_go_on(cx, format_args!("{id} joins{said}"), fx);
+        self.start_or_advance_rebalance(cx, format_args!("{id} joins{said}"), fx);
         Ok(())
     }
 
@@ -194,9 +195,9 @@ impl ClassicGroup {
     pub(super) fn joined(&self, id: &MemberId, with_members: bool) -> Joined {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = self.members.iter().map(|member| JoinedMember {
-            member: member.known.member.clone(),
-            instance: member.known.instance.clone(),
-            metadata: member.known.metadata(&protocol),
+            member: member.details.member.clone(),
+            instance: member.details.instance.clone(),
+            metadata: member.details.metadata(&protocol),
         });
         Joined {
             generation: self.generation,
@@ -221,13 +222,13 @@ impl ClassicGroup {
     pub(super) fn remove(&mut self, id: &MemberId, fx: &mut Effects) {
         self.timers.cancel(&Timer::Session(id.clone()));
         if let Some(member) = self.members.remove(id) {
-            answer_parked(&member, &GroupError::UnknownMemberId, fx);
+            reject_waiting_requests(&member, &GroupError::UnknownMemberId, fx);
         }
     }
 }
 
 /// Answers the member's waiting `JoinGroup` and `SyncGroup` requests with `error`.
-pub(super) fn answer_parked(member: &Member, error: &GroupError, fx: &mut Effects) {
+pub(super) fn reject_waiting_requests(member: &Member, error: &GroupError, fx: &mut Effects) {
     if let Some(ask) = member.joining {
         fx.answer(ask, Response::Join(Err(error.clone())));
     }

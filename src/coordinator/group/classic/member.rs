@@ -96,7 +96,7 @@ impl ClassicMember {
 /// A member together with its waiting requests.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
-    pub(super) known: ClassicMember,
+    pub(super) details: ClassicMember,
     /// Whether the member has not been in any generation yet. Such a member may not know its id, so the coordinator would not notice if
     /// the client abandoned the join. Its wait therefore has a timeout.
     pub(super) is_new: bool,
@@ -109,7 +109,7 @@ pub(super) struct Member {
 impl Member {
     pub(super) fn new(known: ClassicMember, is_new: bool) -> Self {
         Self {
-            known,
+            details: known,
             is_new,
             joining: None,
             syncing: None,

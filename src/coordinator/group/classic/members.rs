@@ -36,8 +36,8 @@ impl Members {
     /// Adds a member, which is then no longer pending. The first member becomes the leader. Returns `false` and changes nothing if the
     /// member id or the instance id is already in use.
     pub(super) fn insert(&mut self, member: Member) -> bool {
-        let id = member.known.member.clone();
-        let instance = member.known.instance.clone();
+        let id = member.details.member.clone();
+        let instance = member.details.instance.clone();
         let is_taken = instance
             .as_ref()
             .is_some_and(|it| self.statics.contains_key(it));
@@ -48,9 +48,9 @@ impl Members {
         if let Some(instance) = instance {
             self.statics.insert(instance, id.clone());
         }
-        self.votes.add(&member.known.protocols);
-        self.bytes += member.known.bytes();
-        self.unassigned_bytes += member.known.unassigned_bytes();
+        self.votes.add(&member.details.protocols);
+        self.bytes += member.details.bytes();
+        self.unassigned_bytes += member.details.unassigned_bytes();
         self.joining += usize::from(member.joining.is_some());
         self.leader.get_or_insert_with(|| id.clone());
         self.by_id.insert(id, member);
@@ -62,12 +62,12 @@ impl Members {
         self.pending.remove(id);
         self.unsynced.remove(id);
         let member = self.by_id.remove(id)?;
-        if let Some(instance) = &member.known.instance {
+        if let Some(instance) = &member.details.instance {
             self.statics.remove(instance);
         }
-        self.votes.remove(&member.known.protocols);
-        self.bytes -= member.known.bytes();
-        self.unassigned_bytes -= member.known.unassigned_bytes();
+        self.votes.remove(&member.details.protocols);
+        self.bytes -= member.details.bytes();
+        self.unassigned_bytes -= member.details.unassigned_bytes();
         self.joining -= usize::from(member.joining.is_some());
         if self.leader.as_ref() == Some(id) {
             self.leader = self.by_id.keys().next().cloned();
@@ -80,7 +80,7 @@ impl Members {
         let led = self.is_leader(old);
         let was_unsynced = self.unsynced.contains(old);
         let former = self.remove(old)?;
-        new.assignment = former.known.assignment.clone();
+        new.assignment = former.details.assignment.clone();
         let id = new.member.clone();
         self.insert(Member::new(new, false));
         if led {
@@ -97,14 +97,14 @@ impl Members {
         let Some(member) = self.by_id.get_mut(&known.member) else {
             return;
         };
-        self.votes.remove(&member.known.protocols);
+        self.votes.remove(&member.details.protocols);
         self.votes.add(&known.protocols);
-        known.assignment = member.known.assignment.clone();
-        known.instance.clone_from(&member.known.instance);
-        self.bytes = self.bytes - member.known.bytes() + known.bytes();
+        known.assignment = member.details.assignment.clone();
+        known.instance.clone_from(&member.details.instance);
+        self.bytes = self.bytes - member.details.bytes() + known.bytes();
         self.unassigned_bytes =
-            self.unassigned_bytes - member.known.unassigned_bytes() + known.unassigned_bytes();
-        member.known = known;
+            self.unassigned_bytes - member.details.unassigned_bytes() + known.unassigned_bytes();
+        member.details = known;
     }
 
     /// Stores the member's waiting `JoinGroup` request, and returns the request that this replaces, if any.
@@ -156,9 +156,9 @@ impl Members {
     /// Sets each member's assignment to the result of `assign`.
     pub(super) fn assign(&mut self, mut assign: impl FnMut(&ClassicMember) -> bytes::Bytes) {
         for member in self.by_id.values_mut() {
-            self.bytes -= member.known.bytes();
-            member.known.assignment = assign(&member.known);
-            self.bytes += member.known.bytes();
+            self.bytes -= member.details.bytes();
+            member.details.assignment = assign(&member.details);
+            self.bytes += member.details.bytes();
         }
     }
 
@@ -169,7 +169,7 @@ impl Members {
             return true;
         }
         let joined = self.by_id.values().find(|member| has_joined(member));
-        let Some(joined) = joined.map(|member| member.known.member.clone()) else {
+        let Some(joined) = joined.map(|member| member.details.member.clone()) else {
             return false;
         };
         self.leader = Some(joined);
@@ -220,7 +220,9 @@ impl Members {
     /// The ids of the members for which `matches` is true.
     pub(super) fn ids_of(&self, matches: impl Fn(&Member) -> bool) -> Vec<MemberId> {
         let matching = self.iter().filter(|member| matches(member));
-        matching.map(|member| member.known.member.clone()).collect()
+        matching
+            .map(|member| member.details.member.clone())
+            .collect()
     }
 
     /// The member with the instance id.
@@ -284,19 +286,21 @@ impl Members {
 
     /// The longest rebalance timeout of any member.
     pub(super) fn rebalance_timeout(&self) -> Duration {
-        let timeouts = self.iter().map(|member| member.known.rebalance_timeout);
+        let timeouts = self.iter().map(|member| member.details.rebalance_timeout);
         timeouts.max().unwrap_or_default()
     }
 
     /// Whether at least one of `protocols` is supported by all members.
-    pub(super) fn can_agree_with(&self, protocols: &[Protocol]) -> bool {
+    pub(super) fn has_common_protocol(&self, protocols: &[Protocol]) -> bool {
         let mut own = protocols.iter();
-        own.any(|protocol| self.votes.are_all_for(&protocol.name, self.len()))
+        own.any(|protocol| self.votes.is_supported_by_all(&protocol.name, self.len()))
     }
 
     /// The protocol that wins the members' vote. `None` if there are no members.
     pub(super) fn choose_protocol(&self) -> Option<Arc<str>> {
-        let ballots = self.iter().map(|member| member.known.protocols.as_slice());
+        let ballots = self
+            .iter()
+            .map(|member| member.details.protocols.as_slice());
         self.votes.choose(self.len(), ballots)
     }
 }

@@ -53,7 +53,7 @@ impl ClassicGroup {
     }
 
     /// Reacts to a change of the members. Starts a rebalance, or completes the current join phase if all members have now joined.
-    pub(super) fn rebalance_or_go_on(
+    pub(super) fn start_or_advance_rebalance(
         &mut self,
         cx: &Cx<'_>,
         why: fmt::Arguments<'_>,
@@ -66,7 +66,7 @@ impl ClassicGroup {
     }
 
     /// Removes every member, and leaves the group empty at once.
-    pub(in crate::group) fn dismiss_all(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    pub(in crate::group) fn remove_all_members(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.refuse_returns(fx);
         for id in self.members.ids_of(|_| true) {
             self.remove(&id, fx);
@@ -108,7 +108,7 @@ impl ClassicGroup {
     fn complete_join(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::Join);
         let is_late =
-            |member: &super::Member| member.joining.is_none() && member.known.instance.is_none();
+            |member: &super::Member| member.joining.is_none() && member.details.instance.is_none();
         for id in self.members.ids_of(is_late) {
             self.remove(&id, fx);
             fx.note(format_args!("member {id} was removed: it did not rejoin within the rebalance timeout (max.poll.interval.ms)"));
@@ -129,7 +129,7 @@ impl ClassicGroup {
             self.write(fx);
         } else {
             self.enter(cx, State::Completing);
-            self.write_unsettled(fx);
+            self.write_unassigned(fx);
             self.announce_generation(cx, fx);
         }
     }
@@ -179,7 +179,7 @@ impl ClassicGroup {
         } else if self.members.get(id).is_some_and(super::Member::can_expire) {
             self.remove(id, fx);
             fx.note(format_args!("member {id} was removed: its session timed out without a heartbeat (session.timeout.ms)"));
-            self.rebalance_or_go_on(cx, format_args!("a member timed out"), fx);
+            self.start_or_advance_rebalance(cx, format_args!("a member timed out"), fx);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use ottla_storage::time::MonoMillis;
 
-use super::join::answer_parked;
+use super::join::reject_waiting_requests;
 use super::member::ClassicMember;
 use super::state::State;
 use super::{ClassicGroup, Timer};
@@ -36,7 +36,7 @@ struct Returned {
 
 impl ClassicGroup {
     /// Handles a join without a member id, for an instance id that is already in the group.
-    pub(super) fn come_back(
+    pub(super) fn rejoin_static(
         &mut self,
         cx: &Cx<'_>,
         ask: AskId,
@@ -65,7 +65,7 @@ impl ClassicGroup {
         let led_before = self.members.leader_id().cloned();
         let mut returned = Vec::new();
         for (instance, (ask, join)) in std::mem::take(&mut self.returns.waiting) {
-            match self.take_place(cx, &instance, &join, fx) {
+            match self.replace_static_member(cx, &instance, &join, fx) {
                 Ok(old) => returned.push(Returned { ask, join, old }),
                 Err(error) => fx.answer(ask, Response::Join(Err(error))),
             }
@@ -83,7 +83,7 @@ impl ClassicGroup {
                 "static member {} replaces {}",
                 first.join.new_member, first.old
             );
-            return self.rebalance_or_go_on(cx, why, fx);
+            return self.start_or_advance_rebalance(cx, why, fx);
         }
         self.write(fx);
         let work = pace::MEMBER_WORK * self.members.len() + self.members.bytes() / BYTES_PER_WORK;
@@ -103,7 +103,7 @@ impl ClassicGroup {
     }
 
     /// Replaces the instance's member with the joining member, and returns the old member id.
-    fn take_place(
+    fn replace_static_member(
         &mut self,
         cx: &Cx<'_>,
         instance: &InstanceId,
@@ -112,7 +112,7 @@ impl ClassicGroup {
     ) -> Result<MemberId, GroupError> {
         // Check again, because other members may have returned while this request was held back.
         self.check_room(cx, join)?;
-        if !self.can_speak_with(join) {
+        if !self.is_protocol_compatible(join) {
             return Err(GroupError::InconsistentGroupProtocol);
         }
         let id = &join.new_member;
@@ -125,7 +125,7 @@ impl ClassicGroup {
             .members
             .replace(&old, ClassicMember::joining(id.clone(), join))
         {
-            answer_parked(&former, &GroupError::FencedInstanceId, fx);
+            reject_waiting_requests(&former, &GroupError::FencedInstanceId, fx);
         }
         self.timers.cancel(&Timer::Session(old.clone()));
         self.refresh_session(cx, id);

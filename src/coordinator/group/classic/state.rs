@@ -36,7 +36,7 @@ pub(super) struct InitialDelay {
     /// The total time that is left for extensions of the wait.
     pub(super) remaining: Duration,
     /// Whether another member has joined during the current wait.
-    pub(super) is_joined: bool,
+    pub(super) has_new_member: bool,
 }
 
 impl InitialDelay {
@@ -45,16 +45,16 @@ impl InitialDelay {
         Self {
             delay,
             remaining: rebalance_timeout.saturating_sub(delay),
-            is_joined: false,
+            has_new_member: false,
         }
     }
 
     /// Returns the next wait, or `None` if no member has joined during this wait or no time is left.
     pub(super) fn extended(self, delay: Duration) -> Option<Self> {
-        (self.is_joined && !self.remaining.is_zero()).then(|| Self {
+        (self.has_new_member && !self.remaining.is_zero()).then(|| Self {
             delay: delay.min(self.remaining),
             remaining: self.remaining.saturating_sub(self.delay),
-            is_joined: false,
+            has_new_member: false,
         })
     }
 }

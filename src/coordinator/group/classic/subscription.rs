@@ -37,7 +37,7 @@ impl ClassicGroup {
             let said: Vec<_> = self
                 .members
                 .iter()
-                .map(|it| it.known.metadata(protocol))
+                .map(|it| it.details.metadata(protocol))
                 .collect();
             let mut all = BTreeSet::new();
             let mut previous = Vec::new();

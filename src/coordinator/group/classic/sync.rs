@@ -31,7 +31,7 @@ impl ClassicGroup {
             fx.answer(before, Response::Sync(Err(GroupError::RebalanceInProgress)));
         }
         if self.members.is_leader(id) {
-            self.settle(cx, &sync.assignments, fx);
+            self.store_assignment(cx, &sync.assignments, fx);
         }
     }
 
@@ -63,7 +63,12 @@ impl ClassicGroup {
 
     /// Stores the leader's assignment and answers the waiting members. A member that the leader has omitted gets an empty assignment,
     /// and entries for unknown members are ignored.
-    fn settle(&mut self, cx: &Cx<'_>, assignments: &[(MemberId, Bytes)], fx: &mut Effects) {
+    fn store_assignment(
+        &mut self,
+        cx: &Cx<'_>,
+        assignments: &[(MemberId, Bytes)],
+        fx: &mut Effects,
+    ) {
         let parts = assignments.iter().map(|(member, part)| (member, part));
         let parts: BTreeMap<_, _> = parts.collect();
         let part = |member: &MemberId| parts.get(member).map(|part| Bytes::clone(part));
@@ -83,7 +88,7 @@ impl ClassicGroup {
         Ok(Synced {
             protocol_type: Arc::clone(&self.protocol_type),
             protocol: self.protocol.clone().unwrap_or_default(),
-            assignment: member.known.assignment.clone(),
+            assignment: member.details.assignment.clone(),
         })
     }
 }

@@ -232,7 +232,7 @@ impl World {
 
     fn member_ids(&self) -> Vec<String> {
         let members = self.group.members.iter();
-        members.map(|it| it.known.member.to_string()).collect()
+        members.map(|it| it.details.member.to_string()).collect()
     }
 }
 

@@ -12,27 +12,27 @@ use crate::group::request::Protocol;
 /// The number of members that support each protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::group) struct Votes {
-    speakers: Counts<Arc<str>>,
+    supporters: Counts<Arc<str>>,
 }
 
 impl Votes {
     /// Counts a member that supports `protocols`.
     pub(in crate::group) fn add(&mut self, protocols: &[Protocol]) {
         for name in names(protocols) {
-            self.speakers.add(&name);
+            self.supporters.add(&name);
         }
     }
 
     /// Stops counting a member that supported `protocols`.
     pub(in crate::group) fn remove(&mut self, protocols: &[Protocol]) {
         for name in names(protocols) {
-            self.speakers.remove(&name);
+            self.supporters.remove(&name);
         }
     }
 
     /// Whether all members support the protocol. `members` is the number of members.
-    pub(in crate::group) fn are_all_for(&self, name: &str, members: usize) -> bool {
-        self.speakers.of(name) == members
+    pub(in crate::group) fn is_supported_by_all(&self, name: &str, members: usize) -> bool {
+        self.supporters.of(name) == members
     }
 
     /// Returns the protocol with the most votes. Each member votes for the first candidate in its list. A tie goes to the name that
@@ -46,7 +46,7 @@ impl Votes {
         for protocols in ballots {
             let vote = protocols
                 .iter()
-                .find(|protocol| self.are_all_for(&protocol.name, members));
+                .find(|protocol| self.is_supported_by_all(&protocol.name, members));
             if let Some(protocol) = vote {
                 *votes.entry(Arc::clone(&protocol.name)).or_default() += 1;
             }

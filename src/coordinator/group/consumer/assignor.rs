@@ -41,7 +41,7 @@ pub(super) struct Subscribers<'a> {
 /// Computes an assignment with the given assignor.
 pub(super) fn assign(assignor: Assignor, subscribers: &Subscribers<'_>) -> Assignment {
     match assignor {
-        Assignor::Uniform if subscribers.want_the_same() => uniform::assign(subscribers),
+        Assignor::Uniform if subscribers.have_same_topics() => uniform::assign(subscribers),
         Assignor::Uniform => mixed::assign(subscribers),
         Assignor::Range => range::assign(subscribers),
     }
@@ -49,7 +49,7 @@ pub(super) fn assign(assignor: Assignor, subscribers: &Subscribers<'_>) -> Assig
 
 impl Subscribers<'_> {
     /// Whether all members read the same topics.
-    fn want_the_same(&self) -> bool {
+    fn have_same_topics(&self) -> bool {
         let classes = classes(self.members.values());
         classes
             .windows(2)

@@ -51,7 +51,7 @@ impl ConsumerGroup {
         heartbeat: &Heartbeat,
         fx: &mut Effects,
     ) {
-        let heard = self.hear_classic(cx, &heartbeat.by);
+        let heard = self.heartbeat_classic(cx, &heartbeat.by);
         fx.answer(ask, Response::Heartbeat(heard));
     }
 
@@ -104,18 +104,18 @@ impl ConsumerGroup {
             return Err(GroupError::UnknownMemberId);
         }
         // All checks have passed, so the state may change from here on.
-        let wanted = wanted(before.as_ref(), join, &said);
+        let wanted = updated_member(before.as_ref(), join, &said);
         if let Some(old) = old.filter(|old| old != id) {
             self.replace(&old, id, fx);
         }
         let must_begin_epoch = self.update(cx, id, before.as_ref(), wanted, None, fx);
         // As in `fence`, a group that is about to be downgraded keeps its epoch.
         if !self.is_to_be_classic(cx.settings) {
-            self.refresh(cx, must_begin_epoch, fx);
+            self.begin_epoch_if_needed(cx, must_begin_epoch, fx);
             self.retarget(cx, fx);
         }
         self.reconcile(cx, id, Some(&said.owned), fx);
-        self.watch_session(cx, id);
+        self.restart_session_timer(cx, id);
         self.timers.cancel(&(id.clone(), Timer::Join));
         let sync_by = cx.now.saturating_add(join.rebalance_timeout);
         self.timers.set((id.clone(), Timer::Sync), sync_by);
@@ -146,7 +146,7 @@ impl ConsumerGroup {
     /// members support.
     fn protocol_of<'a>(&self, join: &'a Join) -> Result<&'a Protocol, GroupError> {
         let mut own = join.protocols.iter();
-        let has_common = own.any(|protocol| self.facts.census().is_common(protocol));
+        let has_common = own.any(|protocol| self.facts.member_index().is_common(protocol));
         let first = join.protocols.first();
         first
             .filter(|_| has_common && &*join.protocol_type == CONSUMER)
@@ -179,11 +179,11 @@ impl ConsumerGroup {
             return Err(GroupError::RebalanceInProgress);
         }
         self.timers.cancel(&(sync.by.member.clone(), Timer::Sync));
-        self.watch_session(cx, &sync.by.member);
+        self.restart_session_timer(cx, &sync.by.member);
         Ok(synced)
     }
 
-    fn hear_classic(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
+    fn heartbeat_classic(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
         let (member, _) = self.find_classic(by)?;
         let join_by = cx.now.saturating_add(member.rebalance_timeout);
         let current = self.facts.current(&by.member);
@@ -196,7 +196,7 @@ impl ConsumerGroup {
                 MemberState::UnreleasedPartitions => self.is_target_free(&by.member),
                 MemberState::Stable | MemberState::Unknown => false,
             };
-        self.watch_session(cx, &by.member);
+        self.restart_session_timer(cx, &by.member);
         if must_join {
             self.must_join_by(&by.member, join_by);
             return Err(GroupError::RebalanceInProgress);
@@ -251,7 +251,7 @@ impl ConsumerGroup {
 }
 
 /// Builds the member's new metadata from its join. If the member asked for an assignor under the new protocol, it keeps that choice.
-fn wanted(known: Option<&Member>, join: &Join, said: &Subscription) -> Member {
+fn updated_member(known: Option<&Member>, join: &Join, said: &Subscription) -> Member {
     Member {
         instance: join.instance.clone(),
         rack: said.rack.clone(),

@@ -103,7 +103,7 @@ impl ConsumerGroup {
             said.unwrap_or_default()
         });
         let said: Vec<embedded::Subscription> = said.collect();
-        let shares = shares(&members, &said, cx.image);
+        let shares = partitions_by_member(&members, &said, cx.image);
         for (member, said) in members.iter().zip(said) {
             let wanted = Some(of_member(member, said));
             group.write(Fact::ConsumerMember(member.member.clone(), wanted), fx);
@@ -116,8 +116,8 @@ impl ConsumerGroup {
         };
         group.write(Fact::ConsumerEpoch(Some(value)), fx);
         for (member, share) in members.iter().zip(shares) {
-            group.take_over(&member.member, epoch, share, fx);
-            group.watch_session(cx, &member.member);
+            group.inherit_assignment(&member.member, epoch, share, fx);
+            group.restart_session_timer(cx, &member.member);
         }
         // This target was inherited and not computed, so the next target does not wait for the assignment interval.
         let value = ConsumerTargetEpochValue { epoch, at: None };
@@ -126,7 +126,13 @@ impl ConsumerGroup {
     }
 
     /// Writes `share` as both the target and the current assignment of the member.
-    fn take_over(&mut self, id: &MemberId, epoch: i32, share: Partitions, fx: &mut Effects) {
+    fn inherit_assignment(
+        &mut self,
+        id: &MemberId,
+        epoch: i32,
+        share: Partitions,
+        fx: &mut Effects,
+    ) {
         let since = share.iter().map(|(topic, indexes)| {
             let since = indexes.iter().map(|index| (*index, epoch));
             (*topic, since.collect())
@@ -153,8 +159,8 @@ impl ConsumerGroup {
         is_allowed
             && !members.is_empty()
             && members.len() <= settings.size_max
-            && self.facts.census().are_all_classic()
-            && self.facts.census().classic_bytes() <= settings.event_bytes_max
+            && self.facts.member_index().are_all_classic()
+            && self.facts.member_index().classic_bytes() <= settings.event_bytes_max
     }
 
     /// Downgrades the group to a classic group, and starts a rebalance.
@@ -193,7 +199,7 @@ impl ConsumerGroup {
 /// Returns the partitions that each member owns, in the order of `members`. These are the partitions of its last assignment, plus those
 /// that it reported as owned when it joined. The latter matter because cooperative members keep consuming during a rebalance, when the
 /// log has no assignment for them.
-fn shares(
+fn partitions_by_member(
     members: &[ClassicMember],
     said: &[embedded::Subscription],
     image: &MetadataImage,

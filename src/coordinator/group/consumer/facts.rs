@@ -131,7 +131,7 @@ impl Facts {
     }
 
     /// The members, with the counts of their topics, patterns and assignors.
-    pub(super) const fn census(&self) -> &Members {
+    pub(super) const fn member_index(&self) -> &Members {
         &self.members
     }
 

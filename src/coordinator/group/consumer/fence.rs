@@ -3,7 +3,7 @@
 //! - A removed member owns no partitions, and no record refers to it.
 //! - A static member that leaves temporarily keeps its assignment until it returns or its session ends.
 
-use super::{ConsumerGroup, LEAVE_FOR_A_WHILE, Timer};
+use super::{ConsumerGroup, LEAVE_TEMPORARILY, Timer};
 use crate::group::effects::{Cx, Effects};
 use crate::group::error::GroupError;
 use crate::group::names::{InstanceId, MemberId};
@@ -24,8 +24,8 @@ impl ConsumerGroup {
             None if self.facts.member(member).is_none() => return Err(GroupError::UnknownMemberId),
             None => {}
         }
-        if heartbeat.epoch == LEAVE_FOR_A_WHILE {
-            self.leave_for_a_while(member, fx);
+        if heartbeat.epoch == LEAVE_TEMPORARILY {
+            self.leave_temporarily(member, fx);
         } else {
             fx.note(format_args!("member {member} has left"));
             self.fence(cx, std::slice::from_ref(member), fx);
@@ -53,9 +53,9 @@ impl ConsumerGroup {
 
     /// Marks a static member as temporarily absent. It has stopped consuming, so the partitions that it was revoking become free. Its
     /// other partitions stay reserved for it.
-    fn leave_for_a_while(&mut self, id: &MemberId, fx: &mut Effects) {
+    fn leave_temporarily(&mut self, id: &MemberId, fx: &mut Effects) {
         let current = ConsumerCurrentValue {
-            epoch: LEAVE_FOR_A_WHILE,
+            epoch: LEAVE_TEMPORARILY,
             revoking: Partitions::new(),
             ..self.facts.current(id).clone()
         };
@@ -65,7 +65,7 @@ impl ConsumerGroup {
     }
 
     /// Removes the first member.
-    pub(in crate::group) fn dismiss_one(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    pub(in crate::group) fn remove_first_member(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let first = self.facts.members().keys().next().cloned();
         self.fence(cx, first.as_slice(), fx);
     }

@@ -9,10 +9,10 @@ use ottla_config::group::GroupConfig;
 use ottla_config::pattern::Pattern;
 
 use super::members::Member;
-use super::place::Place;
+use super::place::Sender;
 use super::reconcile::{Goal, is_reconciled, step};
-use super::subscription::Brought;
-use super::{ConsumerGroup, JOIN, LEAVE, LEAVE_FOR_A_WHILE, Timer};
+use super::subscription::NewPattern;
+use super::{ConsumerGroup, JOIN, LEAVE, LEAVE_TEMPORARILY, Timer};
 use crate::group::effects::{Cx, Effects};
 use crate::group::error::GroupError;
 use crate::group::names::MemberId;
@@ -56,10 +56,10 @@ pub fn check(heartbeat: &ConsumerHeartbeat, settings: &GroupConfig) -> Result<()
         JOIN if heartbeat.topics.is_none() && heartbeat.topics_regex.is_none() => {
             return invalid("a joining member must subscribe to topics or to a regular expression");
         }
-        LEAVE_FOR_A_WHILE if heartbeat.instance.is_none() => {
+        LEAVE_TEMPORARILY if heartbeat.instance.is_none() => {
             return invalid("only a static member can leave temporarily");
         }
-        epoch if epoch < LEAVE_FOR_A_WHILE => return invalid("the member epoch is invalid"),
+        epoch if epoch < LEAVE_TEMPORARILY => return invalid("the member epoch is invalid"),
         _ => {}
     }
     let mut assignors = settings.consumer.assignors.iter();
@@ -81,30 +81,30 @@ impl ConsumerGroup {
         fx: &mut Effects,
     ) {
         let heard = match heartbeat.epoch {
-            LEAVE | LEAVE_FOR_A_WHILE => self.leave(cx, heartbeat, fx),
-            _ => self.hear(cx, heartbeat, fx),
+            LEAVE | LEAVE_TEMPORARILY => self.leave(cx, heartbeat, fx),
+            _ => self.apply_heartbeat(cx, heartbeat, fx),
         };
         fx.answer(ask, Response::ConsumerHeartbeat(heard));
     }
 
-    fn hear(
+    fn apply_heartbeat(
         &mut self,
         cx: &Cx<'_>,
         heartbeat: &ConsumerHeartbeat,
         fx: &mut Effects,
     ) -> Result<ConsumerHeard, GroupError> {
         let id = &heartbeat.member;
-        let place = self.place(heartbeat)?;
+        let place = self.identify_sender(heartbeat)?;
         let known = self.facts.member(id);
-        let is_news = !matches!(place, Place::Known)
-            || known.is_none_or(|known| says_anything_new(known, heartbeat));
-        let must_begin_epoch = is_news && self.note(cx, heartbeat, &place, fx)?;
+        let is_news = !matches!(place, Sender::Known)
+            || known.is_none_or(|known| changes_member(known, heartbeat));
+        let must_begin_epoch = is_news && self.apply_member_changes(cx, heartbeat, &place, fx)?;
         let have_patterns_changed = self.resolve_again(cx, heartbeat.sight.as_ref(), fx);
-        self.refresh(cx, must_begin_epoch || have_patterns_changed, fx);
+        self.begin_epoch_if_needed(cx, must_begin_epoch || have_patterns_changed, fx);
         self.retarget(cx, fx);
         let epoch = self.facts.current(id).epoch;
         let is_new = self.reconcile(cx, id, heartbeat.owned.as_ref(), fx);
-        self.watch_session(cx, id);
+        self.restart_session_timer(cx, id);
         let tells_all = heartbeat.rebalance_timeout.is_some()
             && (heartbeat.topics.is_some() || heartbeat.topics_regex.is_some())
             && heartbeat.owned.is_some();
@@ -119,23 +119,23 @@ impl ConsumerGroup {
     }
 
     /// Adds, replaces or updates the member as its heartbeat says. Returns whether the group needs a new epoch.
-    fn note(
+    fn apply_member_changes(
         &mut self,
         cx: &Cx<'_>,
         heartbeat: &ConsumerHeartbeat,
-        place: &Place,
+        place: &Sender,
         fx: &mut Effects,
     ) -> Result<bool, GroupError> {
         let id = &heartbeat.member;
         let known = match place {
-            Place::New => {
+            Sender::New => {
                 self.check_size(cx)?;
                 None
             }
-            Place::Known => self.facts.member(id),
-            Place::Of(old) => self.facts.member(old),
+            Sender::Known => self.facts.member(id),
+            Sender::Replaces(old) => self.facts.member(old),
         };
-        let (before, wanted) = (known.cloned(), wanted(known, heartbeat));
+        let (before, wanted) = (known.cloned(), updated_member(known, heartbeat));
         let old_pattern = before
             .as_ref()
             .and_then(|before| before.topics_regex.as_ref());
@@ -146,14 +146,16 @@ impl ConsumerGroup {
         let pattern = pattern.map(|text| Pattern::new(text)).transpose()?;
         // All checks have passed, so the state may change from here on.
         let assignor = self.preferred_assignor(&cx.settings.consumer);
-        if let Place::Of(old) = place {
+        if let Sender::Replaces(old) = place {
             self.replace(old, id, fx);
         }
         for timer in [Timer::Join, Timer::Sync] {
             self.timers.cancel(&(id.clone(), timer));
         }
         let sight = heartbeat.sight.as_ref();
-        let pattern = pattern.as_ref().map(|pattern| Brought { pattern, sight });
+        let pattern = pattern
+            .as_ref()
+            .map(|pattern| NewPattern { pattern, sight });
         let has_subscription_changed = self.update(cx, id, before.as_ref(), wanted, pattern, fx);
         Ok(has_subscription_changed || assignor != self.preferred_assignor(&cx.settings.consumer))
     }
@@ -174,7 +176,7 @@ impl ConsumerGroup {
         id: &MemberId,
         before: Option<&Member>,
         wanted: Member,
-        pattern: Option<Brought<'_>>,
+        pattern: Option<NewPattern<'_>>,
         fx: &mut Effects,
     ) -> bool {
         let old_pattern = before.and_then(|before| before.topics_regex.as_ref());
@@ -235,13 +237,13 @@ impl ConsumerGroup {
         }
         let is_new = next.assigned != current.assigned;
         self.write(Fact::ConsumerCurrent(id.clone(), Some(next)), fx);
-        self.watch_revocation(cx, id);
+        self.restart_revocation_timer(cx, id);
         is_new
     }
 }
 
 /// Whether the heartbeat changes the member's stored metadata. Most heartbeats do not.
-fn says_anything_new(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
+fn changes_member(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
     fn is_new<T: PartialEq>(said: Option<&T>, known: Option<&T>) -> bool {
         said.is_some() && said != known
     }
@@ -258,7 +260,7 @@ fn says_anything_new(known: &Member, heartbeat: &ConsumerHeartbeat) -> bool {
 }
 
 /// Builds the member's new metadata. Fields that the heartbeat omits keep their stored values.
-fn wanted(known: Option<&Member>, heartbeat: &ConsumerHeartbeat) -> Member {
+fn updated_member(known: Option<&Member>, heartbeat: &ConsumerHeartbeat) -> Member {
     fn or<T: Clone>(new: Option<&T>, old: Option<&T>) -> Option<T> {
         new.or(old).cloned()
     }

@@ -199,6 +199,6 @@ impl Members {
     /// Whether every classic member supports `protocol`.
     pub(super) fn is_common(&self, protocol: &Protocol) -> bool {
         self.classic_votes
-            .are_all_for(&protocol.name, self.classic_count)
+            .is_supported_by_all(&protocol.name, self.classic_count)
     }
 }

@@ -101,7 +101,7 @@ impl ConsumerGroup {
 
     /// The patterns that members subscribe to, whether or not they are resolved yet.
     pub(in crate::group) fn compiled_patterns(&self) -> Vec<Pattern> {
-        let texts = self.facts.census().patterns();
+        let texts = self.facts.member_index().patterns();
         texts.filter_map(|text| Pattern::new(text).ok()).collect()
     }
 

@@ -6,7 +6,7 @@
 
 use super::members::Member;
 use super::reconcile::{MemberState, owns_only};
-use super::{ConsumerGroup, JOIN, LEAVE_FOR_A_WHILE};
+use super::{ConsumerGroup, JOIN, LEAVE_TEMPORARILY};
 use crate::group::effects::Effects;
 use crate::group::error::GroupError;
 use crate::group::names::MemberId;
@@ -15,18 +15,21 @@ use crate::group::request::ConsumerHeartbeat;
 
 /// How the sender of a heartbeat relates to the group's members.
 #[derive(Debug)]
-pub(super) enum Place {
+pub(super) enum Sender {
     /// The sender is not a member yet.
     New,
     /// The sender is already a member.
     Known,
     /// The sender replaces the static member with this id.
-    Of(MemberId),
+    Replaces(MemberId),
 }
 
 impl ConsumerGroup {
     /// Identifies the sender of a heartbeat. Fails if its member id, instance id or epoch is not valid.
-    pub(super) fn place(&self, heartbeat: &ConsumerHeartbeat) -> Result<Place, GroupError> {
+    pub(super) fn identify_sender(
+        &self,
+        heartbeat: &ConsumerHeartbeat,
+    ) -> Result<Sender, GroupError> {
         let id = &heartbeat.member;
         let is_joining = heartbeat.epoch == JOIN;
         if let Some(instance) = &heartbeat.instance {
@@ -37,7 +40,7 @@ impl ConsumerGroup {
                     return Err(GroupError::FencedInstanceId);
                 }
                 Some(known) if is_joining && self.is_replaceable(known) => {
-                    return Ok(Place::Of(known.clone()));
+                    return Ok(Sender::Replaces(known.clone()));
                 }
                 // The sender holds the instance id itself. It may be joining again, after a lost response or a fencing error.
                 Some(known) if known == id => {}
@@ -46,13 +49,13 @@ impl ConsumerGroup {
         }
         if self.facts.member(id).is_none() {
             return if is_joining {
-                Ok(Place::New)
+                Ok(Sender::New)
             } else {
                 Err(GroupError::UnknownMemberId)
             };
         }
         check_epoch(self.facts.current(id), heartbeat)?;
-        Ok(Place::Known)
+        Ok(Sender::Known)
     }
 
     /// Whether a new member may take this static member's instance id.
@@ -61,7 +64,7 @@ impl ConsumerGroup {
             .facts
             .member(id)
             .is_some_and(|known| known.classic.is_some());
-        is_classic || self.facts.current(id).epoch == LEAVE_FOR_A_WHILE
+        is_classic || self.facts.current(id).epoch == LEAVE_TEMPORARILY
     }
 
     /// Transfers a static member's metadata, target and current assignment to its new member id.

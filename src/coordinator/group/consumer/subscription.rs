@@ -56,7 +56,7 @@ impl Default for Resolving {
 
 /// A pattern that is new to the group, with the filter for the topics that its member is authorized to see.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Brought<'a> {
+pub(super) struct NewPattern<'a> {
     pub(super) pattern: &'a Pattern,
     pub(super) sight: Option<&'a Sight>,
 }
@@ -95,13 +95,13 @@ impl ConsumerGroup {
         &mut self,
         cx: &Cx<'_>,
         old: Option<&Arc<str>>,
-        new: Option<(&Arc<str>, Brought<'_>)>,
+        new: Option<(&Arc<str>, NewPattern<'_>)>,
         fx: &mut Effects,
     ) {
         if let Some(old) = old {
             self.drop_unused_pattern(old, fx);
         }
-        let Some((text, Brought { pattern, sight })) = new else {
+        let Some((text, NewPattern { pattern, sight })) = new else {
             return;
         };
         if self.resolving.new_count < NEW_PATTERNS_MAX {
@@ -115,14 +115,15 @@ impl ConsumerGroup {
 
     /// Deletes a resolved pattern if no member subscribes to it.
     pub(super) fn drop_unused_pattern(&mut self, pattern: &Arc<str>, fx: &mut Effects) {
-        if self.facts.patterns().contains_key(pattern) && !self.facts.census().uses_pattern(pattern)
+        if self.facts.patterns().contains_key(pattern)
+            && !self.facts.member_index().uses_pattern(pattern)
         {
             self.write(Fact::ConsumerRegex(pattern.clone(), None), fx);
         }
     }
 
     /// Starts a new group epoch if `must` is set or the subscribed topics have changed.
-    pub(super) fn refresh(&mut self, cx: &Cx<'_>, must: bool, fx: &mut Effects) {
+    pub(super) fn begin_epoch_if_needed(&mut self, cx: &Cx<'_>, must: bool, fx: &mut Effects) {
         if !must && !self.are_topics_stale {
             return;
         }
@@ -158,7 +159,7 @@ impl ConsumerGroup {
                 is_due: false,
                 last: Some(cx.now),
                 new_count: 0,
-                waiting: self.facts.census().patterns().cloned().collect(),
+                waiting: self.facts.member_index().patterns().cloned().collect(),
             };
         }
         let rest = self
@@ -167,7 +168,7 @@ impl ConsumerGroup {
             .len()
             .saturating_sub(PATTERNS_AT_ONCE);
         let mut texts = self.resolving.waiting.split_off(rest);
-        texts.retain(|text| self.facts.census().uses_pattern(text));
+        texts.retain(|text| self.facts.member_index().uses_pattern(text));
         let mut has_changed = false;
         for text in texts {
             // A pattern that does not compile was written by a version that supports more syntax. It keeps its stored topics.

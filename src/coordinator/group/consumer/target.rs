@@ -50,7 +50,7 @@ impl ConsumerGroup {
 
     /// The assignor that most members ask for. If there is a tie or no member asks, the order in the broker's settings decides.
     pub(super) fn preferred_assignor(&self, settings: &ConsumerGroupConfig) -> Assignor {
-        let votes = |assignor: Assignor| self.facts.census().votes_for(assignor.name());
+        let votes = |assignor: Assignor| self.facts.member_index().votes_for(assignor.name());
         // `max_by_key` returns the last maximum, so iterate in reverse to let the first assignor win.
         let assignors = settings.assignors.iter().rev().copied();
         let preferred = assignors.max_by_key(|assignor| votes(*assignor));

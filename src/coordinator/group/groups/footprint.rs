@@ -35,11 +35,11 @@ pub(crate) struct Growth {
 
 impl Kind {
     /// Whether a joining member is already in the group. This includes a static member that returns under a new member id.
-    fn has_place_for(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
+    fn contains_member(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         match self {
-            Self::Classic(group) => group.has_place_for(member, instance),
-            Self::Consumer(group) => group.has_place_for(member, instance),
-            Self::Share(group) => group.has_place_for(member),
+            Self::Classic(group) => group.contains_member(member, instance),
+            Self::Consumer(group) => group.contains_member(member, instance),
+            Self::Share(group) => group.contains_member(member),
         }
     }
 }
@@ -93,7 +93,7 @@ impl Groups {
         };
         let group = self.all.get(id);
         let is_new_member = joiner.is_some_and(|(member, instance)| {
-            !group.is_some_and(|group| group.kind.has_place_for(member, instance))
+            !group.is_some_and(|group| group.kind.contains_member(member, instance))
         });
         Growth {
             group: group.is_none().then(|| heap::GROUP + request.bytes()),

@@ -100,7 +100,7 @@ impl Groups {
 
     fn is_committing_in(&self, id: &GroupId, topic: &str) -> bool {
         let group = self.all.get(id);
-        group.is_some_and(|it| it.offsets.is_on_the_way_in(topic))
+        group.is_some_and(|it| it.offsets.has_in_flight_in(topic))
     }
 
     /// Stores the value unless the group already has an offset in the partition. In that case, returns the existing offset.
@@ -133,7 +133,7 @@ impl Groups {
 
 /// Makes a consumer retry its offset fetch while its offset, or the records up to that offset, may still be restored. Otherwise the
 /// consumer would find no offset or an offset beyond the log's end, and apply `auto.offset.reset`.
-pub(super) fn hold_awaited(
+pub(super) fn defer_during_restore(
     image: &MetadataImage,
     offsets: &mut [FetchedOffset],
     require_stable: bool,

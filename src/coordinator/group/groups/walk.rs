@@ -62,12 +62,12 @@ struct Visit {
     after: Option<TopicPartition>,
     /// The subscriptions from an earlier slice, cached because they are costly to compute. They may be stale, so they can justify
     /// keeping an offset but not expiring it.
-    reading: Option<Reading>,
+    reading: Option<Subscriptions>,
 }
 
 /// The topics that a group's members subscribe to. A pattern counts even if the group has not resolved it yet.
 #[derive(Clone, Debug)]
-struct Reading {
+struct Subscriptions {
     subscribed: Subscribed,
     patterns: Vec<Pattern>,
 }
@@ -112,7 +112,7 @@ impl Walk {
     }
 }
 
-impl Reading {
+impl Subscriptions {
     fn of(kind: &Kind) -> Self {
         let patterns = match kind {
             Kind::Consumer(consumer) => consumer.compiled_patterns(),
@@ -152,7 +152,11 @@ impl Groups {
     }
 
     /// Moves the offsets that a request would otherwise overwrite or miss, because no pass has reached them yet.
-    pub(in crate::group) fn make_room(&mut self, cx: &Cx<'_>, request: &Request) -> Outcomes {
+    pub(in crate::group) fn relocate_for_request(
+        &mut self,
+        cx: &Cx<'_>,
+        request: &Request,
+    ) -> Outcomes {
         let mut outcomes = Outcomes::new();
         let homes = Homes {
             image: cx.image,
@@ -222,7 +226,7 @@ impl Groups {
             reading: None,
         });
         let outcome_count = outcomes.len();
-        let was_kept = group.is_kept;
+        let was_kept = group.outlives_offsets;
         let mut slice = Slice {
             cx,
             homes: Homes {
@@ -234,13 +238,13 @@ impl Groups {
             outcomes,
             report: &mut self.walk.report,
         };
-        if slice.dismiss(&id, group) && slice.visit(&mut visit, group) {
+        if slice.remove_members_if_read_only(&id, group) && slice.visit(&mut visit, group) {
             pass.done = Some(id.clone());
         } else {
             pass.begun = Some(visit);
         }
         if outcomes.len() > outcome_count || was_kept || group.is_nothing() {
-            self.looked_at(&id);
+            self.reschedule_or_drop(&id);
         }
         true
     }
@@ -252,14 +256,14 @@ impl Slice<'_> {
     }
 
     /// Removes the group's members if the cluster is read-only. Returns whether the slice has budget left.
-    fn dismiss(&mut self, id: &GroupId, group: &mut Group) -> bool {
+    fn remove_members_if_read_only(&mut self, id: &GroupId, group: &mut Group) -> bool {
         let is_read_only = self.cx.image.read_only().is_some();
         while is_read_only && group.kind.has_members() && *self.budget > 0 {
             let mut fx = Effects::default();
             match &mut group.kind {
-                Kind::Classic(classic) => classic.dismiss_all(self.cx, &mut fx),
-                Kind::Consumer(consumer) => consumer.dismiss_one(self.cx, &mut fx),
-                Kind::Share(share) => share.dismiss_one(&mut fx),
+                Kind::Classic(classic) => classic.remove_all_members(self.cx, &mut fx),
+                Kind::Consumer(consumer) => consumer.remove_first_member(self.cx, &mut fx),
+                Kind::Share(share) => share.remove_first_member(&mut fx),
             }
             if !group.kind.has_members() {
                 fx.note(format_args!(
@@ -300,7 +304,7 @@ impl Slice<'_> {
         let mut to_move = group.offsets.undecided_between(after.as_ref(), last);
         self.spend(part.len() + to_move.len());
         let mut in_place = Vec::new();
-        for run in part.chunk_by(Entry::is_like) {
+        for run in part.chunk_by(Entry::has_same_origin) {
             let Some(first) = run.first() else {
                 continue;
             };
@@ -320,9 +324,9 @@ impl Slice<'_> {
         self.expire(&id, group, expired);
         if is_spent {
             let tombstones = group.kind.tombstones();
-            group.write_apart(&id, tombstones, self.outcomes);
+            group.write_as_outcome(&id, tombstones, self.outcomes);
             group.kind = Kind::none(&id);
-            group.is_kept = false;
+            group.outlives_offsets = false;
         }
         is_done
     }
@@ -336,7 +340,7 @@ impl Slice<'_> {
         &self,
         group: &Group,
         offsets: &[Entry<'_>],
-        reading: &mut Option<Reading>,
+        reading: &mut Option<Subscriptions>,
     ) -> Vec<(TopicPartition, Reason)> {
         let facts = expiry::Facts {
             now: self.cx.expiry,
@@ -346,7 +350,7 @@ impl Slice<'_> {
             has_members: group.kind.has_members(),
             members_changed_at: group.members_changed_at,
         };
-        let judged = |reading: Option<&Reading>| -> Vec<_> {
+        let judged = |reading: Option<&Subscriptions>| -> Vec<_> {
             let verdicts = offsets.iter().filter_map(|entry| {
                 let is_subscribed = reading.is_some_and(|it| it.contains(entry.topic));
                 let reason = facts.judge(entry.value, is_subscribed)?;
@@ -358,14 +362,14 @@ impl Slice<'_> {
         if suspects.is_empty() || !facts.has_members {
             return suspects;
         }
-        judged(Some(&*reading.insert(Reading::of(&group.kind))))
+        judged(Some(&*reading.insert(Subscriptions::of(&group.kind))))
     }
 
     fn expire(&mut self, id: &GroupId, group: &mut Group, expired: Vec<(TopicPartition, Reason)>) {
         let mut topics = BTreeMap::<Reason, BTreeSet<Arc<str>>>::new();
         for (of, reason) in expired {
             topics.entry(reason).or_default().insert(of.topic.clone());
-            group.write_apart(id, vec![Fact::Offset(of, None)], self.outcomes);
+            group.write_as_outcome(id, vec![Fact::Offset(of, None)], self.outcomes);
         }
         for (reason, topics) in topics {
             self.report.add(id, reason, topics);
@@ -383,19 +387,20 @@ impl Group {
         outcomes: &mut Outcomes,
     ) {
         let facts = self.offsets.relocation(homes, of);
-        self.is_kept |= !facts.is_empty();
+        self.outlives_offsets |= !facts.is_empty();
         self.awaits_transaction |= self.offsets.awaits_transaction(homes, of);
-        self.write_apart(id, facts, outcomes);
+        self.write_as_outcome(id, facts, outcomes);
     }
 
     /// Writes the facts as one outcome, so that they go into the same batch. Later decisions see them immediately.
-    fn write_apart(&mut self, id: &GroupId, facts: Vec<Fact>, outcomes: &mut Outcomes) {
+    fn write_as_outcome(&mut self, id: &GroupId, facts: Vec<Fact>, outcomes: &mut Outcomes) {
         if facts.is_empty() {
             return;
         }
         for fact in &facts {
             if let Fact::Offset(of, value) = fact {
-                self.offsets.wrote(of, Written::Plain(value.clone()));
+                self.offsets
+                    .add_in_flight(of, Written::Plain(value.clone()));
             }
         }
         let mut fx = Effects::default();

@@ -235,7 +235,7 @@ fn is_accepted(response: Option<&Response>) -> bool {
 
 /// C2: an offset commit is acknowledged, and becomes visible to fetches, only once its record is committed in the log.
 #[test]
-fn a_commit_is_acknowledged_and_told_once_it_is_committed() {
+fn an_offset_is_acknowledged_and_visible_once_its_record_is_committed() {
     let mut world = World::new();
     let ask = world.ask(commit("g", 7));
     world.append();
@@ -247,7 +247,7 @@ fn a_commit_is_acknowledged_and_told_once_it_is_committed() {
 }
 
 #[test]
-fn what_is_asked_meanwhile_shares_the_next_batch() {
+fn requests_during_an_append_share_the_next_batch() {
     let mut world = World::new();
     world.ask(commit("a", 1));
     world.flush();
@@ -279,7 +279,7 @@ fn the_order_of_append_and_high_watermark_does_not_matter() {
 }
 
 #[test]
-fn an_answer_waits_for_what_it_rests_on_and_no_longer_than_it_may() {
+fn a_response_times_out_if_its_record_is_not_committed() {
     let mut world = World::new();
     let ask = world.ask(commit("g", 7));
     world.append();
@@ -312,7 +312,7 @@ fn a_stable_fetch_waits_for_the_commits_before_it() {
 }
 
 #[test]
-fn the_next_coordinator_tells_what_this_one_acknowledged() {
+fn acknowledged_offsets_survive_a_failover() {
     let mut world = World::new();
     world.ask(commit("g", 7));
     world.append();
@@ -333,7 +333,7 @@ fn the_next_coordinator_tells_what_this_one_acknowledged() {
 
 /// Deleting a group also deletes its in-flight offsets.
 #[test]
-fn a_deletion_takes_what_is_on_its_way() {
+fn deleting_a_group_deletes_its_in_flight_offsets() {
     let mut world = World::new();
     world.ask(commit("g", 7));
     world.ask(Request::DeleteGroup("g".into()));
@@ -368,7 +368,7 @@ fn offsets_that_nobody_renews_expire_and_the_group_with_them() {
 
 /// KAFKA-8069: a failover does not change the age of offsets, so old offsets expire on time and new offsets stay.
 #[test]
-fn age_survives_a_move() {
+fn the_age_of_offsets_survives_a_failover() {
     let mut world = World::new();
     world.ask(commit("old", 7));
     world.append();
@@ -401,7 +401,7 @@ fn the_offsets_of_a_deleted_topic_go() {
 }
 
 #[test]
-fn a_log_that_commits_nothing_is_not_filled() {
+fn writes_are_rejected_while_too_many_records_are_uncommitted() {
     let mut world = World::new();
     let mut last = AskId(0);
     for offset in 0..=i64::try_from(RECORDS_MAX).unwrap() {
@@ -425,7 +425,7 @@ fn a_log_that_commits_nothing_is_not_filled() {
 
 /// Heartbeats are accepted even while writes are rejected. They write nothing, and rejecting them would end the member's session.
 #[test]
-fn a_member_is_heard_when_the_log_commits_nothing() {
+fn heartbeats_are_accepted_while_writes_are_rejected() {
     let mut world = World::new();
     let joined = world.ask(Request::Join(join("members")));
     world.tick_after(world.settings.initial_rebalance_delay);
@@ -471,7 +471,7 @@ fn a_stable_fetch_does_not_wait_for_the_commits_after_it() {
 
 /// If the shard accepted the request, the log would reject the batch, and all groups of the shard would have to be reloaded.
 #[test]
-fn who_asks_for_more_than_a_batch_is_refused_alone() {
+fn an_oversized_request_is_rejected_without_affecting_others() {
     let mut world = World::new();
     let long = "g".repeat(30_000);
     let Request::CommitOffsets(mut large) = commit(&long, 7) else {
@@ -505,7 +505,7 @@ fn who_asks_for_more_than_a_batch_is_refused_alone() {
 }
 
 #[test]
-fn what_is_asked_together_is_more_than_one_batch_if_it_is_large() {
+fn large_requests_are_spread_over_several_batches() {
     let mut world = World::new();
     let long = "g".repeat(30_000);
     for offset in 0..100 {
@@ -573,7 +573,7 @@ fn a_session_timeout_out_of_bounds_is_refused() {
 
 /// The expiry check runs in slices, so that requests can be served in between.
 #[test]
-fn old_offsets_are_looked_for_a_share_at_a_time() {
+fn offsets_expire_a_slice_at_a_time() {
     let mut world = World::new();
     for n in 0..600 {
         world.ask(commit(&format!("g{n:03}"), 7));
@@ -592,7 +592,7 @@ fn old_offsets_are_looked_for_a_share_at_a_time() {
 }
 
 #[test]
-fn the_operator_hears_why_members_go_and_come() {
+fn the_reasons_for_joins_and_removals_are_logged() {
     let mut world = World::new();
     world.ask(Request::Join(Join {
         reason: Some("it started".repeat(100)),

@@ -70,7 +70,7 @@ impl ShareGroup {
     }
 
     /// Removes the first member.
-    pub(in crate::group) fn dismiss_one(&mut self, fx: &mut Effects) {
+    pub(in crate::group) fn remove_first_member(&mut self, fx: &mut Effects) {
         if let Some(id) = self.members.keys().next().cloned() {
             self.remove(&id, fx);
         }
@@ -129,7 +129,7 @@ impl ShareGroup {
         let wants_assignment = topics.is_some() || epoch != member.epoch;
         member.rack = rack.or(member.rack);
         let mut is_new_epoch =
-            std::mem::take(&mut self.are_topics_stale) && self.adopt_awaited(cx.image);
+            std::mem::take(&mut self.are_topics_stale) && self.add_created_topics(cx.image);
         if let Some(topics) = topics.filter(|topics| *topics != member.topics) {
             member.topics = topics;
             self.replay(ShareFact::Member(id.clone(), Some(member.clone())));
@@ -139,7 +139,7 @@ impl ShareGroup {
         // A changed assignment needs a new group epoch only if the member already has the current epoch.
         is_new_epoch |= target != member.assigned && member.epoch == self.value.epoch;
         for topic in target.keys() {
-            is_new_epoch |= self.adopt(cx.image, *topic);
+            is_new_epoch |= self.add_topic(cx.image, *topic);
         }
         if is_new_epoch {
             self.raise_epoch();

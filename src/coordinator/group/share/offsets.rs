@@ -15,7 +15,7 @@ use crate::share::{Logged, Progress, Stored};
 
 impl ShareGroup {
     /// Adds a topic to the group's topics, and returns whether it is new. If so, the caller must call `write_value`.
-    pub(super) fn adopt(&mut self, image: &MetadataImage, id: TopicId) -> bool {
+    pub(super) fn add_topic(&mut self, image: &MetadataImage, id: TopicId) -> bool {
         let is_new = !self.value.topics.contains_key(&id);
         if is_new {
             let count = image
@@ -27,9 +27,9 @@ impl ShareGroup {
         is_new
     }
 
-    /// Like `adopt`, for all topics that were created after a member had subscribed to them. They are recorded with 0 partitions, so
+    /// Like `add_topic`, for all topics that were created after a member had subscribed to them. They are recorded with 0 partitions, so
     /// that the group consumes every partition from its first record.
-    pub(super) fn adopt_awaited(&mut self, image: &MetadataImage) -> bool {
+    pub(super) fn add_created_topics(&mut self, image: &MetadataImage) -> bool {
         let count_before = self.value.topics.len();
         let names = self.subscribed.keys();
         for topic in names.filter_map(|name| image.topics().by_name(name)) {
@@ -161,7 +161,7 @@ impl ShareGroup {
     ) -> Result<(), GroupError> {
         self.check_empty()?;
         for (of, start) in alter.starts {
-            self.adopt(image, of.0);
+            self.add_topic(image, of.0);
             let progress = alter.copies.remove(&of).or_else(|| start.map(Progress::at));
             let reset = self.written(of).unwrap_or_default().reset(progress);
             self.write_state(image, of, &reset, fx);
@@ -183,7 +183,7 @@ impl ShareGroup {
         if let Some(own) = &written.progress {
             return Some(own.start);
         }
-        if self.adopt(image, of.0) {
+        if self.add_topic(image, of.0) {
             self.write_value(fx);
         }
         self.write_state(image, of, &written.reset(Some(progress.clone())), fx);

@@ -320,7 +320,7 @@ impl History {
         for member in group.members.iter() {
             let waits = [member.joining, member.syncing];
             let waits: Vec<_> = waits.into_iter().flatten().collect();
-            let session = Timer::Session(member.known.member.clone());
+            let session = Timer::Session(member.details.member.clone());
             assert!(
                 !waits.is_empty() || group.timers.get(&session).is_some(),
                 "nobody would notice if {member:?} went"

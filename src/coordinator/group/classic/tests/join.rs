@@ -41,7 +41,7 @@ fn the_initial_delay_is_not_extended_past_the_rebalance_timeout() {
 }
 
 #[test]
-fn without_an_initial_delay_the_first_member_is_a_generation() {
+fn without_an_initial_delay_the_first_join_starts_a_generation() {
     let mut world = World::new();
     world.settings.initial_rebalance_delay = Duration::ZERO;
     let first = world.join(join_as("a"));
@@ -50,7 +50,7 @@ fn without_an_initial_delay_the_first_member_is_a_generation() {
 }
 
 #[test]
-fn an_initial_rebalance_is_not_cut_short_by_who_gives_up() {
+fn a_leaving_member_does_not_shorten_the_initial_delay() {
     let mut world = World::new();
     let first = world.join(join_as("a"));
     world.join(join_as("b"));
@@ -128,7 +128,7 @@ fn the_limit_of_a_group_counts_only_what_is_stored() {
 }
 
 #[test]
-fn no_more_ids_are_given_than_can_be_remembered() {
+fn the_number_of_pending_members_is_limited() {
     let mut world = World::stable(&["a"]);
     let nth = |n: usize| Join {
         must_know_id: true,
@@ -147,7 +147,7 @@ fn no_more_ids_are_given_than_can_be_remembered() {
 }
 
 #[test]
-fn who_must_know_its_id_is_given_one_and_is_waited_for() {
+fn a_new_member_gets_an_id_and_the_rebalance_waits_for_it() {
     let mut world = World::stable(&["a"]);
     let given = world.join(Join {
         must_know_id: true,
@@ -164,7 +164,7 @@ fn who_must_know_its_id_is_given_one_and_is_waited_for() {
 }
 
 #[test]
-fn who_does_not_come_with_its_id_is_waited_for_no_longer_than_its_session() {
+fn a_pending_member_expires_after_its_session_timeout() {
     let mut world = World::stable(&["a"]);
     world.join(Join {
         must_know_id: true,
@@ -182,7 +182,7 @@ fn who_does_not_come_with_its_id_is_waited_for_no_longer_than_its_session() {
 }
 
 #[test]
-fn an_id_that_is_not_the_groups_is_unknown_in_every_state() {
+fn an_unknown_member_id_is_rejected_in_every_state() {
     let mut world = World::new();
     let refused = |world: &mut World| {
         let ask = world.join(rejoin_as("x"));
@@ -259,7 +259,7 @@ fn an_empty_group_takes_members_of_another_protocol_type() {
 }
 
 #[test]
-fn the_protocol_is_what_most_members_prefer_among_what_all_speak() {
+fn the_common_protocol_with_the_most_votes_is_chosen() {
     let join = |name, protocols: &[&str]| Join {
         protocols: protocols.iter().map(|name| protocol(name, b"")).collect(),
         ..join_as(name)
@@ -279,7 +279,7 @@ fn the_protocol_is_what_most_members_prefer_among_what_all_speak() {
 }
 
 #[test]
-fn a_protocol_that_a_member_names_twice_is_one() {
+fn a_protocol_listed_twice_counts_once() {
     let mut world = World::new();
     let twice = vec![protocol("range", b"1"), protocol("range", b"2")];
     world.join(Join {
@@ -326,7 +326,7 @@ fn a_follower_that_says_something_new_begins_a_rebalance() {
 }
 
 #[test]
-fn who_missed_its_answer_hears_it_again_while_the_leader_assigns() {
+fn a_repeated_join_is_answered_again_while_the_leader_assigns() {
     let mut world = World::new();
     world.join(join_as("a"));
     world.join(join_as("b"));
@@ -381,7 +381,7 @@ fn a_full_group_has_no_room_for_a_new_member() {
 }
 
 #[test]
-fn who_has_a_place_in_a_full_group_keeps_it() {
+fn an_existing_member_can_rejoin_a_full_group() {
     let mut world = World::with_size_max(2);
     world.join(join_as("a"));
     world.join(static_join_as("i", "b"));

@@ -54,7 +54,7 @@ fn only_members_commit_to_a_group_with_members_and_only_in_their_generation() {
 }
 
 #[test]
-fn members_commit_while_they_are_to_join_but_not_before_they_know_what_they_read() {
+fn commits_are_accepted_while_preparing_but_not_while_completing_a_rebalance() {
     let mut world = World::stable(&["a", "b"]);
     world.join(rejoin_as("a"));
     assert_eq!(world.commit(&identity("b", 1)), Ok(()));
@@ -75,7 +75,7 @@ fn a_commit_shows_that_the_member_is_there() {
 }
 
 #[test]
-fn offsets_expire_by_who_uses_them() {
+fn the_expiry_rule_depends_on_the_state_and_the_protocol_type() {
     let simple = World::new();
     assert_eq!(simple.group.offsets_expire(), Expiry::SinceCommit);
     let mut world = stable_with(subscription(&["u"], 1));
@@ -115,7 +115,7 @@ fn a_group_is_subscribed_to_what_its_members_say() {
 }
 
 #[test]
-fn what_cannot_be_read_may_be_a_subscription_to_anything() {
+fn a_malformed_subscription_counts_as_all_topics() {
     let mut newer = subscription(&["u"], 0).to_vec();
     newer[1] = 99;
     newer.push(1);
@@ -140,7 +140,7 @@ fn what_cannot_be_read_may_be_a_subscription_to_anything() {
 }
 
 #[test]
-fn those_that_are_no_consumers_are_subscribed_to_nothing() {
+fn members_that_are_not_consumers_subscribe_to_nothing() {
     let world = World::stable_of(vec![Join {
         protocol_type: "connect".into(),
         ..join_as("a")
@@ -162,7 +162,7 @@ fn a_group_with_members_is_not_deleted() {
 }
 
 #[test]
-fn a_group_tells_of_itself_what_its_state_knows() {
+fn the_description_depends_on_the_groups_state() {
     let mut world = World::stable_of(vec![join_as("a"), static_join_as("i", "b")]);
     let stable = world.group.describe();
     assert_eq!(stable.state, "Stable");

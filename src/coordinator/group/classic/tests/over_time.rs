@@ -31,7 +31,7 @@ fn the_session_of_the_last_member_leaves_an_empty_generation_in_the_log() {
 }
 
 #[test]
-fn who_does_not_join_again_in_the_rebalance_timeout_is_removed() {
+fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let mut world = World::stable(&["a", "b"]);
     let joined = world.join(Join {
         protocols: vec![protocol("range", b"new")],
@@ -64,7 +64,7 @@ fn the_longest_rebalance_timeout_counts() {
 }
 
 #[test]
-fn who_waits_to_join_or_to_sync_does_not_expire() {
+fn a_member_with_a_waiting_join_or_sync_does_not_expire() {
     let mut world = World::stable(&["a", "b"]);
     let leader = world.join(rejoin_as("a"));
     world.after_with(3 * SESSION, &["b"]);
@@ -103,7 +103,7 @@ fn a_new_member_waits_for_five_minutes_and_no_longer() {
 }
 
 #[test]
-fn who_does_not_ask_for_its_assignment_in_the_rebalance_timeout_is_removed() {
+fn a_member_that_does_not_sync_in_time_is_removed() {
     let mut world = World::stable(&["a", "b"]);
     world.join(rejoin_as("a"));
     world.join(rejoin_as("b"));
@@ -163,7 +163,7 @@ fn a_heartbeat_of_another_generation_does_not_count() {
 }
 
 #[test]
-fn a_generation_needs_no_members_but_those_that_joined() {
+fn a_pending_member_does_not_keep_a_group_from_becoming_empty() {
     // The last member leaves while another is pending. The group becomes empty without waiting for the pending member.
     let mut world = World::stable(&["a"]);
     world.join(Join {
@@ -179,7 +179,7 @@ fn a_generation_needs_no_members_but_those_that_joined() {
 }
 
 #[test]
-fn members_without_any_patience_end_in_an_empty_group() {
+fn members_with_a_zero_rebalance_timeout_are_removed() {
     let hasty = |name| Join {
         rebalance_timeout: Duration::ZERO,
         ..join_as(name)
@@ -192,7 +192,7 @@ fn members_without_any_patience_end_in_an_empty_group() {
 }
 
 #[test]
-fn what_nobody_uses_and_no_log_knows_can_be_forgotten() {
+fn an_unused_and_unwritten_group_can_be_dropped() {
     let mut world = World::new();
     world.join(Join {
         must_know_id: true,

@@ -76,7 +76,7 @@ fn a_generation_that_was_announced_is_never_announced_again() {
 }
 
 #[test]
-fn an_empty_group_remembers_since_when() {
+fn a_loaded_group_knows_when_it_became_empty() {
     let mut world = World::stable(&["a"]);
     world.leave(vec![leaving("a")]);
     let moved = world.moved();
@@ -86,7 +86,7 @@ fn an_empty_group_remembers_since_when() {
 }
 
 #[test]
-fn a_group_of_before_a_smaller_limit_rebalances() {
+fn a_loaded_group_above_the_size_limit_rebalances() {
     let mut world = World::stable(&["a", "b"]);
     world.settings.size_max = 1;
     let moved = world.moved();
@@ -94,7 +94,7 @@ fn a_group_of_before_a_smaller_limit_rebalances() {
 }
 
 #[test]
-fn whatever_the_log_says_makes_a_group() {
+fn any_record_loads_as_a_group() {
     let member = |member: &str, instance: Option<&str>| ClassicMemberValue {
         member: member.into(),
         instance: instance.map(Into::into),
@@ -143,7 +143,7 @@ fn a_consumer_group_takes_the_members_over_and_those_that_wait_join_again() {
 }
 
 #[test]
-fn what_a_consumer_group_leaves_is_a_stable_group_that_is_written() {
+fn a_downgrade_writes_a_stable_classic_group() {
     let world = World::stable_of(vec![join_as("a"), static_join_as("i", "b")]);
     let members = world.group.clone().into_members(&mut Effects::default());
     let mut back = World::new();

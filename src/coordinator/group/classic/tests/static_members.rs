@@ -76,7 +76,7 @@ fn a_static_leader_that_cannot_skip_the_assignment_is_told_that_another_leads() 
 }
 
 #[test]
-fn the_former_self_of_a_static_member_is_fenced_and_changes_nothing() {
+fn a_replaced_static_member_is_fenced_and_changes_nothing() {
     let mut world = stable();
     world.join(static_join_as("i", "a2"));
     let before = format!("{:?}", world.group);
@@ -106,7 +106,7 @@ fn the_former_self_of_a_static_member_is_fenced_and_changes_nothing() {
 }
 
 #[test]
-fn an_instance_id_that_is_nobodys_makes_a_known_member_unknown() {
+fn a_known_member_with_an_unknown_instance_id_is_rejected() {
     let mut world = World::stable(&["a"]);
     let by = static_identity("x", "a", 1);
     assert_eq!(
@@ -123,7 +123,7 @@ fn an_instance_id_that_is_nobodys_makes_a_known_member_unknown() {
 }
 
 #[test]
-fn an_id_that_waits_for_a_dynamic_member_is_not_a_static_ones() {
+fn a_static_member_cannot_use_a_pending_member_id() {
     let mut world = World::stable(&["a"]);
     world.join(Join {
         must_know_id: true,
@@ -193,7 +193,7 @@ fn a_static_member_that_comes_back_while_members_join_is_one_of_them() {
 }
 
 #[test]
-fn the_former_self_that_waits_to_join_is_fenced_at_once() {
+fn the_waiting_join_of_a_replaced_member_is_fenced_at_once() {
     let mut world = World::new();
     let former = world.join(static_join_as("i", "a"));
     let back = world.join(static_join_as("i", "a2"));
@@ -245,7 +245,7 @@ fn a_group_of_which_no_static_member_comes_back_waits_for_their_sessions() {
 }
 
 #[test]
-fn static_members_without_patience_are_not_asked_without_end() {
+fn a_zero_rebalance_timeout_causes_no_busy_loop() {
     let mut world = stable();
     world.leave(vec![leaving("b")]);
     let hasty = Join {
@@ -317,7 +317,7 @@ fn members_that_come_back_to_a_large_group_together_share_one_record() {
 }
 
 #[test]
-fn a_return_that_waits_joins_again_if_a_rebalance_begins() {
+fn a_rebalance_rejects_the_held_back_joins_of_static_members() {
     let mut world = large_after_a_return();
     let waiting = world.join(static_join_as("i1", "b1"));
     world.join(join_as("new"));

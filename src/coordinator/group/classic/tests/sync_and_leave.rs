@@ -74,7 +74,7 @@ fn a_sync_of_another_protocol_is_refused() {
 }
 
 #[test]
-fn who_syncs_while_members_join_is_to_join() {
+fn a_sync_during_the_join_phase_is_rejected() {
     let mut world = World::stable(&["a", "b"]);
     world.join(rejoin_as("a"));
     let ask = world.sync(sync_as("b", 1));
@@ -143,7 +143,7 @@ fn members_leave_each_with_its_own_answer_and_the_others_rebalance() {
 }
 
 #[test]
-fn who_is_not_in_the_group_leaves_nothing_behind() {
+fn a_leave_of_an_unknown_member_changes_nothing() {
     let mut world = World::stable(&["a"]);
     let before = format!("{:?}", world.group);
     world.leave(vec![leaving("x")]);
@@ -163,7 +163,7 @@ fn the_last_member_that_leaves_leaves_an_empty_generation_in_the_log() {
 }
 
 #[test]
-fn who_has_but_an_id_leaves_without_a_rebalance() {
+fn a_pending_member_leaves_without_a_rebalance() {
     let mut world = World::stable(&["a"]);
     let pending = Join {
         must_know_id: true,
@@ -188,7 +188,7 @@ fn a_member_that_leaves_is_not_waited_for() {
 }
 
 #[test]
-fn what_a_member_that_leaves_waited_for_does_not_come() {
+fn the_waiting_requests_of_a_leaving_member_are_rejected() {
     let mut world = World::stable(&["a", "b"]);
     let joining = world.join(rejoin_as("a"));
     world.leave(vec![leaving("a")]);

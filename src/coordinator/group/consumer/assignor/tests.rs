@@ -163,7 +163,7 @@ fn range_keeps_the_partitions_of_an_instance_whose_member_id_changes() {
 }
 
 #[test]
-fn nobody_reads_nothing() {
+fn empty_inputs_give_empty_assignments() {
     let question = Question::new(&[], &[("a", &[])]);
     for assignor in [Assignor::Uniform, Assignor::Range] {
         let assignment = question.ask(assignor, &Assignment::new());

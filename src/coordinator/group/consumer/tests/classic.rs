@@ -28,7 +28,7 @@ fn with_both_kinds() -> World {
 }
 
 #[test]
-fn a_classic_member_is_told_to_join_again_and_gives_up_before_others_get() {
+fn a_classic_member_revokes_partitions_before_others_get_them() {
     let mut world = with_both_kinds();
     let (all, kept) = (world.of("t", &[0, 1]), world.of("t", &[0]));
     assert_eq!(world.beat_classic(&by("c", 3)), Err(RebalanceInProgress));
@@ -188,7 +188,7 @@ fn a_classic_member_that_was_fenced_and_does_not_know_drops_what_it_has() {
 }
 
 #[test]
-fn a_classic_member_is_who_it_says_or_nobody() {
+fn a_classic_request_with_a_wrong_identity_is_rejected() {
     let mut world = with_both_kinds();
     assert_eq!(world.beat_classic(&by("c", 2)), Err(IllegalGeneration));
     assert_eq!(world.sync_classic(&by("c", 4)), Err(IllegalGeneration));
@@ -265,7 +265,7 @@ fn leaving(member: &str, instance: Option<&str>) -> Leaving {
 }
 
 #[test]
-fn members_leave_each_for_itself() {
+fn each_leaving_member_gets_its_own_result() {
     let mut world = with_both_kinds();
     let classic = Join {
         instance: Some("i".into()),

@@ -21,7 +21,7 @@ fn a_member_commits_with_its_epoch() {
 }
 
 #[test]
-fn whoever_says_nothing_commits_to_an_empty_group() {
+fn an_anonymous_client_can_commit_to_an_empty_group() {
     let mut world = World::new(&[("t", 1)]);
     world.heard(&join("m", &["t"]));
     world.heard(&beat("m", -1));
@@ -36,7 +36,7 @@ fn whoever_says_nothing_commits_to_an_empty_group() {
 }
 
 #[test]
-fn an_old_epoch_commits_what_the_member_has_had_since() {
+fn an_old_epoch_can_commit_for_partitions_owned_since_then() {
     let mut world = World::new(&[("t", 2)]);
     let topic = world.topic("t");
     world.heard(&join("a", &["t"]));
@@ -64,7 +64,7 @@ fn an_old_epoch_commits_what_the_member_has_had_since() {
 }
 
 #[test]
-fn who_says_who_it_is_fetches_with_its_epoch() {
+fn a_member_must_fetch_with_its_current_epoch() {
     let mut world = World::new(&[("t", 1)]);
     world.heard(&join("m", &["t"]));
     let group = &world.group;
@@ -78,7 +78,7 @@ fn who_says_who_it_is_fetches_with_its_epoch() {
 /// `assigned_since`. With an old epoch, the member could then commit for a partition that another member owned. The log does not store
 /// such entries, so the state also differed after a failover.
 #[test]
-fn c4_what_is_given_up_is_not_known_as_the_members_any_more() {
+fn c4_a_revoked_partition_loses_its_assignment_epoch() {
     let topic = TopicId::from_wire([1; 16]).unwrap();
     let of = |indexes: &[i32]| -> Partitions {
         let indexes = indexes.iter();

@@ -47,7 +47,7 @@ fn upgrade(world: &mut World, value: ClassicValue) {
 }
 
 #[test]
-fn an_upgraded_group_leaves_everybody_what_it_has() {
+fn members_keep_their_partitions_in_an_upgrade() {
     let mut world = World::new(&[("t", 3)]);
     let value = classic_value(&world, &[("a", &[0, 2]), ("b", &[1])]);
     upgrade(&mut world, value);
@@ -72,7 +72,7 @@ fn an_upgraded_group_leaves_everybody_what_it_has() {
 }
 
 #[test]
-fn what_a_classic_leader_gave_twice_has_one_owner() {
+fn a_partition_that_the_leader_assigned_twice_gets_one_owner() {
     let mut world = World::new(&[("t", 2)]);
     let value = classic_value(&world, &[("a", &[0, 1]), ("b", &[1])]);
     upgrade(&mut world, value);
@@ -125,7 +125,7 @@ fn a_group_is_upgraded_only_if_nothing_is_lost_and_the_policy_allows_it() {
 /// Regression: the log has no assignment while a group waits for its leader's `SyncGroup`. A coordinator that loaded and upgraded such
 /// a group immediately gave the new member partitions that `a` was still consuming.
 #[test]
-fn what_cooperative_members_read_on_is_theirs_also_while_nothing_is_assigned() {
+fn cooperative_members_keep_their_partitions_in_an_upgrade_during_a_rebalance() {
     let mut world = World::new(&[("t", 4)]);
     let all = world.of("t", &[0, 1, 2, 3]);
     let mut value = classic_value(&world, &[("a", &[]), ("b", &[])]);
@@ -149,7 +149,7 @@ fn what_cooperative_members_read_on_is_theirs_also_while_nothing_is_assigned() {
 }
 
 #[test]
-fn what_is_assigned_comes_before_what_is_claimed() {
+fn an_assignment_takes_precedence_over_a_claim() {
     let mut world = World::new(&[("t", 3)]);
     let mut value = classic_value(&world, &[("a", &[0]), ("b", &[1])]);
     value.members[0].subscription = world.subscription(&["t"], &world.of("t", &[0, 1, 2]));
@@ -160,7 +160,7 @@ fn what_is_assigned_comes_before_what_is_claimed() {
 
 /// The group is downgraded and upgraded again while `a` is revoking a partition. `a` must still own that partition.
 #[test]
-fn what_a_member_is_giving_up_is_its_own_there_and_back() {
+fn a_revoking_partition_keeps_its_owner_across_a_downgrade_and_an_upgrade() {
     let mut world = World::new(&[("t", 2)]);
     let value = classic_value(&world, &[("a", &[0, 1])]);
     let all = world.of("t", &[0, 1]);
@@ -181,7 +181,7 @@ fn what_a_member_is_giving_up_is_its_own_there_and_back() {
 /// Regression: the leader had assigned `t` when it had only one of its three partitions. A static member then switched protocols
 /// without changing its subscription, and the other two partitions were never assigned.
 #[test]
-fn what_the_leader_did_not_assign_is_assigned_with_the_first_heartbeat() {
+fn the_first_heartbeat_assigns_the_partitions_that_the_leader_omitted() {
     let mut world = World::new(&[("t", 3)]);
     let mut value = classic_value(&world, &[("a", &[0])]);
     value.members[0].instance = Some("i".into());
@@ -264,7 +264,7 @@ fn a_group_is_classic_again_when_the_last_member_of_the_new_protocol_goes() {
 }
 
 #[test]
-fn nobody_becomes_nothing() {
+fn an_empty_group_is_not_downgraded() {
     let mut world = World::new(&[("t", 1)]);
     world.heard(&join("m", &["t"]));
     world.heard(&beat("m", -1));

@@ -150,7 +150,7 @@ fn a_member_whose_answer_was_lost_goes_on_from_its_previous_epoch() {
 }
 
 #[test]
-fn the_groups_epoch_rises_with_subscriptions_and_the_assignor_and_not_with_other_wishes() {
+fn the_group_epoch_rises_for_subscriptions_and_assignors_but_not_other_fields() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
     world.heard(&join("m", &["t"]));
     let epoch = |world: &World| world.group.describe(&world.settings).epoch;
@@ -234,7 +234,7 @@ fn a_member_that_leaves_is_gone_and_the_others_take_over() {
 }
 
 #[test]
-fn what_is_deleted_leaves_nothing() {
+fn a_deleted_group_leaves_no_state() {
     let mut world = World::new(&[("t", 2)]);
     let by_pattern = ConsumerHeartbeat {
         topics_regex: Some("t.*".into()),

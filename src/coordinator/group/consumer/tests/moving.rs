@@ -12,7 +12,7 @@ fn with_a_newcomer() -> World {
 }
 
 #[test]
-fn a_partition_changes_hands_over_nobody() {
+fn a_partition_is_revoked_before_it_is_reassigned() {
     let mut world = with_a_newcomer();
     assert_eq!(world.state(), "Reconciling");
     let told = world.heard(&beat("a", 1));
@@ -38,7 +38,7 @@ fn a_partition_changes_hands_over_nobody() {
 }
 
 #[test]
-fn a_member_that_does_not_give_up_in_time_is_fenced() {
+fn a_member_that_does_not_revoke_in_time_is_fenced() {
     let mut world = with_a_newcomer();
     world.heard(&beat("a", 1));
     for _ in 0..30 {
@@ -53,7 +53,7 @@ fn a_member_that_does_not_give_up_in_time_is_fenced() {
 }
 
 #[test]
-fn a_member_that_gave_up_in_time_stays() {
+fn a_member_that_revokes_in_time_stays() {
     let mut world = with_a_newcomer();
     world.heard(&beat("a", 1));
     let kept = world.of("t", &[0]);
@@ -146,7 +146,7 @@ fn a_topic_that_comes_after_its_subscribers_is_read() {
 }
 
 #[test]
-fn a_topic_that_is_made_anew_is_another_one() {
+fn a_recreated_topic_counts_as_a_different_topic() {
     let mut world = World::new(&[("t", 1)]);
     world.heard(&join("a", &["t"]));
     let old = world.of("t", &[0]);
@@ -162,7 +162,7 @@ fn a_topic_that_is_made_anew_is_another_one() {
 }
 
 #[test]
-fn what_a_member_gives_up_its_subscription_to_it_gives_up() {
+fn unsubscribed_partitions_are_added_to_a_pending_revocation() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
     world.heard(&join("a", &["t", "u"]));
     world.heard(&join("b", &["t", "u"]));
@@ -184,7 +184,7 @@ fn what_a_member_gives_up_its_subscription_to_it_gives_up() {
 }
 
 #[test]
-fn a_state_of_a_newer_version_is_fenced_until_it_has_nothing() {
+fn a_member_in_an_unknown_state_is_fenced_until_it_owns_nothing() {
     let mut world = World::new(&[("t", 1)]);
     world.heard(&join("a", &["t"]));
     let mut current = world.current("a");
@@ -224,7 +224,7 @@ fn the_next_target_waits_for_the_groups_interval() {
 }
 
 #[test]
-fn what_a_member_stops_reading_it_gives_up_before_the_next_target() {
+fn unsubscribed_partitions_are_revoked_before_the_next_target() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
     let own = MetadataRecord::Config {
         resource: Resource::Group("g".to_owned()),

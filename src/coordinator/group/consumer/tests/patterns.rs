@@ -26,7 +26,7 @@ fn a_pattern_means_the_topics_that_it_matches() {
 }
 
 #[test]
-fn a_pattern_means_no_topic_that_its_member_may_not_see() {
+fn a_pattern_matches_only_authorized_topics() {
     let limited = |heartbeat| ConsumerHeartbeat {
         sight: Some(Sight::new(|topic| !topic.ends_with("secret"))),
         ..heartbeat
@@ -52,7 +52,7 @@ fn a_pattern_and_names_add_up() {
 }
 
 #[test]
-fn a_pattern_that_is_none_is_refused_and_changes_nothing() {
+fn an_invalid_pattern_is_rejected_and_changes_nothing() {
     let mut world = World::new(&[("t", 1)]);
     let refused = world.refused(&by_pattern("m", "t("));
     assert!(matches!(refused, GroupError::InvalidRegularExpression(_)));
@@ -120,7 +120,7 @@ fn a_pattern_that_nobody_wants_is_forgotten() {
 }
 
 #[test]
-fn a_pattern_that_the_log_does_not_resolve_is_resolved() {
+fn a_loaded_group_resolves_its_unresolved_patterns() {
     let mut world = World::new(&[("ta", 1)]);
     world.heard(&by_pattern("m", "t.*"));
     let forget = Fact::ConsumerRegex("t.*".into(), None);

@@ -339,7 +339,7 @@ impl Run {
         let reader = &mut self.readers[member];
         reader.drop_everything();
         let epoch = if for_a_while && reader.instance.is_some() {
-            LEAVE_FOR_A_WHILE
+            LEAVE_TEMPORARILY
         } else {
             LEAVE
         };
@@ -480,7 +480,7 @@ proptest! {
 
     /// C1 and C4 hold, epochs never decrease, a loaded group equals the live group, and all members eventually reach their targets.
     #[test]
-    fn no_partition_is_read_twice_and_everybody_gets_there(
+    fn no_partition_has_two_consumers_and_the_group_converges(
         steps in prop::collection::vec(step(), 1..120),
     ) {
         let mut run = Run::new();

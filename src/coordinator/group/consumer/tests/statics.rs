@@ -18,7 +18,7 @@ fn with_two() -> World {
 }
 
 #[test]
-fn an_instance_that_comes_back_has_what_it_had_and_nobody_else_moves() {
+fn a_returning_instance_keeps_its_partitions_without_a_rebalance() {
     let mut world = with_two();
     let had = world.current("a").assigned;
     let left = world.heard(&of_instance("i1", beat("a", -2)));
@@ -89,7 +89,7 @@ fn an_instance_that_leaves_for_good_is_gone_at_once() {
 }
 
 #[test]
-fn what_an_instance_was_to_give_up_is_free_when_it_leaves_for_a_while() {
+fn a_temporary_leave_frees_the_revoking_partitions() {
     let mut world = World::new(&[("t", 2)]);
     world.heard(&of_instance("i1", join("a", &["t"])));
     world.heard(&join("b", &["t"]));

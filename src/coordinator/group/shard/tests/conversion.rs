@@ -189,7 +189,7 @@ fn a_group_is_classic_again_when_its_last_new_member_comes_back_as_a_classic_one
 }
 
 #[test]
-fn a_group_that_may_be_classic_is_so_as_soon_as_it_is_loaded() {
+fn an_eligible_group_is_downgraded_when_it_is_loaded() {
     let mut world = with_both_kinds();
     world.settings.consumer.migration = MigrationPolicy::Upgrade;
     join(&mut world, classic_join("", Some("i"), &["t"]));

@@ -83,7 +83,7 @@ fn a_large_share_group_divides_its_topics_over_a_round_of_heartbeats() {
 }
 
 #[test]
-fn the_start_of_an_added_partition_passes_members_and_replaces_no_offset() {
+fn an_added_partitions_start_is_stored_despite_members_and_replaces_no_offset() {
     let start = |world: &mut World, member: &str, offset| {
         let Request::CommitOffsets(mut request) = commit("g", offset) else {
             unreachable!()

@@ -15,12 +15,12 @@ const PAUSE: Duration = Duration::from_millis(4);
 
 /// The queue of delayed responses.
 #[derive(Debug)]
-pub(super) struct Crowd<T> {
+pub(super) struct Pacer<T> {
     waiting: VecDeque<T>,
     next: MonoMillis,
 }
 
-impl<T> Default for Crowd<T> {
+impl<T> Default for Pacer<T> {
     fn default() -> Self {
         Self {
             waiting: VecDeque::new(),
@@ -29,7 +29,7 @@ impl<T> Default for Crowd<T> {
     }
 }
 
-impl<T> Crowd<T> {
+impl<T> Pacer<T> {
     /// Accepts a burst of responses, and returns the responses to send now.
     pub(super) fn pass(&mut self, now: MonoMillis, mut together: Vec<T>) -> Vec<T> {
         if together.len() > AT_ONCE {
@@ -59,19 +59,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crowd_goes_in_parts_and_holds_up_nobody() {
-        let mut crowd = Crowd::default();
+    fn a_large_burst_is_sent_in_chunks_and_does_not_delay_a_small_one() {
+        let mut pacer = Pacer::default();
         let at = |millis| MonoMillis::ZERO.saturating_add(Duration::from_millis(millis));
-        assert_eq!(crowd.pass(at(10), (0..120).collect()).len(), AT_ONCE);
-        assert_eq!(crowd.next(), Some(at(14)));
+        assert_eq!(pacer.pass(at(10), (0..120).collect()).len(), AT_ONCE);
+        assert_eq!(pacer.next(), Some(at(14)));
         // A small group's responses do not wait behind the large burst.
-        assert_eq!(crowd.pass(at(11), vec![500, 501, 502]), [500, 501, 502]);
-        let second = crowd.pass(at(14), Vec::new());
+        assert_eq!(pacer.pass(at(11), vec![500, 501, 502]), [500, 501, 502]);
+        let second = pacer.pass(at(14), Vec::new());
         assert_eq!(second, (25..50).collect::<Vec<_>>());
         let left = (18..=30)
             .step_by(4)
-            .map(|time| crowd.pass(at(time), Vec::new()).len());
+            .map(|time| pacer.pass(at(time), Vec::new()).len());
         assert_eq!(left.collect::<Vec<_>>(), [25, 25, 20, 0]);
-        assert_eq!(crowd.next(), None);
+        assert_eq!(pacer.next(), None);
     }
 }
