@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_without_room_yields_no_valid_epoch() {
+    fn an_overflowing_jump_yields_no_valid_epoch() {
         assert_eq!(after_import(i32::MAX), -1);
         assert_eq!(after_restore(2_143_000_000), -1);
         assert_eq!(after_recovery(0, u16::MAX), -1);

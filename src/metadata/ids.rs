@@ -219,14 +219,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn negatives_are_no_value() {
+    fn negative_wire_values_mean_none() {
         assert_eq!(BrokerId::from_wire(-1), None);
         assert_eq!(BrokerId::to_wire(None), -1);
         assert_eq!(PartitionEpoch::from_wire(i32::MAX).unwrap().next(), None);
     }
 
     #[test]
-    fn ids_that_read_as_flags_or_reserved_are_not_given() {
+    fn topic_ids_are_never_reserved_or_like_a_flag() {
         // In URL-safe Base64, '-' encodes the six-bit value 62.
         let flag_like = 62_u128 << 122;
         assert_eq!(TopicId::from_random(flag_like), None);

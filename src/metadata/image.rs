@@ -76,15 +76,15 @@ pub struct MetadataImage {
     remote: RemoteImage,
     next_broker_epoch: BrokerEpoch,
     next_producer_id: i64,
-    brokers_and_acls_version: Stamp,
+    brokers_and_acls_version: ChangedAt,
 }
 
 /// The version at which this process last saw a part of the image change. All values compare equal, so that this local information does not
 /// affect the comparison of images.
 #[derive(Clone, Copy, Debug, Default)]
-struct Stamp(ImageVersion);
+struct ChangedAt(ImageVersion);
 
-impl PartialEq for Stamp {
+impl PartialEq for ChangedAt {
     fn eq(&self, _: &Self) -> bool {
         true
     }
@@ -310,7 +310,7 @@ impl MetadataImage {
         next_producer_id: i64,
     ) -> Self {
         self.version = version;
-        self.brokers_and_acls_version = Stamp(version);
+        self.brokers_and_acls_version = ChangedAt(version);
         self.rejected = rejected;
         self.next_broker_epoch = next_broker_epoch;
         self.next_producer_id = next_producer_id;

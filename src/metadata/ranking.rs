@@ -56,11 +56,11 @@ impl<'a> Candidate<'a> {
 
     /// Whether the log is intact and its end is not in doubt.
     pub fn is_sound(&self, leader_epoch: LeaderEpoch) -> bool {
-        self.has_true_epochs(leader_epoch) && !self.is_in_doubt
+        self.has_trusted_epochs(leader_epoch) && !self.is_in_doubt
     }
 
     /// Whether the log's epochs can be trusted, which requires an intact log with a plausible last epoch.
-    fn has_true_epochs(&self, leader_epoch: LeaderEpoch) -> bool {
+    fn has_trusted_epochs(&self, leader_epoch: LeaderEpoch) -> bool {
         self.is_intact && self.is_plausible(leader_epoch)
     }
 
@@ -94,7 +94,7 @@ pub fn most_complete<K: Copy>(
     let extent = |log: &Candidate<'_>| (log.last_epoch, log.log_end);
     let logs = candidates.iter().map(|(_, log)| log);
     // A damaged or empty log may have lost its epochs, so it is not used as evidence against other logs.
-    let members = logs.filter(|it| it.is_member && it.has_true_epochs(leader_epoch));
+    let members = logs.filter(|it| it.is_member && it.has_trusted_epochs(leader_epoch));
     let (witnesses, emptied): (Vec<_>, Vec<_>) = members.partition(|it| it.last_epoch.is_some());
     let best_member = witnesses.iter().max_by_key(|log| extent(log));
     // A log that was reset, or emptied by retention, has no epoch to rank it by. Its high watermark still shows which offsets the partition
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_began_anew_comes_before_a_log_that_ends_below_its_start() {
+    fn a_member_with_a_reset_log_outranks_a_log_that_ends_below_its_start() {
         let epoch = LeaderEpoch::from_wire(1).unwrap();
         let start = Offset::ZERO;
         let epochs = [EpochEntry { epoch, start }];

@@ -58,7 +58,7 @@ pub fn encode(image: &MetadataImage) -> Result<Vec<u8>, EncodeError> {
     let (level, records) = (image.feature_level(), image.to_records());
     check_level(&records, level)?;
     let payload = if level < 2 {
-        rkyv::to_bytes::<rancor::Error>(&of(image, v1::older(records)?))
+        rkyv::to_bytes::<rancor::Error>(&of(image, v1::to_v1(records)?))
     } else {
         rkyv::to_bytes::<rancor::Error>(&of(image, records))
     };
@@ -117,7 +117,7 @@ impl Snapshot<v1::Record> {
             next_broker_epoch: self.next_broker_epoch,
             next_producer_id: self.next_producer_id,
             digest: self.digest,
-            records: v1::newer(self.records),
+            records: v1::from_v1(self.records),
         }
     }
 }

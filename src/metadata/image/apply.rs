@@ -10,7 +10,7 @@ use ottla_storage::time::WallMillis;
 
 use crate::feature::Feature;
 use crate::image::{
-    ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, MirrorsImage, Stamp,
+    ChangedAt, ConfigResource, Deletion, DirectoryStatesImage, MetadataImage, MirrorsImage,
 };
 use crate::record::{Entry, FEATURE, FEATURE_MAX, Record, Resource};
 use crate::remote::{StoreHistory, TIERING};
@@ -109,7 +109,7 @@ impl MetadataImage {
             self.apply_record(record)
                 .map_err(|reason| Rejection::Invalid { position, reason })?;
             if is_about_brokers_or_acls(record) {
-                self.brokers_and_acls_version = Stamp(self.version.next());
+                self.brokers_and_acls_version = ChangedAt(self.version.next());
             }
         }
         Ok(())
@@ -306,7 +306,7 @@ impl MetadataImage {
     fn restore_topic(&mut self, id: TopicId, name: &str) -> Result<(), RecordError> {
         let kept = self.deletions.change(id, |it| it.topic.take())?;
         let kept = kept.ok_or(RecordError::TopicExists)?;
-        self.topics.put_back(&kept, name)
+        self.topics.reinsert(&kept, name)
     }
 
     fn purge_topic(&mut self, id: TopicId, purged_at: Option<i64>) -> Result<(), RecordError> {

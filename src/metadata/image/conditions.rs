@@ -85,11 +85,11 @@ impl ConditionsImage {
                 self.growing.extend(is_growing.then_some(topic));
             }
         }
-        self.sum_up();
+        self.update_digest();
         Ok(())
     }
 
-    fn sum_up(&mut self) {
+    fn update_digest(&mut self) {
         let mut digest = Digest::new(30);
         for (node, values) in &self.settings {
             digest.signed(node.get());
@@ -145,7 +145,7 @@ impl MetadataImage {
             let conditions = Arc::make_mut(&mut self.conditions);
             conditions.settings.remove(&node);
             conditions.sidelined.remove(&node);
-            conditions.sum_up();
+            conditions.update_digest();
         }
     }
 

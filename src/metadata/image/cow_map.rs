@@ -295,7 +295,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_btree_map(before in changes(), after in changes(), probe in 0_u16..310) {
+        fn it_behaves_like_a_btree_map(before in changes(), after in changes(), probe in 0_u16..310) {
             let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
             run(&mut map, &mut model, &before);
             let (old_map, old_model) = (map.clone(), model.clone());
@@ -309,7 +309,7 @@ mod tests {
         }
 
         #[test]
-        fn the_difference_is_what_a_comparison_finds(before in changes(), after in changes()) {
+        fn applying_the_diff_yields_the_newer_map(before in changes(), after in changes()) {
             let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
             run(&mut map, &mut model, &before);
             let (old, old_model) = (map.clone(), model.clone());

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbouring_texts_do_not_flow_into_each_other() {
+    fn the_boundary_between_strings_affects_the_digest() {
         let a = of(|digest| {
             digest.text("ab");
             digest.text("c");

@@ -221,7 +221,7 @@ proptest! {
     }
 
     #[test]
-    fn other_brokers_or_acls_have_another_version(log in log()) {
+    fn changing_brokers_or_acls_changes_their_version(log in log()) {
         let images = play(&log);
         for (before, after) in images.iter().zip(&images[1..]) {
             if before.brokers_and_acls_version() == after.brokers_and_acls_version() {
@@ -277,7 +277,7 @@ proptest! {
 
     /// The delta from an image to any later image contains exactly their differences.
     #[test]
-    fn deltas_fold_into_the_image(log in log(), from in any::<prop::sample::Index>()) {
+    fn applying_a_delta_yields_the_newer_image(log in log(), from in any::<prop::sample::Index>()) {
         let images = play(&log);
         let old = &images[from.index(images.len())];
         let new = images.last().unwrap();
@@ -389,7 +389,7 @@ fn removing_a_topic_removes_its_configs() {
 }
 
 #[test]
-fn a_feature_level_beyond_this_build_is_told_apart() {
+fn an_unsupported_feature_level_has_its_own_error() {
     let image = MetadataImage::default();
     let record = Record::FeatureLevel {
         name: FEATURE.to_owned(),

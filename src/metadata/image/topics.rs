@@ -190,7 +190,7 @@ impl TopicsImage {
     }
 
     /// Reinserts a removed topic, possibly under a different name.
-    pub(super) fn put_back(&mut self, topic: &TopicImage, name: &str) -> Result<(), RecordError> {
+    pub(super) fn reinsert(&mut self, topic: &TopicImage, name: &str) -> Result<(), RecordError> {
         self.insert(topic.id, name, topic.partitions.clone())
     }
 

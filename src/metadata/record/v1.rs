@@ -69,7 +69,7 @@ impl TryFrom<super::Entry> for Entry {
     fn try_from(entry: super::Entry) -> Result<Self, EncodeError> {
         Ok(Self {
             decided_on: entry.decided_on,
-            records: older(entry.records)?,
+            records: to_v1(entry.records)?,
         })
     }
 }
@@ -78,18 +78,18 @@ impl From<Entry> for super::Entry {
     fn from(entry: Entry) -> Self {
         Self {
             decided_on: entry.decided_on,
-            records: newer(entry.records),
+            records: from_v1(entry.records),
         }
     }
 }
 
 /// Converts records from the newest format version to version 1.
-pub(crate) fn older(records: Vec<Newest>) -> Result<Vec<Record>, EncodeError> {
+pub(crate) fn to_v1(records: Vec<Newest>) -> Result<Vec<Record>, EncodeError> {
     records.into_iter().map(Record::try_from).collect()
 }
 
 /// Converts records from format version 1 to the newest version.
-pub(crate) fn newer(records: Vec<Record>) -> Vec<Newest> {
+pub(crate) fn from_v1(records: Vec<Record>) -> Vec<Newest> {
     records.into_iter().map(Newest::from).collect()
 }
 
