@@ -252,10 +252,10 @@ pub fn decide(
             directory_states::report(settings, image, command).map(Outcome::ReportDirectories)
         }
         Command::Checkup(checkup) => {
-            checkups::attend(settings, image, checkup).map(|()| Outcome::Checkup)
+            checkups::apply_checkup(settings, image, checkup).map(|()| Outcome::Checkup)
         }
         Command::Heartbeat(command) => {
-            heartbeat::hear(settings, image, command, sessions).map(Outcome::Heartbeat)
+            heartbeat::handle_heartbeat(settings, image, command, sessions).map(Outcome::Heartbeat)
         }
         Command::AllocateProducerIds { broker, epoch } => {
             producer_ids::allocate(image, *broker, *epoch).map(Outcome::AllocateProducerIds)

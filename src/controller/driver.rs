@@ -40,8 +40,8 @@ use crate::{Command, Sessions};
 pub use quorum::{Leader, Quorum, QuorumError, QuorumView, RaftQuorum, RaftView};
 
 use group::{DecidedGroup, Group};
-use large::{aside, is_large};
-use watch::Watch;
+use large::{is_large, run_blocking};
+use watch::FailureDetector;
 
 /// The size limit for the records of one group, in bytes as estimated before encoding.
 pub const GROUP_SIZE_MAX: usize = 1 << 20;
@@ -59,7 +59,7 @@ pub struct Driver<Q, P> {
     quorum: Q,
     publisher: Publisher,
     requests: Requests,
-    watch: Watch<P>,
+    watch: FailureDetector<P>,
     /// The requests that were taken from the queues but are not yet in a group, in processing order.
     waiting: VecDeque<Request>,
     /// An urgent command with steps remaining, which runs before all others. A broker can be elected until the last step of its fencing, so
@@ -68,7 +68,7 @@ pub struct Driver<Q, P> {
     /// The term in which this node passed its barrier. It is cleared after an error that may mean a lost leadership.
     active_term: Option<u64>,
     /// The term in which the brokers' sessions were last initialised.
-    watched_term: Option<u64>,
+    sessions_term: Option<u64>,
     /// No session expires before this time. Heartbeats only extend sessions, so they do not need to recompute it.
     expire_at: MonoMillis,
     /// The version of the image with which the sessions were last updated.
@@ -78,7 +78,7 @@ pub struct Driver<Q, P> {
     /// The image version and log sizes of the last balancing. The driver skips balancing until one of them changes.
     balanced: Option<(ImageVersion, Option<LogSizes>)>,
     /// The last logged reason why replicas cannot be moved off brokers that are being decommissioned.
-    obstacle: Option<String>,
+    decommission_error: Option<String>,
     counters: Arc<Counters>,
     sizes: Receiver<Option<LogSizes>>,
 }
@@ -93,7 +93,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         requests: Requests,
         prober: P,
     ) -> Self {
-        let watch = Watch::new(node, &settings, prober);
+        let watch = FailureDetector::new(node, &settings, prober);
         Self {
             node,
             settings,
@@ -104,12 +104,12 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             waiting: VecDeque::new(),
             unfinished: None,
             active_term: None,
-            watched_term: None,
+            sessions_term: None,
             expire_at: MonoMillis::ZERO,
             observed: None,
             balance_at: MonoMillis::ZERO,
             balanced: None,
-            obstacle: None,
+            decommission_error: None,
             counters: Arc::default(),
             sizes: tokio::sync::watch::channel(None).1,
         }
@@ -146,7 +146,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             }
             self.admit();
             if !self.waiting.is_empty() {
-                self.work().await;
+                self.process_group().await;
             }
             let image = self.publisher.image();
             if self.observed.replace(image.version()) != Some(image.version()) {
@@ -174,13 +174,13 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.propose(&image, records).await?;
         self.active_term = Some(leader.term);
         // Reactivation in the same term keeps the sessions, because no other controller can have received heartbeats in that term.
-        if self.watched_term.replace(leader.term) != Some(leader.term) {
-            self.watch_over_brokers();
+        if self.sessions_term.replace(leader.term) != Some(leader.term) {
+            self.start_sessions();
         }
         Ok(())
     }
 
-    fn watch_over_brokers(&mut self) {
+    fn start_sessions(&mut self) {
         let (now, image) = (clock::mono(), self.publisher.image());
         self.balance_at = now.saturating_add(self.balance_interval(&image));
         self.watch.activate(now, &image);
@@ -193,23 +193,23 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Decides, commits and answers one group of commands.
-    async fn work(&mut self) {
+    async fn process_group(&mut self) {
         for _ in 0..ATTEMPTS_MAX {
             let image = self.publisher.image();
             let waiting = std::mem::take(&mut self.waiting);
             let (mut group, waiting) = self.decide(&image, waiting).await;
             self.waiting = waiting;
             let count = group.decisions.len();
-            let result = self.settle(&image, &mut group).await;
+            let result = self.commit_group(&image, &mut group).await;
             let taken: Vec<Request> = self.waiting.drain(..count).collect();
             match result {
-                Ok(Applied::Done(_)) => return self.conclude(&image, taken, group).await,
+                Ok(Applied::Done(_)) => return self.finish_group(&image, taken, group).await,
                 // Another entry was applied first, so decide the commands again on the new image.
                 Ok(Applied::Stale) => self.put_back(taken),
                 Ok(Applied::Invalid) => return refuse(taken, ControllerError::Internal),
                 Err(ControllerError::TooLarge { .. }) if taken.len() > 1 => {
                     // The group is too large, but each command may fit on its own.
-                    return self.work_singly(taken).await;
+                    return self.process_one_by_one(taken).await;
                 }
                 Err(error) => {
                     // A full disk or an oversized entry fails only these commands. Any other error may mean a lost leadership.
@@ -226,7 +226,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Processes the commands of an oversized group one at a time.
-    async fn work_singly(&mut self, requests: Vec<Request>) {
+    async fn process_one_by_one(&mut self, requests: Vec<Request>) {
         let mut requests = requests.into_iter();
         while self.unfinished.is_none()
             && let Some(request) = requests.next()
@@ -234,8 +234,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             let image = self.publisher.image();
             let (mut group, alone) = self.decide(&image, [request].into()).await;
             let alone = Vec::from(alone);
-            match self.settle(&image, &mut group).await {
-                Ok(Applied::Done(_)) => self.conclude(&image, alone, group).await,
+            match self.commit_group(&image, &mut group).await {
+                Ok(Applied::Done(_)) => self.finish_group(&image, alone, group).await,
                 Ok(Applied::Stale) => self.put_back(alone),
                 Ok(Applied::Invalid) => refuse(alone, ControllerError::Internal),
                 Err(error) => refuse(alone, error),
@@ -258,7 +258,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             return (first_group(settings, image, sessions, &requests), requests);
         }
         let (settings, image, sessions) = (settings.clone(), image.clone(), sessions.clone());
-        aside(move || {
+        run_blocking(move || {
             (
                 first_group(&settings, &image, &sessions, &requests),
                 requests,
@@ -268,7 +268,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Logs and answers the commands of a group whose records have been applied. `image` is the image from before the group.
-    async fn conclude(
+    async fn finish_group(
         &mut self,
         image: &Arc<MetadataImage>,
         requests: Vec<Request>,
@@ -276,9 +276,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     ) {
         let (now, mut is_balanced) = (clock::mono(), false);
         for (request, each) in requests.iter().zip(&group.consequences) {
-            self.account(&request.command, each);
-            self.look_soon(&request.command);
-            self.watch.sessions.excuse(now, &request.command);
+            self.log_and_count(&request.command, each);
+            self.schedule_balance(&request.command);
+            self.watch.sessions.extend_for_delay(now, &request.command);
             if let Command::Balance(sizes) = &request.command {
                 self.balanced = Some((image.version(), sizes.clone()));
                 is_balanced = true;
@@ -286,12 +286,12 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
         self.answer(requests, group.decisions);
         if is_balanced {
-            self.say_obstacle(image).await;
+            self.log_decommission_error(image).await;
         }
     }
 
     /// Commits a group's records and waits until they are applied. Only then may its commands be answered.
-    async fn settle(
+    async fn commit_group(
         &self,
         image: &MetadataImage,
         group: &mut DecidedGroup,
@@ -308,7 +308,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         image: &MetadataImage,
         records: Vec<Record>,
     ) -> Result<Applied, ControllerError> {
-        let parts = entries::cut(records);
+        let parts = entries::split_into_entries(records);
         let max = self.entry_size_max(image.feature_level());
         // Check all sizes first, so that an oversized entry cannot leave the operation half done.
         if parts.len() > 1
@@ -352,7 +352,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             records: part.records,
         };
         let bytes = if part.size > GROUP_SIZE_MAX {
-            aside(move || entry.encode(feature_level)).await
+            run_blocking(move || entry.encode(feature_level)).await
         } else {
             entry.encode(feature_level)
         };

@@ -15,7 +15,7 @@ use ottla_storage::time::MonoMillis;
 use crate::Settings;
 use crate::command::{LogReport, PartitionLogs, RecoverPartitions};
 use crate::decide::STEP_RECORDS_MAX;
-use crate::decide::recovery::{Policy, available, current, winner};
+use crate::decide::recovery::{Policy, available, current_report, winner};
 
 /// A partition, by its topic and index.
 pub type PartitionKey = (TopicId, PartitionIndex);
@@ -134,7 +134,7 @@ impl Inquiry {
                 continue;
             }
             for broker in available(image, &one.partition) {
-                if current(image, &one.partition, &one.reports, broker).is_none() {
+                if current_report(image, &one.partition, &one.reports, broker).is_none() {
                     let keys = questions.entry(broker).or_default();
                     keys.push(*key);
                     is_full |= keys.len() == PARTITIONS_MAX;
@@ -153,7 +153,7 @@ impl Inquiry {
             return;
         };
         let is_current = |report: &LogReport| {
-            current(
+            current_report(
                 image,
                 &one.partition,
                 std::slice::from_ref(report),

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fact_that_does_not_fit_is_rejected_and_counted() {
+    fn an_invalid_record_is_rejected_and_counted() {
         let (mut machine, publisher, fatal) = machine();
         let answer = machine.apply(
             LogIndex(1),
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_newer_build_understands_stops_the_node() {
+    fn an_entry_of_a_newer_release_stops_the_node() {
         for bytes in [
             {
                 let mut bytes = entry(0, vec![]);

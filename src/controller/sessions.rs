@@ -71,7 +71,7 @@ impl Session {
     }
 
     /// Whether the broker's process is known to have died.
-    fn is_over(&self) -> bool {
+    fn is_process_dead(&self) -> bool {
         self.probe == ProbeFence::Done || self.deadline == MonoMillis::ZERO
     }
 }
@@ -137,7 +137,7 @@ impl Sessions {
         let Some(session) = self.find_mut(broker, epoch) else {
             return;
         };
-        if !session.is_silent && !session.is_over() {
+        if !session.is_silent && !session.is_process_dead() {
             session.is_silent = true;
             session.deadline = session.deadline.max(end);
         }
@@ -145,7 +145,7 @@ impl Sessions {
 
     /// Ensures that the sender of a command has at least half a session left. A broker sends no heartbeat while it waits for a response, so
     /// a slow controller could otherwise cause its session to expire.
-    pub(crate) fn excuse(&mut self, now: MonoMillis, command: &Command) {
+    pub(crate) fn extend_for_delay(&mut self, now: MonoMillis, command: &Command) {
         let (broker, epoch) = match command {
             Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),
             Command::AlterPartition(change) => (change.broker, change.epoch),
@@ -156,7 +156,7 @@ impl Sessions {
         let least = now.saturating_add(self.timeout / 2);
         // Do not extend the session of a process that is known to have died.
         if let Some(session) = self.find_mut(broker, epoch)
-            && !session.is_over()
+            && !session.is_process_dead()
         {
             session.deadline = session.deadline.max(least);
         }

@@ -118,20 +118,20 @@ impl Quorum for FakeQuorum {
     }
 }
 
-/// A fake prober. Every address accepts connections until a test sets `are_shut`.
+/// A fake prober. Every address accepts connections until a test sets `refuses_connections`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Doors {
-    pub(crate) are_shut: Arc<AtomicBool>,
-    pub(crate) knocks: Arc<AtomicUsize>,
+pub(crate) struct FakeProber {
+    pub(crate) refuses_connections: Arc<AtomicBool>,
+    pub(crate) probe_count: Arc<AtomicUsize>,
     /// The address that was probed last.
     pub(crate) last: Arc<Mutex<Option<EndpointRecord>>>,
 }
 
-impl Prober for Doors {
+impl Prober for FakeProber {
     fn is_gone(&self, at: &EndpointRecord) -> impl Future<Output = bool> + Send + 'static {
-        self.knocks.fetch_add(1, Ordering::Relaxed);
+        self.probe_count.fetch_add(1, Ordering::Relaxed);
         *self.last.lock().unwrap() = Some(at.clone());
-        std::future::ready(self.are_shut.load(Ordering::Relaxed))
+        std::future::ready(self.refuses_connections.load(Ordering::Relaxed))
     }
 }
 
@@ -146,14 +146,14 @@ pub fn spawn(
         session_timeout,
         ..settings
     };
-    spawn_among(publisher, settings, Doors::default())
+    spawn_with_prober(publisher, settings, FakeProber::default())
 }
 
 /// Like `spawn`, but uses the given prober and keeps the session timeout of `settings`.
-pub(crate) fn spawn_among(
+pub(crate) fn spawn_with_prober(
     publisher: Publisher,
     settings: Settings,
-    doors: Doors,
+    doors: FakeProber,
 ) -> (ControllerHandle, Rc<Fake>, JoinHandle<()>) {
     let on_fatal = Box::new(|error: &MachineError| panic!("{error}"));
     let node = BrokerId::from_wire(1).unwrap();

@@ -65,7 +65,7 @@ pub(super) fn register(
     if epoch.next().is_none() {
         return Decision::last(Vec::new(), Err(RegisterError::NoEpochLeft));
     }
-    let departure = |partition: &PartitionImage| restart(old, command, partition);
+    let departure = |partition: &PartitionImage| departure_after_restart(old, command, partition);
     let (mut records, is_last) = depart(settings, image, command.broker, departure);
     if is_last {
         let registered = BrokerImage {
@@ -96,7 +96,7 @@ pub(super) fn register(
 ///
 /// The epoch saved at a clean shutdown proves that all records were flushed, but only for the directories that are still present. A replica
 /// in a missing directory is gone, and the broker may replace it with an empty one.
-fn restart(
+fn departure_after_restart(
     old: Option<&Arc<BrokerImage>>,
     command: &RegisterBroker,
     partition: &PartitionImage,
@@ -205,7 +205,7 @@ pub(super) fn fence(
     let candidates = Candidates::new(image).with_leaving(broker.id);
     let (mut records, is_last) = depart_cleanly(settings, image, broker.id, candidates);
     if is_last && !broker.is_fenced {
-        records.push(changed(broker, |change| {
+        records.push(change_record(broker, |change| {
             change.fenced = Some(true);
             change.in_controlled_shutdown = broker.in_controlled_shutdown.then_some(false);
         }));
@@ -221,12 +221,12 @@ pub(super) fn unfence(
 ) -> (Vec<Record>, bool) {
     let mut records = Vec::new();
     if broker.is_fenced || broker.in_controlled_shutdown {
-        records.push(changed(broker, |change| {
+        records.push(change_record(broker, |change| {
             change.fenced = Some(false);
             change.in_controlled_shutdown = broker.in_controlled_shutdown.then_some(false);
         }));
     }
-    let candidates = Candidates::new(image).with_entering(broker.id);
+    let candidates = Candidates::new(image).with_unfencing(broker.id);
     // This runs for every heartbeat, so scan the partitions only if one of them is waiting for this broker.
     let is_last = image.topics().load(broker.id).awaited == 0
         || update_partitions(
@@ -248,7 +248,7 @@ pub(super) fn shut_down(
 ) -> (Vec<Record>, bool) {
     let mut records = Vec::new();
     if !broker.in_controlled_shutdown {
-        records.push(changed(broker, |change| {
+        records.push(change_record(broker, |change| {
             change.in_controlled_shutdown = Some(true);
         }));
     }
@@ -275,7 +275,7 @@ fn unregister(
 }
 
 /// Builds a record that changes the broker's registration. `set` fills in the changed fields.
-pub(super) fn changed(broker: &BrokerImage, set: impl FnOnce(&mut BrokerChange)) -> Record {
+pub(super) fn change_record(broker: &BrokerImage, set: impl FnOnce(&mut BrokerChange)) -> Record {
     let mut change = BrokerChange {
         broker: broker.id.get(),
         epoch: broker.epoch.get(),
@@ -343,13 +343,13 @@ fn depart(
     let leave = |update: &mut PartitionUpdate<'_>| match departure(update.old()) {
         Departure::Clean => update.leave_isr(broker),
         Departure::Restored
-            if update.is_recovered_by_logs() && !update.old().awaits_survivors() =>
+            if update.needs_log_comparison() && !update.old().awaits_survivors() =>
         {
             update.replace(broker);
         }
-        Departure::Unclean | Departure::Restored => update.lose(broker),
+        Departure::Unclean | Departure::Restored => update.remove_uncleanly(broker),
         Departure::Lost => {
-            update.lose(broker);
+            update.remove_uncleanly(broker);
             update.set_directory(broker, DIRECTORY_LOST);
         }
     };

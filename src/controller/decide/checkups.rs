@@ -12,7 +12,7 @@ use super::partitions::Candidates;
 use super::{Decision, Settings};
 use crate::command::Checkup;
 
-pub(super) fn attend(
+pub(super) fn apply_checkup(
     settings: &Settings,
     image: &MetadataImage,
     checkup: &Checkup,
@@ -21,7 +21,7 @@ pub(super) fn attend(
         _ if !image.supports(Feature::Checkups) => None,
         Checkup::Silent(id, epoch) => registration(image, id, epoch)
             .ok()
-            .map(|_| stop_waiting_for(settings, image, id)),
+            .map(|_| remove_silent_follower(settings, image, id)),
         Checkup::Health(id, epoch, ailment) => registration(image, id, epoch)
             .ok()
             .and_then(|broker| sideline(settings, image, broker, ailment)),
@@ -42,7 +42,7 @@ pub(super) fn attend(
 
 /// Removes an unresponsive follower from the ISRs that are above their minimum. The broker keeps its leaderships until its session expires,
 /// because it may still be acknowledging records that no other replica has.
-fn stop_waiting_for(
+fn remove_silent_follower(
     settings: &Settings,
     image: &MetadataImage,
     silent: BrokerId,

@@ -74,7 +74,7 @@ pub(super) fn alter(
         let mut after = image.clone();
         // These records were just validated, and the driver checks again that the whole decision applies.
         let _ = after.apply_records(&records);
-        let (changes, is_all) = elect_anew(settings, &after);
+        let (changes, is_all) = reevaluate_partitions(settings, &after);
         if !is_all {
             return Decision {
                 records: changes,
@@ -93,7 +93,7 @@ fn changes_elections(record: &Record) -> bool {
 
 /// Updates the ELRs and retries the elections of leaderless partitions after a config change. Returns the records, and whether this is the
 /// last step.
-fn elect_anew(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool) {
+fn reevaluate_partitions(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool) {
     let candidates = Candidates::new(image);
     let mut changes = Vec::new();
     let is_concerned = |partition: &PartitionImage| {
@@ -168,7 +168,7 @@ fn alter_one(
                 new.extend(old.get(key).map(|value| (key.to_owned(), value.clone())));
             }
             let new = check_broker_values(&resource, &old, &new)?;
-            check_together(settings, image, &resource, &new)?;
+            check_conflicts(settings, image, &resource, &new)?;
             new
         }
         ConfigResource::Group(_) => {
@@ -591,7 +591,7 @@ fn check_broker_values(
 
 /// Rejects broker configs that conflict with each other. The check uses this node's static configuration, because the controller does not
 /// know that of other nodes.
-fn check_together(
+fn check_conflicts(
     settings: &Settings,
     image: &MetadataImage,
     resource: &ConfigResource,

@@ -70,7 +70,7 @@ impl Assignment<'_> {
         if !self.seen.insert((id, partition)) {
             return Err(AssignReplicaError::Duplicate);
         }
-        if Location::of(directory) != Location::Directory && !is_trouble(directory) {
+        if Location::of(directory) != Location::Directory && !is_lost_or_damaged(directory) {
             return Err(AssignReplicaError::NotADirectory);
         }
         let topic = self.image.topics().by_id(id);
@@ -104,7 +104,7 @@ impl Assignment<'_> {
         if was_elsewhere && to != Location::Lost && !partition.isr.contains(&id) {
             update.replace(id);
         }
-        if is_trouble(known) && !is_trouble(directory) {
+        if is_lost_or_damaged(known) && !is_lost_or_damaged(directory) {
             update.restore(id);
         }
         update.set_directory(id, directory);
@@ -115,6 +115,6 @@ impl Assignment<'_> {
 }
 
 /// Whether the id is one of the reserved values with which a broker reports a lost or damaged replica.
-fn is_trouble(directory: DirectoryId) -> bool {
+fn is_lost_or_damaged(directory: DirectoryId) -> bool {
     matches!(Location::of(directory), Location::Lost | Location::Damaged)
 }

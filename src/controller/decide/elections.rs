@@ -164,7 +164,7 @@ impl Elections<'_> {
             update.prefer_first();
         }
         let needs_answers = self.kind == ElectionKind::Unclean
-            && update.is_recovered_by_logs()
+            && update.needs_log_comparison()
             && available(self.image, partition).next().is_some();
         let facts = update.build(topic.id(), index);
         if needs_answers && facts.as_ref().is_none_or(|it| it.change.leader.is_none()) {

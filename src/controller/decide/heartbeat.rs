@@ -12,12 +12,14 @@ use ottla_storage::ids::DirectoryId;
 
 use crate::Sessions;
 use crate::command::{ChangeBrokerError, Heartbeat, HeartbeatAnswer};
-use crate::decide::brokers::{changed, fence, registration, shut_down, unfence, update_partitions};
+use crate::decide::brokers::{
+    change_record, fence, registration, shut_down, unfence, update_partitions,
+};
 use crate::decide::partitions::Candidates;
 use crate::decide::{Decision, Settings};
 
 /// Decides the next state of the broker that sent the heartbeat.
-pub(super) fn hear(
+pub(super) fn handle_heartbeat(
     settings: &Settings,
     image: &MetadataImage,
     command: &Heartbeat,
@@ -144,7 +146,9 @@ fn take_offline(
             .iter()
             .filter(|dir| !failed.contains(dir));
         let left = left.map(|dir| dir.uuid().into_bytes()).collect();
-        records.push(changed(broker, |change| change.directories = Some(left)));
+        records.push(change_record(broker, |change| {
+            change.directories = Some(left)
+        }));
     }
     records
 }

@@ -33,14 +33,14 @@ use crate::decide::Settings;
 use crate::decide::topics::only_directory;
 use handover::Handover;
 
-pub(super) use handover::Facts;
+pub(super) use handover::PartitionRecords;
 
 /// Determines which replicas are able to lead. The broker must be active, and the replica's directory must be online.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidates<'a> {
     image: &'a MetadataImage,
     /// A broker that is being unfenced. It counts as active, although the image does not show that yet.
-    entering: Option<BrokerId>,
+    unfencing: Option<BrokerId>,
     /// A broker that counts as inactive regardless of the image, for example because it is being fenced.
     leaving: Option<BrokerId>,
     /// A broker in controlled shutdown. It counts as inactive, but keeps serving until it has handed over its partitions.
@@ -52,15 +52,15 @@ impl<'a> Candidates<'a> {
     pub(super) const fn new(image: &'a MetadataImage) -> Self {
         Self {
             image,
-            entering: None,
+            unfencing: None,
             leaving: None,
             stopping: None,
         }
     }
 
     /// Treats a broker that is being unfenced as active.
-    pub(super) const fn with_entering(mut self, broker: BrokerId) -> Self {
-        self.entering = Some(broker);
+    pub(super) const fn with_unfencing(mut self, broker: BrokerId) -> Self {
+        self.unfencing = Some(broker);
         self
     }
 
@@ -85,21 +85,21 @@ impl<'a> Candidates<'a> {
                 .is_none_or(|it| it == Ailment::Isolated)
     }
 
-    fn is_acceptable(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
+    fn is_active_and_online(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
         let found = self.active(broker).zip(directory);
         found.is_some_and(|(registration, directory)| registration.is_online(directory))
     }
 
     /// Whether a replica can lead as a last resort. Its broker must be active, and its log must be online or merely damaged.
     pub(super) fn is_available(self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
-        self.is_acceptable(broker, directory)
+        self.is_active_and_online(broker, directory)
             || (directory.map(Location::of) == Some(Location::Damaged)
                 && self.active(broker).is_some())
     }
 
     fn active(self, broker: BrokerId) -> Option<&'a BrokerImage> {
         let registration = self.image.brokers().find(broker)?;
-        let is_active = (registration.is_active() || self.entering == Some(broker))
+        let is_active = (registration.is_active() || self.unfencing == Some(broker))
             && self.leaving != Some(broker)
             && self.stopping != Some(broker);
         is_active.then_some(registration)
@@ -190,7 +190,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Chooses the first eligible broker in `brokers` as the leader of a leaderless partition.
     pub(super) fn offer_to(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
-        self.leader = brokers.find(|broker| self.is_valid(*broker));
+        self.leader = brokers.find(|broker| self.is_electable(*broker));
     }
 
     /// Removes a broker from the ISR. It has all records acknowledged so far, so it may enter the ELR.
@@ -206,14 +206,14 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Removes a broker from the ISR and the ELR, because it may have lost acknowledged records.
-    pub(super) fn lose(&mut self, broker: BrokerId) {
+    pub(super) fn remove_uncleanly(&mut self, broker: BrokerId) {
         self.unclean.push(broker);
         self.leave_isr(broker);
     }
 
     /// Removes a broker from the ISR, the ELR and the last known ELR, because its log was replaced by a different copy.
     pub(super) fn replace(&mut self, broker: BrokerId) {
-        self.lose(broker);
+        self.remove_uncleanly(broker);
         self.forgotten = Some(broker);
         self.last_known_elr.retain(|member| *member != broker);
     }
@@ -221,7 +221,7 @@ impl<'a> PartitionUpdate<'a> {
     /// Notes that a damaged or lost replica is online again. It may have cut or recreated its log, so an unclean recovery must not
     /// rely on it to hold every acknowledged record.
     pub(super) fn restore(&mut self, broker: BrokerId) {
-        if self.is_recovered_by_logs()
+        if self.needs_log_comparison()
             && !self.elr.contains(&broker)
             && !self.old.awaits_survivors()
         {
@@ -235,7 +235,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Whether only `recovery` may elect a replica from outside the ISR and the ELR.
-    pub(super) fn is_recovered_by_logs(&self) -> bool {
+    pub(super) fn needs_log_comparison(&self) -> bool {
         self.candidates.can_describe_logs() && self.replicas.len() > 1
     }
 
@@ -263,7 +263,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Cancels a reassignment by removing the replicas that it added. Returns whether that is safe, which means that it costs the partition
     /// neither acknowledged records nor its ability to have a leader.
-    pub(super) fn move_back(&mut self) -> bool {
+    pub(super) fn cancel_move(&mut self) -> bool {
         if self.move_back_by_handover() {
             return true;
         }
@@ -301,7 +301,11 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Completes the update and returns its records, or `None` if nothing has changed.
-    pub(super) fn build(mut self, topic: TopicId, index: PartitionIndex) -> Option<Facts> {
+    pub(super) fn build(
+        mut self,
+        topic: TopicId,
+        index: PartitionIndex,
+    ) -> Option<PartitionRecords> {
         match self.appointed {
             Some(leader) if self.isr.contains(&leader) => self.leader = Some(leader),
             Some(leader) => self.lead_uncleanly(leader),
@@ -346,7 +350,7 @@ impl<'a> PartitionUpdate<'a> {
         let is_asked = self.handover == Handover::Asked;
         let stays_asked = old.is_handing_over && !is_new_leader;
         let handover = (is_asked != stays_asked).then_some(is_asked);
-        (is_different || handover.is_some()).then_some(Facts { change, handover })
+        (is_different || handover.is_some()).then_some(PartitionRecords { change, handover })
     }
 
     /// Derives the final ISR, ELR and leader, and completes a reassignment if possible.
@@ -404,7 +408,7 @@ impl<'a> PartitionUpdate<'a> {
         if damaged.is_empty() {
             return;
         }
-        if !self.members().any(|id| self.is_acceptable(id)) {
+        if !self.members().any(|id| self.is_active_and_online(id)) {
             let leader = self.leader.filter(|leader| self.isr.contains(leader));
             let is_available = |id: &BrokerId| self.is_available(*id);
             let leader = leader.filter(is_available);
@@ -414,7 +418,7 @@ impl<'a> PartitionUpdate<'a> {
             damaged.retain(|id| *id != last);
         }
         for id in damaged {
-            self.lose(id);
+            self.remove_uncleanly(id);
         }
     }
 
@@ -427,7 +431,7 @@ impl<'a> PartitionUpdate<'a> {
     /// Whether any replica with free disk space can lead.
     fn has_room(&self) -> bool {
         let mut replicas = self.replicas.iter();
-        replicas.any(|id| self.is_valid(*id) && !self.is_full(*id))
+        replicas.any(|id| self.is_electable(*id) && !self.is_full(*id))
     }
 
     /// Removes replicas on full disks from the ISR, so that commits do not wait for them. The leader is removed last.
@@ -458,7 +462,7 @@ impl<'a> PartitionUpdate<'a> {
             && self
                 .isr
                 .iter()
-                .any(|id| self.is_valid(*id) && !self.is_sidelined(*id))
+                .any(|id| self.is_electable(*id) && !self.is_sidelined(*id))
         {
             self.leave_isr(id);
         }
@@ -470,7 +474,7 @@ impl<'a> PartitionUpdate<'a> {
         let stays = |id: BrokerId| {
             self.is_full(id)
                 && self.isr.contains(&id)
-                && self.is_acceptable(id)
+                && self.is_active_and_online(id)
                 && self.candidates.is_wanted(id)
         };
         let topics = self.candidates.image.topics();
@@ -540,7 +544,7 @@ impl<'a> PartitionUpdate<'a> {
         let last_leader = self.old.leader.or_else(|| self.old.isr.first().copied());
         let last_leader = last_leader.filter(|_| self.isr.is_empty() && !self.old.isr.is_empty());
         if self.candidates.can_describe_logs() {
-            self.remember_members(last_leader);
+            self.update_last_known_elr(last_leader);
         } else {
             self.remember_leader(last_leader);
         }
@@ -548,7 +552,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Updates the last known ELR, which holds the replicas that left the ISR or the ELR uncleanly while the ISR was below its minimum.
     /// Each of them once had all acknowledged records. The last leader comes first, because lower feature levels elect the first entry.
-    fn remember_members(&mut self, last_leader: Option<BrokerId>) {
+    fn update_last_known_elr(&mut self, last_leader: Option<BrokerId>) {
         let was_member = |id: &&BrokerId| self.old.isr.contains(id) || self.old.elr.contains(id);
         let left = self.unclean.iter().filter(was_member);
         let mut known = Vec::new();
@@ -579,7 +583,7 @@ impl<'a> PartitionUpdate<'a> {
 
     fn elect(&mut self) {
         let is_wanted = |id: &BrokerId| self.candidates.is_wanted(*id);
-        let is_fit = |id: BrokerId| self.is_valid(id) && !(self.is_full(id) && self.has_room());
+        let is_fit = |id: BrokerId| self.is_electable(id) && !(self.is_full(id) && self.has_room());
         let first = self.replicas.first().copied();
         let preferred = first.filter(|first| self.is_first_preferred && is_fit(*first));
         let stays = self.leader.filter(|leader| is_fit(*leader));
@@ -626,13 +630,13 @@ impl<'a> PartitionUpdate<'a> {
     /// Chooses a leader without comparing logs. This is the last known leader if the ISR and the ELR are empty, or else any available
     /// replica if unclean elections are allowed.
     fn unclean_winner(&self) -> Option<BrokerId> {
-        if self.is_recovered_by_logs() {
+        if self.needs_log_comparison() {
             return None;
         }
         let last_known = self.last_known_elr.first().copied();
         let last_known = last_known.filter(|_| self.isr.is_empty() && self.elr.is_empty());
         let anybody = || {
-            let intact = self.first(Self::is_acceptable);
+            let intact = self.first(Self::is_active_and_online);
             let found = intact.or_else(|| self.first(Self::is_available));
             found.filter(|_| self.is_unclean_election_allowed)
         };
@@ -652,11 +656,11 @@ impl<'a> PartitionUpdate<'a> {
         self.isr.contains(&broker) || (self.isr.is_empty() && self.elr.contains(&broker))
     }
 
-    fn is_valid(&self, broker: BrokerId) -> bool {
-        self.is_eligible(broker) && self.is_acceptable(broker)
+    fn is_electable(&self, broker: BrokerId) -> bool {
+        self.is_eligible(broker) && self.is_active_and_online(broker)
     }
 
-    /// Like `is_valid`, but a damaged replica passes too. `eject_damaged` leaves one eligible only if no intact replica can lead.
+    /// Like `is_electable`, but a damaged replica passes too. `eject_damaged` leaves one eligible only if no intact replica can lead.
     fn can_lead(&self, broker: BrokerId) -> bool {
         self.is_eligible(broker) && self.is_available(broker)
     }
@@ -666,11 +670,11 @@ impl<'a> PartitionUpdate<'a> {
         self.replicas.contains(&broker) && self.candidates.is_available(broker, directory)
     }
 
-    fn is_acceptable(&self, broker: BrokerId) -> bool {
+    fn is_active_and_online(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
             && self
                 .candidates
-                .is_acceptable(broker, self.directory_of(broker))
+                .is_active_and_online(broker, self.directory_of(broker))
     }
 }
 

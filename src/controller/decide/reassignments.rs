@@ -12,7 +12,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex};
 
 use crate::command::{AlterReassignments, OperationTooLarge, ReassignError, Reassignment};
-use crate::decide::partitions::{Facts, PartitionUpdate};
+use crate::decide::partitions::{PartitionRecords, PartitionUpdate};
 use crate::decide::topics::check_brokers;
 use crate::decide::{Decision, Settings};
 
@@ -73,7 +73,7 @@ fn alter_one(
     image: &MetadataImage,
     wanted: &Reassignment,
     allows_other_factor: bool,
-) -> Result<Option<Facts>, ReassignError> {
+) -> Result<Option<PartitionRecords>, ReassignError> {
     if !image.supports(Feature::Reassignments) {
         return Err(ReassignError::Level {
             level: image.feature_level(),
@@ -103,7 +103,7 @@ fn alter_one(
         if !partition.is_reassigning() {
             return Err(ReassignError::NotReassigning);
         }
-        if !update.move_back() && !settings.allows_unclean_election(image, topic) {
+        if !update.cancel_move() && !settings.allows_unclean_election(image, topic) {
             return Err(ReassignError::Unclean {
                 topic: wanted.topic.clone(),
                 partition: wanted.partition,

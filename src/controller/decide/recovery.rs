@@ -25,9 +25,9 @@ use crate::decide::{Decision, Settings};
 use crate::{Command, PartitionKey};
 
 /// How long the controller waits for offline brokers whose reports are optional. After a power failure they are probably starting.
-pub(crate) const GRACE: Duration = Duration::from_secs(2);
+pub(crate) const OFFLINE_BROKER_WAIT: Duration = Duration::from_secs(2);
 /// How long the controller waits for active brokers whose reports are optional. They are probably recovering their logs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const ACTIVE_BROKER_WAIT: Duration = Duration::from_secs(10);
 
 /// The settings that determine which reports an unclean recovery must wait for.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +78,7 @@ fn restarted(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
 }
 
 /// The broker's report, if its broker epoch and leader epoch are still current.
-pub(crate) fn current<'a>(
+pub(crate) fn current_report<'a>(
     image: &MetadataImage,
     partition: &PartitionImage,
     reports: &'a [LogReport],
@@ -107,7 +107,7 @@ fn candidates<'a>(
     reports: &'a [LogReport],
 ) -> Vec<(BrokerId, Candidate<'a>)> {
     let reports =
-        available(image, partition).filter_map(|id| current(image, partition, reports, id));
+        available(image, partition).filter_map(|id| current_report(image, partition, reports, id));
     let logs = reports.map(|it| {
         let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
         log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
@@ -146,8 +146,8 @@ pub(crate) fn winner(
     let has_answered = |id: BrokerId| logs.iter().any(|(broker, _)| *broker == id);
 
     let all_active_answered = available(image, partition).all(has_answered);
-    let is_patience_over = all_active_answered || waited >= PATIENCE;
-    let is_grace_over = waited >= GRACE;
+    let is_patience_over = all_active_answered || waited >= ACTIVE_BROKER_WAIT;
+    let is_grace_over = waited >= OFFLINE_BROKER_WAIT;
     // Without `flush.on.ack`, any crash can shorten a log, so a log that is in doubt is no reason to wait longer.
     let has_credible_member = logs
         .iter()

@@ -48,7 +48,8 @@ pub(super) fn begin(
     sizes: Option<&LogSizes>,
 ) -> Vec<Record> {
     let mut moves = moves(image, Extent::Needed, sizes).unwrap_or_default();
-    if moves.is_empty() && sizes.is_some() && spreads_replicas(settings, image) && is_calm(image) {
+    if moves.is_empty() && sizes.is_some() && spreads_replicas(settings, image) && is_stable(image)
+    {
         moves = self::moves(image, Extent::Even, sizes).unwrap_or_default();
         // Changing only the preferred leader copies no data, so it does not count towards the limit.
         let mut copied = 0;
@@ -76,7 +77,7 @@ pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
 }
 
 /// Whether all brokers are active, all replicas are in sync and intact, and no reassignment is in progress.
-fn is_calm(image: &MetadataImage) -> bool {
+fn is_stable(image: &MetadataImage) -> bool {
     let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     image.brokers().iter().all(|broker| broker.is_active())
         && partitions.all(|(_, one)| {

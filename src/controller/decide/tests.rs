@@ -282,7 +282,7 @@ fn ids(raw: &[i32]) -> Vec<BrokerId> {
 
 /// Kafka also makes the static `min.insync.replicas` a cluster-wide config when eligible leader replicas are enabled.
 #[test]
-fn the_minimum_that_the_first_controller_was_given_becomes_the_clusters() {
+fn the_first_controllers_min_isr_becomes_the_cluster_default() {
     let flags = [("min.insync.replicas".to_owned(), "3".to_owned())];
     let given = NodeConfig::load(&Sources {
         flags: flags.into(),
@@ -295,7 +295,7 @@ fn the_minimum_that_the_first_controller_was_given_becomes_the_clusters() {
 
 /// Regression: with `CLUSTER_ID=my-cluster`, as in Compose files for Kafka, ottla failed to start or showed clients a different id.
 #[test]
-fn clients_are_told_the_cluster_id_that_somebody_chose() {
+fn clients_see_the_configured_cluster_id() {
     let world = |id: &str| {
         let given = NodeConfig::load(&Sources {
             env: vec![("CLUSTER_ID".to_owned(), id.to_owned())],

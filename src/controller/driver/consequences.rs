@@ -51,19 +51,19 @@ pub(super) struct Consequences {
 
 /// The cause of a decision, for log lines and counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Why {
+enum Cause {
     Session,
     Probe,
     Silent,
-    Sick,
+    Sidelined,
     Asked,
     Stop,
     Restart,
     Leader,
-    LetIn,
+    Unfenced,
     Directory,
     Replica,
-    Room,
+    DiskSpace,
     Preferred,
     Recovery,
     Operator,
@@ -240,7 +240,7 @@ impl Consequences {
         }
     }
 
-    fn count(&self, why: Why, counters: &Counters) {
+    fn count(&self, why: Cause, counters: &Counters) {
         let (isr, elections) = (&counters.isr, &counters.elections);
         isr.shrinks.add(self.shrunk.count());
         isr.expansions.add(self.grown.count());
@@ -251,30 +251,30 @@ impl Consequences {
         if self.fenced.is_some() {
             let fences = &counters.fences;
             let counter = match why {
-                Why::Session => &fences.session,
-                Why::Probe => &fences.probe,
-                Why::Stop => &fences.stop,
-                Why::Restart => &fences.restart,
-                Why::Asked
-                | Why::Leader
-                | Why::LetIn
-                | Why::Directory
-                | Why::Replica
-                | Why::Room
-                | Why::Silent
-                | Why::Sick
-                | Why::Preferred
-                | Why::Recovery
-                | Why::Operator => &fences.asked,
+                Cause::Session => &fences.session,
+                Cause::Probe => &fences.probe,
+                Cause::Stop => &fences.stop,
+                Cause::Restart => &fences.restart,
+                Cause::Asked
+                | Cause::Leader
+                | Cause::Unfenced
+                | Cause::Directory
+                | Cause::Replica
+                | Cause::DiskSpace
+                | Cause::Silent
+                | Cause::Sidelined
+                | Cause::Preferred
+                | Cause::Recovery
+                | Cause::Operator => &fences.asked,
             };
             counter.add(1);
         }
     }
 
-    fn say(&self, why: Why) {
+    fn log_effects(&self, why: Cause) {
         for (what, purpose) in &self.moves {
             let (by, otherwise) = match why {
-                Why::Preferred => ("the controller", Some("evens out disk use")),
+                Cause::Preferred => ("the controller", Some("evens out disk use")),
                 _ => ("a client", None),
             };
             tracing::info!(by, why = purpose.as_deref().or(otherwise), "{what}");
@@ -328,65 +328,65 @@ impl Consequences {
         }
     }
 
-    const fn text(&self, why: Why) -> &'static str {
+    const fn text(&self, why: Cause) -> &'static str {
         match why {
-            Why::Session => {
+            Cause::Session => {
                 "the broker's session timed out without a heartbeat: it is down, hangs or is unreachable"
             }
-            Why::Silent => {
+            Cause::Silent => {
                 "no node gets a response from a follower: its broker is down, paused or unreachable"
             }
-            Why::Sick => "a broker is sidelined as slow or unreachable, or has recovered",
-            Why::Probe => {
+            Cause::Sidelined => "a broker is sidelined as slow or unreachable, or has recovered",
+            Cause::Probe => {
                 "its process is gone: the broker crashed, was killed or exited without a controlled shutdown"
             }
-            Why::Asked => "the broker asked to be fenced; its own log gives the reason",
-            Why::Stop => "the broker is shutting down",
-            Why::Restart => {
+            Cause::Asked => "the broker asked to be fenced; its own log gives the reason",
+            Cause::Stop => "the broker is shutting down",
+            Cause::Restart => {
                 "the broker has restarted, and its new registration replaces the previous one"
             }
-            Why::Leader if self.moved.count() > 0 => "the new replicas of a move have caught up",
-            Why::Leader if self.has_handed_over => "the leader has handed its partitions over",
-            Why::Leader if self.grown.count() == 0 => {
+            Cause::Leader if self.moved.count() > 0 => "the new replicas of a move have caught up",
+            Cause::Leader if self.has_handed_over => "the leader has handed its partitions over",
+            Cause::Leader if self.grown.count() == 0 => {
                 "a follower is lagging or has stopped fetching"
             }
-            Why::Leader if self.shrunk.count() == 0 => "a follower has caught up",
-            Why::Leader => "one follower is lagging, and another has caught up",
-            Why::LetIn => "a broker is ready and was unfenced",
+            Cause::Leader if self.shrunk.count() == 0 => "a follower has caught up",
+            Cause::Leader => "one follower is lagging, and another has caught up",
+            Cause::Unfenced => "a broker is ready and was unfenced",
             // Any change to a partition removes sidelined replicas from its ISR, even a change that only records a replica's directory.
-            Why::Replica if self.shrunk.count() > 0 && !self.has_other_departure => {
-                self.text(Why::Sick)
+            Cause::Replica if self.shrunk.count() > 0 && !self.has_other_departure => {
+                self.text(Cause::Sidelined)
             }
-            Why::Directory | Why::Replica => {
+            Cause::Directory | Cause::Replica => {
                 "a broker reported that a data directory or a replica has failed or recovered; \
                  `ottla cluster health` names those that are faulty"
             }
-            Why::Room => "a disk is full, or has room again",
-            Why::Preferred => "automatic balancing, such as the election of preferred leaders",
-            Why::Recovery => {
+            Cause::DiskSpace => "a disk is full, or has room again",
+            Cause::Preferred => "automatic balancing, such as the election of preferred leaders",
+            Cause::Recovery => {
                 "no in-sync replica was left, so the controller elected the one with the most complete log"
             }
-            Why::Operator => "an admin request",
+            Cause::Operator => "an admin request",
         }
     }
 }
 
 impl<Q, P> Driver<Q, P> {
     /// Logs a command's effects and updates the counters.
-    pub(super) fn account(&self, command: &Command, consequences: &Consequences) {
+    pub(super) fn log_and_count(&self, command: &Command, consequences: &Consequences) {
         let why = self.why(command);
         consequences.count(why, &self.counters);
-        consequences.say(why);
+        consequences.log_effects(why);
     }
 
-    fn why(&self, command: &Command) -> Why {
+    fn why(&self, command: &Command) -> Cause {
         match command {
             Command::ChangeBroker(ChangeBroker { broker, epoch, to }) => match to {
-                BrokerState::Fenced if self.watch.sessions.is_gone(*broker, *epoch) => Why::Probe,
-                BrokerState::Fenced => Why::Session,
-                BrokerState::Unfenced => Why::LetIn,
-                BrokerState::ShuttingDown => Why::Stop,
-                BrokerState::Unregistered => Why::Operator,
+                BrokerState::Fenced if self.watch.sessions.is_gone(*broker, *epoch) => Cause::Probe,
+                BrokerState::Fenced => Cause::Session,
+                BrokerState::Unfenced => Cause::Unfenced,
+                BrokerState::ShuttingDown => Cause::Stop,
+                BrokerState::Unregistered => Cause::Operator,
             },
             Command::Heartbeat(Heartbeat {
                 wants_fence,
@@ -395,23 +395,23 @@ impl<Q, P> Driver<Q, P> {
                 ..
             }) => {
                 if *wants_shut_down {
-                    Why::Stop
+                    Cause::Stop
                 } else if *wants_fence {
-                    Why::Asked
+                    Cause::Asked
                 } else if !offline_directories.is_empty() {
-                    Why::Directory
+                    Cause::Directory
                 } else {
-                    Why::LetIn
+                    Cause::Unfenced
                 }
             }
-            Command::RegisterBroker(_) => Why::Restart,
-            Command::Checkup(Checkup::Silent(..)) => Why::Silent,
-            Command::Checkup(_) => Why::Sick,
-            Command::AlterPartition(_) => Why::Leader,
-            Command::AssignReplicas(_) => Why::Replica,
-            Command::ReportDirectories(_) => Why::Room,
-            Command::Balance(_) => Why::Preferred,
-            Command::RecoverPartitions(command) if !command.is_chosen => Why::Recovery,
+            Command::RegisterBroker(_) => Cause::Restart,
+            Command::Checkup(Checkup::Silent(..)) => Cause::Silent,
+            Command::Checkup(_) => Cause::Sidelined,
+            Command::AlterPartition(_) => Cause::Leader,
+            Command::AssignReplicas(_) => Cause::Replica,
+            Command::ReportDirectories(_) => Cause::DiskSpace,
+            Command::Balance(_) => Cause::Preferred,
+            Command::RecoverPartitions(command) if !command.is_chosen => Cause::Recovery,
             Command::RecoverPartitions(_)
             | Command::ElectReplica(_)
             | Command::ElectLeaders(_)
@@ -430,7 +430,7 @@ impl<Q, P> Driver<Q, P> {
             | Command::AlterNodes(_)
             | Command::UpdateMirror(_)
             | Command::UpdateRemote(_)
-            | Command::AllocateProducerIds { .. } => Why::Operator,
+            | Command::AllocateProducerIds { .. } => Cause::Operator,
         }
     }
 }
@@ -545,7 +545,7 @@ mod tests {
         after.apply_records(records).unwrap();
         let found = Consequences::of(before, &after, records, &BTreeSet::new());
         let counters = Counters::default();
-        found.count(Why::Leader, &counters);
+        found.count(Cause::Leader, &counters);
         let (isr, elections) = (&counters.isr, &counters.elections);
         let counts = [
             &isr.shrinks,
@@ -569,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_is_of_the_kind_that_the_winner_was() {
+    fn an_election_is_classified_by_the_winners_isr_or_elr_membership() {
         let clean = [change(0, &[2, 3], &[], Some(2))];
         assert_eq!(
             counted(&image(1, &[1, 2, 3], &[]), &clean).1,
@@ -630,13 +630,13 @@ mod tests {
 
     /// Regression: the election that completed a reassignment was reported as unclean.
     #[test]
-    fn who_ends_a_move_and_leads_is_no_unclean_leader() {
+    fn an_election_that_completes_a_move_is_clean() {
         let moved = [change(0, &[3], &[], Some(3))];
         assert_eq!(counted(&image(1, &[1], &[]), &moved).1, [1, 0, 1, 0, 0, 0]);
     }
 
     #[test]
-    fn a_line_names_some_and_counts_all() {
+    fn a_log_line_lists_the_first_partitions_and_counts_the_rest() {
         let records: Vec<_> = (0..8).map(|p| change(p, &[2, 3], &[], Some(2))).collect();
         let (found, counts) = counted(&image(8, &[1, 2, 3], &[]), &records);
         assert_eq!(counts, [8, 0, 8, 0, 0, 0]);
@@ -707,9 +707,9 @@ mod tests {
                 change.directories = Some(vec![directory; 3]);
             }
             let (found, _) = counted(&before, &[record]);
-            assert!(found.text(Why::Replica).contains(cause), "{cause}");
+            assert!(found.text(Cause::Replica).contains(cause), "{cause}");
             // A failed directory counts as online until all of its replicas have left their ISRs, which can take several steps.
-            assert!(found.text(Why::Directory).contains("data directory"));
+            assert!(found.text(Cause::Directory).contains("data directory"));
         }
     }
 
@@ -722,7 +722,7 @@ mod tests {
             (&[1], "data directory"),
         ] {
             let (found, _) = counted(&before, &[change(0, isr, &[], None)]);
-            assert!(found.text(Why::Replica).contains(cause), "{isr:?}");
+            assert!(found.text(Cause::Replica).contains(cause), "{isr:?}");
         }
     }
 }

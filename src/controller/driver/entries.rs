@@ -22,19 +22,19 @@ pub(super) struct Part {
 }
 
 /// Splits records into entries, preserving their order. Records that must be atomic stay together, even if they exceed the size limit.
-pub(super) fn cut(records: Vec<Record>) -> Vec<Part> {
+pub(super) fn split_into_entries(records: Vec<Record>) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut open = Part::default();
     let mut whole = Part::default();
     for record in records {
         let first = whole.records.first();
         if first.is_some_and(|first| !is_part_of(first, &record)) {
-            close(&mut parts, &mut open, std::mem::take(&mut whole));
+            add_atomic_unit(&mut parts, &mut open, std::mem::take(&mut whole));
         }
         whole.size += estimated_size(&record);
         whole.records.push(record);
     }
-    close(&mut parts, &mut open, whole);
+    add_atomic_unit(&mut parts, &mut open, whole);
     if !open.records.is_empty() {
         parts.push(open);
     }
@@ -42,7 +42,7 @@ pub(super) fn cut(records: Vec<Record>) -> Vec<Part> {
 }
 
 /// Adds the atomic unit `whole` to the open entry, or starts a new entry if it does not fit.
-fn close(parts: &mut Vec<Part>, open: &mut Part, whole: Part) {
+fn add_atomic_unit(parts: &mut Vec<Part>, open: &mut Part, whole: Part) {
     if !open.records.is_empty() && open.size + whole.size > GROUP_SIZE_MAX {
         parts.push(std::mem::take(open));
     }
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn an_estimate_is_never_below_the_truth() {
+    fn the_estimate_is_never_below_the_encoded_size() {
         for record in [every_record(), security_records()].concat() {
             let (estimated, truth) = (estimated_size(&record) * 100, encoded(&record, 100));
             assert!(
@@ -291,10 +291,10 @@ mod tests {
     #[test]
     fn a_new_topic_is_never_cut_and_partitions_that_are_added_may_be() {
         let count = |records| -> Vec<usize> {
-            let parts = cut(records).into_iter();
+            let parts = split_into_entries(records).into_iter();
             parts.map(|part| part.records.len()).collect()
         };
-        assert!(cut(Vec::new()).is_empty());
+        assert!(split_into_entries(Vec::new()).is_empty());
         assert_eq!(count([topic(1, 9), topic(2, 9)].concat()), [20]);
         let large = [topic(1, 5000), topic(2, 5000), topic(3, 9)].concat();
         assert_eq!(count(large.clone()), [5001, 5011]);
@@ -303,7 +303,7 @@ mod tests {
             .into_iter()
             .filter(|record| matches!(record, Record::Partition { .. }))
             .collect();
-        let parts = cut(added.clone());
+        let parts = split_into_entries(added.clone());
         assert!(parts.len() == 2 && parts.iter().all(|part| part.size <= GROUP_SIZE_MAX));
         let together: Vec<Record> = parts.into_iter().flat_map(|part| part.records).collect();
         assert_eq!(together, added);

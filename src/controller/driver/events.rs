@@ -12,8 +12,8 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 
 use super::group::queue_up;
-use super::large::aside;
-use super::watch::Probed;
+use super::large::run_blocking;
+use super::watch::ProbeResult;
 use super::{Driver, Quorum};
 use crate::Command;
 use crate::command::{BrokerState, ChangeBroker};
@@ -30,7 +30,7 @@ const SPREAD_INTERVAL: Duration = Duration::from_secs(5);
 enum Event {
     Request(Request),
     Suspect(Suspect),
-    Probed(Probed),
+    Probed(ProbeResult),
     Leadership,
     /// A session may have expired, or a balancing check is due.
     Deadline,
@@ -44,7 +44,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         loop {
             // Read the queued heartbeats before expiring any session.
             self.drain();
-            self.notice();
+            self.poll_suspects_and_probes();
             if self.unfinished.is_some() {
                 return true;
             }
@@ -74,7 +74,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         tokio::select! {
             biased;
             request = self.requests.urgent.recv() => request.map_or(Event::End, Event::Request),
-            probed = self.watch.ended() => Event::Probed(probed),
+            probed = self.watch.next_result() => Event::Probed(probed),
             request = self.requests.bulk.recv() => request.map_or(Event::End, Event::Request),
             Some(suspect) = self.requests.suspects.recv() => Event::Suspect(suspect),
             is_alive = self.quorum.leadership_changed() => if is_alive {
@@ -120,20 +120,23 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Logs why a decommissioning is blocked, whenever the reason changes.
-    pub(super) async fn say_obstacle(&mut self, image: &Arc<MetadataImage>) {
+    pub(super) async fn log_decommission_error(&mut self, image: &Arc<MetadataImage>) {
         let mut obstacle = None;
         if image.leaving().any(|broker| image.has_any_replica(broker)) {
             // The check plans the moves of all partitions, so it runs on another thread.
             let image = image.clone();
-            let checked = aside(move || check_leaving(&image)).await;
+            let checked = run_blocking(move || check_leaving(&image)).await;
             obstacle = checked.err().map(|error| error.to_string());
         }
-        if let Some(obstacle) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
+        if let Some(obstacle) = obstacle
+            .as_ref()
+            .filter(|_| obstacle != self.decommission_error)
+        {
             tracing::warn!(
                 "cannot move replicas off the brokers that are being decommissioned: {obstacle}"
             );
         }
-        self.obstacle = obstacle;
+        self.decommission_error = obstacle;
     }
 
     /// The time until the next balancing check.
@@ -152,7 +155,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Brings the next balancing check forward after a command that may require one, such as a change to broker configs.
-    pub(super) fn look_soon(&mut self, command: &Command) {
+    pub(super) fn schedule_balance(&mut self, command: &Command) {
         if matches!(command, Command::AlterConfigs(command) if command.is_about_brokers()) {
             self.balance_at = MonoMillis::ZERO;
         } else if matches!(
@@ -174,7 +177,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let sessions = &mut self.watch.sessions;
         if sessions.next_deadline(&image).is_some_and(|at| at <= now) {
             for request in &self.waiting {
-                sessions.excuse(now, &request.command);
+                sessions.extend_for_delay(now, &request.command);
             }
         }
         let expired = sessions.take_expired(now, &image);
@@ -195,11 +198,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Handles pending reports of suspected brokers and probe results. This runs before each group, so that commands cannot starve them.
-    fn notice(&mut self) {
+    fn poll_suspects_and_probes(&mut self) {
         while let Ok(suspect) = self.requests.suspects.try_recv() {
             self.suspect(suspect);
         }
-        while let Some(probed) = self.watch.try_ended() {
+        while let Some(probed) = self.watch.try_next_result() {
             self.probed(probed);
         }
     }
@@ -211,7 +214,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    fn probed(&mut self, probed: Probed) {
+    fn probed(&mut self, probed: ProbeResult) {
         let (now, image) = (clock::mono(), self.publisher.image());
         let (admitted, gone) = self.watch.take(now, &image, probed);
         self.expire_at = MonoMillis::ZERO;

@@ -56,7 +56,9 @@ pub(super) fn is_large(settings: &Settings, image: &MetadataImage, command: &Com
 }
 
 /// Runs `work` on another thread and waits for it.
-pub(super) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
     let done = tokio::task::spawn_blocking(work).await;
     match done.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(result) => result,

@@ -13,13 +13,13 @@ use crate::command::{
     DeleteTopics, NewTopic, Outcome, TopicRef,
 };
 use crate::decide::tests::{broker, registration, settings};
-use crate::testing::{self, Doors, Fake};
+use crate::testing::{self, Fake, FakeProber};
 
 mod watch;
 
 struct World {
     fake: Rc<Fake>,
-    doors: Doors,
+    prober: FakeProber,
     publisher: Publisher,
     controller: ControllerHandle,
 }
@@ -36,12 +36,12 @@ fn with_settings<F: Future<Output = ()>>(settings: Settings, test: impl FnOnce(W
         .unwrap();
     LocalSet::new().block_on(&runtime, async {
         let publisher = Publisher::default();
-        let doors = Doors::default();
+        let doors = FakeProber::default();
         let (controller, fake, driver) =
-            testing::spawn_among(publisher.clone(), settings, doors.clone());
+            testing::spawn_with_prober(publisher.clone(), settings, doors.clone());
         test(World {
             fake,
-            doors,
+            prober: doors,
             publisher,
             controller,
         })
@@ -125,7 +125,7 @@ fn without_leadership_a_command_is_refused_and_not_carried_out() {
 
 /// After losing the leadership, the driver must not report success, even if the entry was applied.
 #[test]
-fn an_unknown_outcome_is_told_as_such() {
+fn an_unknown_outcome_is_never_reported_as_success() {
     with_driver(|world| async move {
         join(&world).await;
         for is_applied in [false, true] {
@@ -170,7 +170,7 @@ fn a_group_that_went_stale_is_decided_again() {
 }
 
 #[test]
-fn of_commands_too_large_together_each_is_judged_by_itself() {
+fn an_oversized_group_is_retried_one_command_at_a_time() {
     with_driver(|world| async move {
         join(&world).await;
         world.fake.entry_size_max.set(1_000);

@@ -19,14 +19,14 @@ use crate::probe::Prober;
 use crate::{Command, Outcome, Sessions, Settings};
 
 /// The capacity of the channel for probe results. When it is full, the probe tasks wait.
-const ENDED_MAX: usize = 64;
+const PROBE_RESULTS_MAX: usize = 64;
 
 /// The delay between two probes of a suspected broker.
-const KNOCK_AGAIN: Duration = Duration::from_millis(100);
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The controller's in-memory state about the liveness of brokers.
 #[derive(Debug)]
-pub(super) struct Watch<P> {
+pub(super) struct FailureDetector<P> {
     node: BrokerId,
     prober: P,
     /// The inter-broker listener, which probes connect to. An address advertised to clients might resolve to the controller's own host.
@@ -37,20 +37,20 @@ pub(super) struct Watch<P> {
     suspected: BTreeMap<Suspect, MonoMillis>,
     /// Registrations that conflict with an earlier process of the same broker, and are waiting for the probe of that process.
     parked: BTreeMap<BrokerId, Vec<Request>>,
-    ends: mpsc::Sender<Probed>,
-    ended: mpsc::Receiver<Probed>,
+    result_sender: mpsc::Sender<ProbeResult>,
+    result_receiver: mpsc::Receiver<ProbeResult>,
 }
 
 /// The result of a probe.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Probed {
+pub(super) struct ProbeResult {
     suspect: Suspect,
     is_gone: bool,
 }
 
-impl<P: Prober> Watch<P> {
+impl<P: Prober> FailureDetector<P> {
     pub(super) fn new(node: BrokerId, settings: &Settings, prober: P) -> Self {
-        let (ends, ended) = mpsc::channel(ENDED_MAX);
+        let (ends, ended) = mpsc::channel(PROBE_RESULTS_MAX);
         Self {
             node,
             prober,
@@ -59,8 +59,8 @@ impl<P: Prober> Watch<P> {
             running: BTreeSet::new(),
             suspected: BTreeMap::new(),
             parked: BTreeMap::new(),
-            ends,
-            ended,
+            result_sender: ends,
+            result_receiver: ended,
         }
     }
 
@@ -111,8 +111,8 @@ impl<P: Prober> Watch<P> {
     }
 
     /// Waits for the next probe result. Cancel safe.
-    pub(super) async fn ended(&mut self) -> Probed {
-        match self.ended.recv().await {
+    pub(super) async fn next_result(&mut self) -> ProbeResult {
+        match self.result_receiver.recv().await {
             Some(probed) => probed,
             // The channel never closes, because `self` holds a sender.
             None => std::future::pending().await,
@@ -120,8 +120,8 @@ impl<P: Prober> Watch<P> {
     }
 
     /// Returns a probe result if one is ready.
-    pub(super) fn try_ended(&mut self) -> Option<Probed> {
-        self.ended.try_recv().ok()
+    pub(super) fn try_next_result(&mut self) -> Option<ProbeResult> {
+        self.result_receiver.try_recv().ok()
     }
 
     /// Handles a probe's result. Returns the registrations that can now be decided, and the broker to fence, if any.
@@ -129,9 +129,9 @@ impl<P: Prober> Watch<P> {
         &mut self,
         now: MonoMillis,
         image: &MetadataImage,
-        probed: Probed,
+        probed: ProbeResult,
     ) -> (Vec<Request>, Option<Suspect>) {
-        let Probed { suspect, is_gone } = probed;
+        let ProbeResult { suspect, is_gone } = probed;
         self.running.remove(&suspect);
         let parked = self.parked.remove(&suspect.broker).unwrap_or_default();
         let Suspect { broker, epoch } = suspect;
@@ -154,7 +154,7 @@ impl<P: Prober> Watch<P> {
             (is_silent, self.sessions.suspect(now, image, broker, epoch))
         {
             self.suspected.insert(suspect, at);
-            self.probe(found, KNOCK_AGAIN);
+            self.probe(found, PROBE_INTERVAL);
         }
         (Vec::new(), None)
     }
@@ -176,12 +176,12 @@ impl<P: Prober> Watch<P> {
         if !self.running.insert(suspect) {
             return;
         }
-        let (knock, ends) = (self.prober.is_gone(endpoint), self.ends.clone());
+        let (knock, ends) = (self.prober.is_gone(endpoint), self.result_sender.clone());
         tokio::spawn(async move {
             tokio::time::sleep(after).await;
             let is_gone = knock.await;
             // Sending fails only if the driver has exited.
-            let _ = ends.send(Probed { suspect, is_gone }).await;
+            let _ = ends.send(ProbeResult { suspect, is_gone }).await;
         });
     }
 }

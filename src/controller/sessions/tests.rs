@@ -108,7 +108,7 @@ fn a_new_leadership_gives_every_broker_a_whole_session() {
 }
 
 #[test]
-fn the_silent_end_one_at_a_time_and_the_longest_silent_first() {
+fn sessions_expire_one_at_a_time_oldest_first() {
     let mut image = image(3);
     let mut sessions = active(&image, 0);
     sessions.touch(at(10), &heartbeat(&image, 1));
@@ -133,7 +133,7 @@ fn a_fence_that_did_not_come_about_is_tried_again_later() {
 }
 
 #[test]
-fn what_an_older_registration_says_is_not_heard() {
+fn a_heartbeat_with_a_stale_epoch_is_ignored() {
     let mut image = image(1);
     let old = heartbeat(&image, 1);
     let mut sessions = active(&image, 0);
@@ -153,7 +153,7 @@ fn what_an_older_registration_says_is_not_heard() {
 }
 
 #[test]
-fn another_disk_is_a_rival_only_while_the_session_lasts() {
+fn a_registration_from_another_disk_conflicts_only_with_a_live_session() {
     let mut image = image(1);
     let sessions = active(&image, 0);
     let same_disk = RegisterBroker {
@@ -182,7 +182,7 @@ fn another_disk_is_a_rival_only_while_the_session_lasts() {
 
 /// The network may refuse probes although the broker is alive. Fencing it repeatedly would be worse than relying on the session timeout.
 #[test]
-fn who_is_heard_of_after_a_fence_by_probe_is_not_fenced_so_again_for_a_session() {
+fn a_heartbeat_after_a_fence_by_probe_suspends_probing_for_a_session() {
     let mut image = image(1);
     let mut sessions = active(&image, 0);
     let epoch = image.brokers().find(broker(1)).unwrap().epoch;

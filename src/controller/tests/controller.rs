@@ -27,18 +27,18 @@ use ottla_raft::{
 use uuid::Uuid;
 
 /// A stub transport, because a single-node quorum makes no calls.
-struct Alone;
+struct StubTransport;
 
-impl Transport for Alone {
+impl Transport for StubTransport {
     fn call<'a>(&'a self, _: &'a Peer, _: CallClass, _: Vec<u8>, _: Duration) -> CallFuture<'a> {
         Box::pin(async { Err(TransportError::Unreachable("there is no other node".into())) })
     }
 }
 
 /// A stub prober, because there is no other broker to probe.
-struct Nobody;
+struct StubProber;
 
-impl Prober for Nobody {
+impl Prober for StubProber {
     fn is_gone(&self, _: &EndpointRecord) -> impl Future<Output = bool> + Send + 'static {
         std::future::ready(false)
     }
@@ -65,7 +65,7 @@ async fn start(dir: &Path, incarnation: u8, previous_epoch: Option<BrokerEpoch>)
         ..RaftConfig::new(ClusterId([1; 16]), NodeId(1), directory)
     };
     let fs = Arc::new(StdFs);
-    let raft = Raft::start(config, fs, dir.to_owned(), Arc::new(Alone), machine)
+    let raft = Raft::start(config, fs, dir.to_owned(), Arc::new(StubTransport), machine)
         .await
         .unwrap();
     if !raft.is_initialized().await.unwrap() {
@@ -86,7 +86,7 @@ async fn start(dir: &Path, incarnation: u8, previous_epoch: Option<BrokerEpoch>)
         quorum,
         publisher.clone(),
         requests,
-        Nobody,
+        StubProber,
     );
     tokio::spawn(driver.run());
     let command = RegisterBroker {
@@ -137,7 +137,7 @@ impl Node {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn what_was_answered_survives_restarts() {
+async fn acknowledged_changes_survive_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), 1, None).await;
     for n in 0..20 {
@@ -177,9 +177,15 @@ async fn what_was_answered_survives_restarts() {
     let machine = MetadataMachine::new(publisher.clone(), Box::new(|error| panic!("{error}")));
     let config = RaftConfig::new(ClusterId([1; 16]), NodeId(1), DirectoryId([7; 16]));
     let dir = dir.path().to_owned();
-    let raft = Raft::start(config, Arc::new(StdFs), dir, Arc::new(Alone), machine)
-        .await
-        .unwrap();
+    let raft = Raft::start(
+        config,
+        Arc::new(StdFs),
+        dir,
+        Arc::new(StubTransport),
+        machine,
+    )
+    .await
+    .unwrap();
     raft.leadership()
         .wait_for(|known| known.leader.is_some())
         .await

@@ -23,13 +23,13 @@ pub(super) enum Handover {
 
 /// The records of one partition's change.
 #[derive(Debug)]
-pub(in crate::decide) struct Facts {
+pub(in crate::decide) struct PartitionRecords {
     pub(in crate::decide) change: PartitionChange,
     /// The new value of the partition's `is_handing_over`, or `None` if no handover record is needed.
     pub(super) handover: Option<bool>,
 }
 
-impl IntoIterator for Facts {
+impl IntoIterator for PartitionRecords {
     type Item = Record;
     type IntoIter = Chain<Once<Record>, option::IntoIter<Record>>;
 
@@ -66,7 +66,7 @@ impl PartitionUpdate<'_> {
             return self.settle(topic);
         };
         let mut asking = self.clone();
-        let is_stopping = !self.is_acceptable(leader);
+        let is_stopping = !self.is_active_and_online(leader);
         if is_stopping {
             self.leave_isr(leader);
         }
@@ -99,7 +99,7 @@ impl PartitionUpdate<'_> {
         let is_led_by_new = leader.is_some_and(|id| self.adding.contains(&id));
         let mut settled = self.replicas.clone();
         settled.retain(|id| !self.adding.contains(id));
-        let is_possible = is_led_by_new && settled.iter().all(|id| self.is_valid(*id));
+        let is_possible = is_led_by_new && settled.iter().all(|id| self.is_electable(*id));
         if is_possible {
             self.move_to(&settled);
         }

@@ -112,7 +112,7 @@ fn change(
 }
 
 #[test]
-fn nothing_different_is_no_record() {
+fn an_update_without_changes_produces_no_record() {
     let image = image(state(&[1, 2], &[1, 2], 1), &[1, 2]);
     assert_eq!(change(&image, &CLEAN, |_| ()), None);
 }
@@ -124,7 +124,7 @@ fn the_current_leader_stays_although_another_is_preferred() {
 }
 
 #[test]
-fn the_first_in_sync_replica_in_assignment_order_follows() {
+fn the_first_in_sync_replica_in_assignment_order_is_elected() {
     let image = image(state(&[3, 2, 1], &[1, 2, 3], 3), &[1, 2]);
     let after = change(&image, &CLEAN, |update| update.leave_isr(broker(3))).unwrap();
     assert_eq!(after.leader, Some(broker(2)));
@@ -182,7 +182,7 @@ fn the_last_leader_is_elected_only_if_it_is_acceptable() {
 }
 
 #[test]
-fn a_leader_out_of_the_elr_leaves_it_and_keeps_the_others_below_the_minimum() {
+fn electing_from_the_elr_keeps_its_other_members_while_below_the_minimum() {
     let eligible = PartitionState {
         elr: vec![2, 3],
         ..state(&[1, 2, 3], &[], -1)
@@ -235,7 +235,7 @@ proptest! {
         let image = image(state(&[1, 2, 3], &isr, leader), &active);
         let rules = Rules { min_isr, is_unclean_election_allowed };
         let after = change(&image, &rules, |update| {
-            if is_lost { update.lose(broker(leaving)) } else { update.leave_isr(broker(leaving)) }
+            if is_lost { update.remove_uncleanly(broker(leaving)) } else { update.leave_isr(broker(leaving)) }
         });
         // Applying the change has already checked M2 and M3.
         let Some(after) = after else { return Ok(()) };

@@ -49,7 +49,7 @@ fn a_drained_broker_leads_only_what_nobody_else_can() {
 }
 
 #[test]
-fn who_is_decommissioned_gives_everything_up_and_is_let_in_only_when_asked_for() {
+fn a_decommissioned_broker_loses_its_replicas_and_needs_recommissioning_to_rejoin() {
     let mut world = with_replicas(&[1, 2]);
     give(&mut world, "1", Some("none")).unwrap();
     world.run(Command::Balance(None));
@@ -87,7 +87,7 @@ fn a_broker_that_leaves_may_restart() {
 }
 
 #[test]
-fn nobody_leaves_whom_the_others_can_not_do_without() {
+fn an_indispensable_broker_cannot_be_decommissioned() {
     let mut world = World::with_brokers(settings(), 3).with_replicas(&[1, 2, 3]);
     let refused = give(&mut world, "1", Some("none")).unwrap_err();
     assert!(
@@ -124,7 +124,7 @@ fn enable_balancing(world: &mut World) {
 }
 
 #[test]
-fn replicas_are_spread_where_that_is_wanted_and_then_left_alone() {
+fn enabled_balancing_spreads_replicas_and_then_stops() {
     let mut world = World::with_brokers(settings(), 2);
     world.create_one(sized("many", 30, 1)).unwrap();
     world.join(registration(3));

@@ -34,7 +34,7 @@ fn a_registered_broker_is_fenced_until_it_is_let_in() {
 /// In KAFKA-18106 and KAFKA-18635, a broker that restarted within its session kept leading in the same epoch, possibly with a shorter log.
 /// Registering a new process must therefore remove the broker's leaderships and ISR memberships, even after a clean shutdown.
 #[test]
-fn a_new_process_takes_over_nothing_of_the_old_one() {
+fn a_restarted_broker_loses_its_leaderships_and_isr_memberships() {
     for is_clean in [false, true] {
         let mut world = World::with_brokers(settings(), 3).with_replicas(&[1, 2, 3]);
         let before = world.partition("t", 0).clone();
@@ -102,7 +102,7 @@ fn each_wrong_registration_has_its_error() {
 }
 
 #[test]
-fn a_change_names_the_current_registration() {
+fn a_broker_change_needs_the_current_epoch() {
     let mut world = World::with_brokers(settings(), 1);
     let current = epoch(&world, 1);
     let given = current.next().unwrap();

@@ -79,7 +79,7 @@ fn keys_are_set_deleted_appended_and_subtracted() {
 }
 
 #[test]
-fn what_is_set_already_makes_no_fact() {
+fn an_unchanged_value_produces_no_record() {
     let mut world = world();
     on_topic(&mut world, vec![set("retention.ms", "5")]).unwrap();
     let ops = vec![
@@ -332,7 +332,7 @@ fn a_new_minimum_re_evaluates_the_eligible_replicas() {
 
 /// A lower minimum must not let a leader commit alone while another replica is still in the ELR.
 #[test]
-fn a_lowered_minimum_counts_once_no_partition_keeps_who_it_leaves_behind() {
+fn a_lower_minimum_takes_effect_only_after_the_elrs_are_cleared() {
     let mut world = World::with_brokers(settings(), 3);
     world.create_one(sized("t", 5_000, 3)).unwrap();
     for id in [2, 3] {

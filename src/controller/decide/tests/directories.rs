@@ -49,7 +49,7 @@ fn fail(world: &mut World, failed: &[DirectoryId]) {
 }
 
 #[test]
-fn the_controller_names_an_only_directory_and_leaves_a_choice_to_the_broker() {
+fn the_controller_assigns_a_directory_only_if_the_broker_has_just_one() {
     let world = world(&[1, 3]);
     let only = registration(1).directories[0];
     assert_eq!(world.directory("t", 1), Some(only));
@@ -74,7 +74,7 @@ fn a_directory_that_a_broker_names_is_noted_once() {
 }
 
 #[test]
-fn each_replica_that_can_not_be_assigned_has_its_error_and_costs_the_others_nothing() {
+fn each_invalid_assignment_fails_independently() {
     let mut world = world(&[3, 1]);
     let topic = world.topic("t").id();
     let unknown = TopicId::new(Uuid::from_u128(1 << 100));
@@ -157,7 +157,7 @@ fn a_replica_in_a_directory_that_is_not_registered_is_out_at_once() {
 
 /// An unassigned replica may have been in the failed directory. Unless it is marked as lost, an empty log could replace it.
 #[test]
-fn a_replica_that_was_never_placed_is_held_for_lost_until_its_broker_says_where_it_is() {
+fn an_unassigned_replica_counts_as_lost_until_its_directory_is_reported() {
     for is_left in [true, false] {
         let mut world = world(&[3, 1]);
         fail(&mut world, &both()[..1]);
@@ -248,7 +248,7 @@ fn a_clean_restart_proves_nothing_for_a_directory_that_is_missing() {
 
 /// Only the copy on the missing disk was eligible to lead. Its replacement in another directory lacks records.
 #[test]
-fn a_new_copy_does_not_inherit_what_the_old_one_was_eligible_for() {
+fn a_new_copy_does_not_inherit_elr_membership() {
     let mut world = world(&[1, 2, 3]);
     world.place(3, both()[0], "t").unwrap();
     world.change(3, BrokerState::Fenced);

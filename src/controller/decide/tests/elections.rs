@@ -73,7 +73,7 @@ fn the_preferred_replica_is_elected_once_it_is_in_sync() {
 }
 
 #[test]
-fn of_all_partitions_only_those_that_need_one_are_answered() {
+fn an_election_for_all_partitions_omits_those_that_need_none() {
     let mut world = led_by_another(settings());
     world.create_one(sized("u", 5, 3)).unwrap();
     catch_up(&mut world);
@@ -87,7 +87,7 @@ fn of_all_partitions_only_those_that_need_one_are_answered() {
 }
 
 #[test]
-fn an_unclean_election_is_held_for_who_asks_whatever_the_topic_says() {
+fn a_requested_unclean_election_overrides_the_topic_setting() {
     let mut world = World::with_brokers(settings(), 2)
         .before_repair()
         .with_replicas(&[1, 2]);
@@ -107,7 +107,7 @@ fn an_unclean_election_is_held_for_who_asks_whatever_the_topic_says() {
 }
 
 #[test]
-fn what_is_not_there_is_named() {
+fn unknown_partitions_get_an_error() {
     let mut world = World::with_brokers(settings(), 1).with_replicas(&[1]);
     let asked = [("t", vec![0, 1, -1]), ("x", vec![0])];
     let asked = asked.map(|(topic, partitions)| (topic.to_owned(), partitions));
@@ -125,7 +125,7 @@ fn what_is_not_there_is_named() {
 }
 
 #[test]
-fn leaderships_go_back_by_themselves_unless_that_is_switched_off() {
+fn preferred_leaders_are_elected_automatically_unless_disabled() {
     for rebalances_leaders in [true, false] {
         let mut world = led_by_another(Settings {
             rebalances_leaders,

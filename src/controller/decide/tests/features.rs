@@ -58,7 +58,7 @@ fn configure_group(world: &mut World) -> Result<(), AlterConfigsError> {
 
 /// Regression: the first controller wrote its own highest level, so initial nodes with an older release could not read the first entry.
 #[test]
-fn a_new_cluster_begins_with_what_all_its_first_nodes_know() {
+fn a_new_cluster_starts_at_the_highest_level_common_to_its_initial_nodes() {
     let mut world = World::new(founders(3));
     world.register(knowing(1, FEATURE_MAX)).unwrap();
     world.register(knowing(2, FEATURE_MAX)).unwrap();
@@ -133,7 +133,7 @@ fn a_downgrade_loses_nothing_unless_it_is_asked_to() {
 }
 
 #[test]
-fn a_groups_config_is_one_of_its_own_keys() {
+fn a_group_accepts_only_group_config_keys() {
     let mut world = World::with_brokers(settings(), 1);
     configure_group(&mut world).unwrap();
     assert_eq!(

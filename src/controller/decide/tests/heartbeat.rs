@@ -103,7 +103,7 @@ fn a_fenced_broker_is_let_in_once_it_is_caught_up_and_ready() {
 }
 
 #[test]
-fn a_heartbeat_without_news_makes_no_fact() {
+fn a_routine_heartbeat_produces_no_record() {
     let mut world = World::with_brokers(settings(), 2).with_replicas(&[1, 2]);
     let command = Command::Heartbeat(heartbeat(&world, 1));
     let decision = world.decide(&command);
@@ -113,7 +113,7 @@ fn a_heartbeat_without_news_makes_no_fact() {
 }
 
 #[test]
-fn a_broker_that_asks_to_be_fenced_is() {
+fn a_broker_is_fenced_on_request() {
     let mut world = World::with_brokers(settings(), 2).with_replicas(&[1, 2]);
     let sick = Heartbeat {
         wants_fence: true,
@@ -182,7 +182,7 @@ fn the_last_broker_waits_for_nobody() {
 }
 
 #[test]
-fn a_failed_directory_costs_the_replicas_on_it_their_place() {
+fn replicas_in_a_failed_directory_leave_the_isr() {
     let directories = [1, 2].map(|id| DirectoryId::new(Uuid::from_bytes([0x90 | id; 16])));
     let mut world = World::with_brokers(settings(), 2);
     world.join(RegisterBroker {
@@ -235,7 +235,7 @@ fn a_failed_directory_costs_the_replicas_on_it_their_place() {
 
 /// A controller that fails between two steps of unfencing a broker leaves partitions leaderless. The next heartbeat must repair that.
 #[test]
-fn a_broker_that_is_in_gets_what_nobody_leads() {
+fn a_heartbeat_elects_an_unfenced_broker_for_leaderless_partitions() {
     let mut world = World::with_brokers(settings(), 1).with_replicas(&[1]);
     world.change(1, BrokerState::Fenced);
     assert_eq!(world.partition("t", 0).leader, None);

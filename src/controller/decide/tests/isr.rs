@@ -92,7 +92,7 @@ fn a_leader_shrinks_and_expands_its_isr_in_one_leader_epoch() {
 
 /// KIP-966: replicas join the ELR when the ISR falls below its minimum, and the ELR is cleared when the ISR reaches it again.
 #[test]
-fn who_leaves_below_the_minimum_stays_eligible_until_it_is_reached_again() {
+fn the_elr_holds_former_members_until_the_isr_regains_its_minimum() {
     let mut world = world();
     let one = wanted(&world, &[1]);
     alter_one(&mut world, 1, one).unwrap();
@@ -103,7 +103,7 @@ fn who_leaves_below_the_minimum_stays_eligible_until_it_is_reached_again() {
 }
 
 #[test]
-fn what_is_already_so_is_granted_without_a_fact() {
+fn an_unchanged_isr_is_accepted_without_a_record() {
     let mut world = world();
     for isr in [[1, 2, 3], [3, 2, 1]] {
         let command = request(&world, 1, vec![wanted(&world, &isr)]);
@@ -118,7 +118,7 @@ fn what_is_already_so_is_granted_without_a_fact() {
 }
 
 #[test]
-fn only_the_current_registration_is_heard() {
+fn a_request_needs_the_current_broker_epoch() {
     let mut world = world();
     let current = world.epoch(1);
     let given = current.next().unwrap();
@@ -136,7 +136,7 @@ fn only_the_current_registration_is_heard() {
 }
 
 #[test]
-fn an_unknown_topic_costs_the_others_nothing() {
+fn an_unknown_topic_does_not_fail_the_other_topics() {
     let mut world = world();
     let unknown = TopicId::from_wire([7; 16]).unwrap();
     let known = world.topic("t").id();
@@ -315,7 +315,7 @@ fn a_leader_that_is_ahead_is_sent_to_another_controller() {
 
 /// KIP-903: a follower that has restarted since the leader saw it may have a shorter log, so it must not join the ISR.
 #[test]
-fn a_member_is_the_process_that_the_leader_has_seen() {
+fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
     let mut world = world();
     let seen = wanted(&world, &[1, 2, 3]).isr;
     let incarnation = Incarnation(Uuid::from_bytes([9; 16]));
@@ -384,7 +384,7 @@ fn only_active_brokers_are_in_sync() {
 }
 
 #[test]
-fn a_leader_that_was_elected_uncleanly_says_when_it_carries_on() {
+fn an_uncleanly_elected_leader_reports_its_recovery() {
     let mut world = World::with_brokers(settings(), 1).with_replicas(&[1]);
     let incarnation = Incarnation(Uuid::from_bytes([9; 16]));
     world

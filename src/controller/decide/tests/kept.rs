@@ -92,7 +92,7 @@ fn a_kept_topic_leaves_its_name_free_and_returns_with_its_settings() {
 
 /// R4: a broker that has restarted since the deletion may have lost records, although it is still in the kept topic's ISR.
 #[test]
-fn only_a_process_that_ran_at_the_deletion_leads_without_showing_its_log() {
+fn only_a_broker_that_has_not_restarted_leads_without_a_log_comparison() {
     for (restarted, leader, compared) in [
         (&[][..], Some(1), &[][..]),
         (&[1][..], Some(2), &[1][..]),

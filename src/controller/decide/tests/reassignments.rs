@@ -74,7 +74,7 @@ pub(super) fn settled(replicas: &[i32]) -> [Vec<i32>; 4] {
 }
 
 #[test]
-fn a_partition_is_at_both_places_until_its_new_replicas_are_in_sync() {
+fn old_replicas_stay_until_the_new_ones_are_in_sync() {
     let mut world = with_replicas(&[1, 2]);
     move_to(&mut world, &[3, 2]);
     let [replicas, adding, removing, isr] = state(&world);
@@ -133,7 +133,7 @@ fn a_cancelled_move_leaves_the_replicas_from_before() {
 }
 
 #[test]
-fn nobody_goes_back_to_replicas_that_lack_records() {
+fn cancelling_fails_if_the_original_replicas_lack_records() {
     let mut world = with_replicas(&[1]);
     move_to(&mut world, &[2, 3]);
     sync(&mut world, &[1, 2]);
@@ -163,7 +163,7 @@ fn a_partition_without_a_leader_keeps_the_new_replicas_that_are_eligible() {
 }
 
 #[test]
-fn what_can_not_be_is_refused_with_the_reason() {
+fn each_invalid_reassignment_has_its_error() {
     let mut world = with_replicas(&[1, 2]);
     let before = state(&world);
     for (replicas, reason) in [
@@ -199,7 +199,7 @@ fn what_can_not_be_is_refused_with_the_reason() {
 }
 
 #[test]
-fn partitions_move_once_every_node_knows_how() {
+fn reassignments_need_their_feature_level() {
     let mut world = with_replicas(&[1]);
     let lower = |change| {
         Command::UpdateFeatures(UpdateFeatures {

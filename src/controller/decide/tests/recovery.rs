@@ -11,7 +11,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::*;
-use crate::decide::recovery::{GRACE, PATIENCE, lossless};
+use crate::decide::recovery::{ACTIVE_BROKER_WAIT, OFFLINE_BROKER_WAIT, lossless};
 use crate::{Inquiry, PartitionKey};
 
 const FLUSHED: (&str, &str) = ("flush.on.ack", "true");
@@ -253,7 +253,7 @@ fn it_waits_for_every_last_member_and_every_active_replica() {
     world.change(3, BrokerState::Unfenced);
     world.change(1, BrokerState::Fenced);
     assert_eq!(world.recover(&logs[1..], NOW), None, "1 may be starting");
-    assert_eq!(world.recover(&logs[1..], GRACE), Some(3));
+    assert_eq!(world.recover(&logs[1..], OFFLINE_BROKER_WAIT), Some(3));
 }
 
 /// Regression: two machines returned from a power failure with all records, but the partition waited for the third, which was dead.
@@ -274,12 +274,16 @@ fn with_flush_on_ack_one_intact_member_suffices() {
     let mut world = with_dead_machine(&[FLUSHED]);
     assert_eq!(world.asked(&mut Inquiry::default()), ids(&[1, 2]));
     assert_eq!(world.recover(&logs, NOW), None);
-    assert_eq!(world.recover(&logs[1..], GRACE), None, "1 is recovering");
+    assert_eq!(
+        world.recover(&logs[1..], OFFLINE_BROKER_WAIT),
+        None,
+        "1 is recovering"
+    );
     let damaged = [(1, 0, 8, true), (2, 0, 9, false)];
     assert_eq!(world.recover(&damaged, MUCH_LATER), None);
     let in_doubt = world.doubting(logs[1]);
     assert_eq!(world.inquire(in_doubt, &logs[..1], MUCH_LATER), None);
-    assert_eq!(world.recover(&logs[1..], PATIENCE), Some(2));
+    assert_eq!(world.recover(&logs[1..], ACTIVE_BROKER_WAIT), Some(2));
     assert!(!world.is_election_chosen());
 }
 
@@ -295,7 +299,7 @@ fn with_flush_on_ack_members_in_doubt_wait_for_the_other_replicas() {
     let shortened = (1, 0, 99, true);
     let mut world = last_member_is_back(&[]);
     let inquiry = world.doubting(shortened);
-    assert_eq!(world.inquire(inquiry, &[], GRACE), Some(1));
+    assert_eq!(world.inquire(inquiry, &[], OFFLINE_BROKER_WAIT), Some(1));
 
     for flushed in [&[FLUSHED], &[("flush.messages", "1")]] {
         let mut world = last_member_is_back(flushed);
@@ -415,7 +419,7 @@ fn the_setting_and_an_operator_choose_the_most_complete_log_that_answers() {
             partitions: vec![(0, Err(ElectionError::NotAnswered))],
         };
         assert_eq!(outcome, Outcome::ElectLeaders(vec![unanswered]));
-        assert_eq!(world.inquire(first, &logs[..1], GRACE), None);
+        assert_eq!(world.inquire(first, &logs[..1], OFFLINE_BROKER_WAIT), None);
         assert_eq!(world.inquire(second, &logs, NOW), Some(2));
         assert!(world.is_election_chosen());
     }
@@ -493,7 +497,7 @@ fn a_recovered_quorum_waits_for_every_survivor_and_for_no_lost_node() {
         assert_eq!(world.recover(&[(1, 0, 50, true)], MUCH_LATER), None);
         world.restart(2, false);
         let logs = [(1, 0, 50, true), (2, 700, 90, true)];
-        assert_eq!(world.recover(&logs, GRACE), Some(2));
+        assert_eq!(world.recover(&logs, OFFLINE_BROKER_WAIT), Some(2));
         assert!(!world.is_election_chosen());
     }
 }

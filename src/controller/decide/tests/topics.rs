@@ -70,7 +70,7 @@ fn the_defaults_follow_the_settings_and_the_brokers() {
 
 /// The default replication factor counts all initial nodes. Otherwise the first node to start would create topics with a single replica.
 #[test]
-fn a_default_waits_for_the_nodes_that_the_cluster_begins_with() {
+fn the_default_replication_factor_counts_all_initial_nodes() {
     let three = || Settings {
         founder_count: 3,
         ..settings()
@@ -228,7 +228,7 @@ fn each_wrong_topic_has_its_error() {
 }
 
 #[test]
-fn nobody_active_is_an_error_of_its_kind() {
+fn creating_a_topic_without_active_brokers_has_its_own_error() {
     let mut world = World::with_brokers(settings(), 1);
     world.change(1, BrokerState::Fenced);
     assert_eq!(

@@ -32,8 +32,8 @@ impl World {
         }
     }
 
-    async fn until_knocked(&self) {
-        while self.doors.knocks.load(Ordering::Relaxed) == 0 {
+    async fn until_probed(&self) {
+        while self.prober.probe_count.load(Ordering::Relaxed) == 0 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
@@ -93,30 +93,36 @@ fn a_broker_that_is_silent_for_a_session_is_fenced() {
 }
 
 #[test]
-fn a_broker_whose_door_is_shut_is_fenced_when_its_connection_closes() {
+fn a_broker_that_refuses_probes_is_fenced_when_its_connection_closes() {
     with_driver(|world| async move {
         let epoch = world.let_in(2).await;
-        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world
+            .prober
+            .refuses_connections
+            .store(true, Ordering::Relaxed);
         world.controller.suspect(broker(2), epoch);
         world.until_fenced(2).await;
         // The broker is alive after all. Its heartbeat unfences it, and it is not probed again for a while.
         let answer = world.hear(epoch).await;
         assert!(!answer.is_fenced);
-        world.doors.knocks.store(0, Ordering::Relaxed);
+        world.prober.probe_count.store(0, Ordering::Relaxed);
         world.controller.suspect(broker(2), epoch);
         world.hear(epoch).await;
         world.hear(epoch).await;
-        assert_eq!(world.doors.knocks.load(Ordering::Relaxed), 0);
+        assert_eq!(world.prober.probe_count.load(Ordering::Relaxed), 0);
         assert!(!world.is_fenced(2));
     });
 }
 
 /// Regression: two clients that sent commands back to back kept the driver from handling reports of suspected brokers.
 #[test]
-fn a_dead_broker_is_fenced_while_commands_never_cease_to_wait() {
+fn a_dead_broker_is_fenced_under_continuous_load() {
     with_driver(|world| async move {
         let epoch = world.let_in(2).await;
-        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world
+            .prober
+            .refuses_connections
+            .store(true, Ordering::Relaxed);
         let client = async |name: &str| {
             for number in 0..100 {
                 let topic = CreateTopics::with_defaults(&format!("{name}{number}"));
@@ -143,7 +149,7 @@ fn a_dead_broker_is_fenced_while_commands_never_cease_to_wait() {
 /// Regression: after each failed proposal, the driver reactivated itself and gave even silent brokers a new session. Sessions must continue
 /// as long as the term stays the same.
 #[test]
-fn a_doubt_that_the_same_leadership_survives_begins_no_session() {
+fn reactivation_in_the_same_term_keeps_the_sessions() {
     with_driver(|world| async move {
         world.let_in(2).await;
         world.fake.fail_next.set(Some(QuorumError::OutcomeUnknown));
@@ -154,13 +160,13 @@ fn a_doubt_that_the_same_leadership_survives_begins_no_session() {
         };
         assert!(create("t").await.is_err());
         assert!(create("t").await.is_ok());
-        assert_eq!(world.doors.knocks.load(Ordering::Relaxed), 0);
+        assert_eq!(world.prober.probe_count.load(Ordering::Relaxed), 0);
     });
 }
 
 /// Probes use the inter-broker listener, because a client address such as `localhost` would lead the controller to its own host.
 #[test]
-fn brokers_are_knocked_at_where_brokers_reach_them() {
+fn probes_use_the_inter_broker_listener() {
     with_driver(|world| async move {
         let mut two = registration(2);
         let own = two.endpoints[0].clone();
@@ -174,55 +180,64 @@ fn brokers_are_knocked_at_where_brokers_reach_them() {
         );
         let epoch = testing::join(&world.controller, two).await;
         world.controller.suspect(broker(2), epoch);
-        world.until_knocked().await;
-        assert_eq!(world.doors.last.lock().unwrap().as_ref(), Some(&own));
+        world.until_probed().await;
+        assert_eq!(world.prober.last.lock().unwrap().as_ref(), Some(&own));
     });
 }
 
 /// Regression: a process that was still exiting when it was probed counted as alive until its session expired.
 #[test]
-fn a_suspect_that_stays_silent_is_knocked_at_again() {
+fn a_silent_suspect_is_probed_again() {
     with_driver(|world| async move {
         let epoch = world.let_in(2).await;
         world.controller.suspect(broker(2), epoch);
-        world.until_knocked().await;
-        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world.until_probed().await;
+        world
+            .prober
+            .refuses_connections
+            .store(true, Ordering::Relaxed);
         world.until_fenced(2).await;
     });
 }
 
 #[test]
-fn an_open_door_proves_nothing() {
+fn an_accepted_probe_does_not_fence_the_broker() {
     with_driver(|world| async move {
         let epoch = world.let_in(2).await;
         world.controller.suspect(broker(2), epoch);
-        world.until_knocked().await;
+        world.until_probed().await;
         world.hear(epoch).await;
         assert!(!world.is_fenced(2));
     });
 }
 
 #[test]
-fn a_new_controller_knocks_at_every_broker_but_its_own() {
+fn a_new_controller_probes_every_other_broker() {
     with_driver(|world| async move {
         world.let_in(1).await;
         world.let_in(2).await;
-        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world
+            .prober
+            .refuses_connections
+            .store(true, Ordering::Relaxed);
         world.elect(2);
         world.until_fenced(2).await;
         assert!(!world.is_fenced(1));
-        assert_eq!(world.doors.knocks.load(Ordering::Relaxed), 1);
+        assert_eq!(world.prober.probe_count.load(Ordering::Relaxed), 1);
     });
 }
 
 /// Regression: if a broker died right after a new controller's first probe, the failure went unnoticed until the session expired.
 #[test]
-fn a_new_controller_knocks_until_it_hears_of_a_broker() {
+fn a_new_controller_probes_until_it_gets_a_heartbeat() {
     with_driver(|world| async move {
         world.let_in(2).await;
         world.elect(2);
-        world.until_knocked().await;
-        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world.until_probed().await;
+        world
+            .prober
+            .refuses_connections
+            .store(true, Ordering::Relaxed);
         let fenced = tokio::time::timeout(settings().session_timeout / 2, world.until_fenced(2));
         assert!(
             fenced.await.is_ok(),
@@ -232,13 +247,16 @@ fn a_new_controller_knocks_until_it_hears_of_a_broker() {
 }
 
 #[test]
-fn a_process_on_another_disk_takes_no_place_of_one_that_lives() {
+fn a_process_on_another_disk_cannot_replace_a_live_broker() {
     with_driver(|world| async move {
         let old = world.let_in(2).await;
         let refused = world.register_elsewhere().await;
         assert_eq!(refused, Err(RegisterError::Duplicate { broker: broker(2) }));
         assert!(!world.hear(old).await.is_fenced);
-        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world
+            .prober
+            .refuses_connections
+            .store(true, Ordering::Relaxed);
         let new = world.register_elsewhere().await.unwrap();
         assert!(new > old);
         let image = world.publisher.image();
@@ -258,7 +276,7 @@ fn a_process_on_the_same_disk_is_registered_at_once() {
         };
         let new = world.controller.register_broker(restarted).await;
         assert!(new.unwrap().unwrap() > old);
-        assert_eq!(world.doors.knocks.load(Ordering::Relaxed), 0);
+        assert_eq!(world.prober.probe_count.load(Ordering::Relaxed), 0);
     });
 }
 
@@ -283,7 +301,7 @@ fn a_registration_that_waits_for_a_probe_is_answered_when_the_leadership_ends() 
 
 /// The controller elects preferred leaders without a request from a client.
 #[test]
-fn leaderships_go_back_from_time_to_time() {
+fn preferred_leaders_are_elected_periodically() {
     let often = Settings {
         balance_interval: SHORT,
         ..settings()
@@ -407,7 +425,10 @@ fn each_fence_is_counted_with_its_reason() {
             .unwrap();
         assert_eq!(counts(), [0, 0, 1, 0, 1]);
         hear(heartbeat(epoch, false, false)).await;
-        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world
+            .prober
+            .refuses_connections
+            .store(true, Ordering::Relaxed);
         world.controller.suspect(broker(2), epoch);
         world.until_fenced(2).await;
         hear(heartbeat(epoch, false, false)).await;
@@ -426,7 +447,10 @@ fn a_fence_of_several_steps_is_finished_before_the_next_begins() {
         large.topics[0].partitions = 9_000;
         world.controller.create_topics(large).await.unwrap();
         let before = world.fake.entries.borrow().len();
-        world.doors.are_shut.store(true, Ordering::Relaxed);
+        world
+            .prober
+            .refuses_connections
+            .store(true, Ordering::Relaxed);
         world.fake.delay_next.set(SHORT);
         world.controller.suspect(broker(2), epochs[0]);
         while !world.fake.delay_next.get().is_zero() {
