@@ -36,7 +36,7 @@ pub(crate) struct Directories {
     in_doubt: Arc<InDoubt>,
     planned: Mutex<Planned>,
     /// The directories that `AlterReplicaLogDirs` has requested for replicas that this broker did not have yet.
-    wished: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
+    requested: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
     hanging: Mutex<BTreeSet<DirectoryId>>,
     cordoned: Mutex<Vec<DirectoryId>>,
     /// The views of logs that have never been written to, by leader epoch. Many partitions share each view.
@@ -114,7 +114,7 @@ impl Directories {
             dirs,
             in_doubt: Arc::default(),
             planned: Mutex::default(),
-            wished: Mutex::default(),
+            requested: Mutex::default(),
             hanging: Mutex::default(),
             cordoned: Mutex::default(),
             unwritten: Mutex::default(),
@@ -185,7 +185,7 @@ impl Directories {
 
     /// Returns the directory that has the log, if any. Several directories can have it after a disk was temporarily missing. The directory
     /// that the metadata name is then preferred, and otherwise the one with the most advanced log.
-    fn holding(&self, key: ReplicaKey, assigned: DirectoryId) -> Option<&Arc<LogDir>> {
+    fn directory_with_log(&self, key: ReplicaKey, assigned: DirectoryId) -> Option<&Arc<LogDir>> {
         let key = log_key(key);
         let holding = self
             .dirs
@@ -221,12 +221,12 @@ impl Directories {
     }
 
     /// Assigns the replica to a directory, if that is possible before its log is opened.
-    pub(crate) fn settle(&self, replica: &Replica) {
+    pub(crate) fn assign_if_possible(&self, replica: &Replica) {
         if replica.directory().is_some() {
             return;
         }
         let (key, assigned) = (replica.key(), replica.assigned_directory());
-        let home = self.holding(key, assigned).map(|dir| dir.id());
+        let home = self.directory_with_log(key, assigned).map(|dir| dir.id());
         let home = home.or_else(|| self.find(assigned).map(|_| self.plan(key, assigned)));
         let is_open = assigned == DIRECTORY_UNASSIGNED;
         if let Some(home) = home.or_else(|| is_open.then(|| self.choose(key)).flatten()) {
@@ -242,7 +242,7 @@ impl Directories {
 
     /// Returns the directory of a replica that is about to be opened, choosing one if necessary.
     fn home(&self, replica: &Replica, is_led: bool) -> Result<&Arc<LogDir>, OpenFailure> {
-        self.settle(replica);
+        self.assign_if_possible(replica);
         if replica.directory().is_none() {
             // Either the metadata name an unknown directory or mark the replica as lost, or the replica is new and no directory can accept
             // it now. If no directory has failed, there can be no hidden copy of the log, so a follower may safely start a new one.
@@ -263,7 +263,7 @@ impl Directories {
     /// Chooses a directory for a new log among those that accept new logs. Prefers the directory that was requested for the replica, and
     /// otherwise takes the one with the fewest existing and planned logs.
     fn choose(&self, key: ReplicaKey) -> Option<DirectoryId> {
-        let wished = self.wished.lock().remove(&key);
+        let wished = self.requested.lock().remove(&key);
         let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
         let mut cordoned = self.cordoned();
         if online.clone().all(|dir| cordoned.contains(&dir.id())) {
@@ -280,8 +280,8 @@ impl Directories {
     }
 
     /// Records the preferred directory for a replica that this broker does not have yet.
-    pub(crate) fn wish(&self, key: ReplicaKey, directory: DirectoryId) {
-        self.wished.lock().insert(key, directory);
+    pub(crate) fn request_directory(&self, key: ReplicaKey, directory: DirectoryId) {
+        self.requested.lock().insert(key, directory);
     }
 
     fn plan(&self, key: ReplicaKey, home: DirectoryId) -> DirectoryId {
@@ -297,7 +297,7 @@ impl Directories {
     }
 
     /// Queues the replica for a check of whether its directory must be reported to the controller.
-    pub(crate) fn doubt(&self, key: ReplicaKey) {
+    pub(crate) fn queue_directory_report(&self, key: ReplicaKey) {
         self.in_doubt.note([key]);
     }
 
@@ -320,12 +320,12 @@ impl Directories {
         config: Arc<LogConfig>,
         is_led: bool,
     ) -> Opening {
-        let Some(dir) = self.home_or_tell(&replica, is_led) else {
+        let Some(dir) = self.directory_or_fail(&replica, is_led) else {
             return Opening::UnderWay;
         };
         if dir.log(log_key(replica.key())).is_none() && dir.failure().is_none() {
             if replica.assigned_directory() != dir.id() {
-                self.doubt(replica.key());
+                self.queue_directory_report(replica.key());
             }
             return Opening::Unwritten;
         }
@@ -335,13 +335,13 @@ impl Directories {
 
     /// Creates and opens the log of a replica that does not have one yet.
     pub(crate) fn make(self: &Arc<Self>, replica: Arc<Replica>, config: Arc<LogConfig>) {
-        if let Some(dir) = self.home_or_tell(&replica, true) {
+        if let Some(dir) = self.directory_or_fail(&replica, true) {
             self.open_in(&dir, replica, config);
         }
     }
 
     /// Returns the replica's directory. If there is none, reports the failure to the replica and returns `None`.
-    fn home_or_tell(&self, replica: &Replica, is_led: bool) -> Option<Arc<LogDir>> {
+    fn directory_or_fail(&self, replica: &Replica, is_led: bool) -> Option<Arc<LogDir>> {
         let home = self.home(replica, is_led).cloned();
         home.map_err(|failure| {
             if failure == OpenFailure::Offline {
@@ -363,7 +363,7 @@ impl Directories {
         let (home, settings) = (dir.clone(), config.clone());
         let done = move |result: Result<PartitionLog, OpenError>| {
             match result {
-                Ok(log) => replica.opened(Ok(directories.found(&home, &replica, log))),
+                Ok(log) => replica.opened(Ok(directories.on_opened(&home, &replica, log))),
                 // The recovery scan has finished in the meantime, and no further event will announce that, so retry now.
                 Err(OpenError::Unrecovered)
                     if !matches!(home.status(key), LogStatus::Unrecovered) =>
@@ -384,10 +384,10 @@ impl Directories {
         dir.create(key, &topic, config, Box::new(done));
     }
 
-    fn found(&self, home: &LogDir, replica: &Replica, log: PartitionLog) -> OpenedLog {
+    fn on_opened(&self, home: &LogDir, replica: &Replica, log: PartitionLog) -> OpenedLog {
         self.planned.lock().remove(replica.key());
         if replica.assigned_directory() != home.id() {
-            self.doubt(replica.key());
+            self.queue_directory_report(replica.key());
         }
         replica
             .is_in_doubt
@@ -407,7 +407,7 @@ impl Directories {
         config: Arc<LogConfig>,
     ) -> Result<OpenedLog, OpenFailure> {
         match wait_for(|done| home.open(log_key(replica.key()), config, done)) {
-            Some(Ok(log)) => Ok(self.found(home, replica, log)),
+            Some(Ok(log)) => Ok(self.on_opened(home, replica, log)),
             Some(Err(error)) => {
                 let failure = failure_of(&error);
                 let (log, error) = (log_key(replica.key()), &error as &dyn std::error::Error);
@@ -430,7 +430,7 @@ impl Directories {
         };
         let (directories, dir) = (self.clone(), home.clone());
         let done = move |Repaired { log, is_done }| {
-            let opened = log.map(|log| directories.found(&dir, &replica, log)).map_err(|error| {
+            let opened = log.map(|log| directories.on_opened(&dir, &replica, log)).map_err(|error| {
         let (log, error) = (log_key(replica.key()), &error as &dyn std::error::Error);
         tracing::error!(%log, error, "could not open a log after a repair: it is offline");
         OpenFailure::Offline
@@ -442,7 +442,7 @@ impl Directories {
 
     /// Closes a log without deleting it, because the log has gone offline or its deleted topic is kept. An open log could not be deleted
     /// later. Does nothing if the whole directory has failed.
-    pub(crate) fn let_go(&self, replica: &Replica, log: PartitionLog) {
+    pub(crate) fn close_and_keep(&self, replica: &Replica, log: PartitionLog) {
         let home = replica.directory().and_then(|id| self.find(id));
         if home.is_some_and(|dir| dir.failure().is_none()) {
             self.close(replica, log, || ());

@@ -251,7 +251,7 @@ impl Replicas {
             return Err(MoveRefusal::Cordoned);
         }
         let Some(replica) = replica else {
-            self.homes().wish(key, to);
+            self.homes().request_directory(key, to);
             return Err(MoveRefusal::NoReplica);
         };
         if matches!(**replica.view(), View::Refused(Refusal::Offline)) {

@@ -24,7 +24,7 @@ use super::core::effect::{
     self, Effect, Effects, FollowerFetch, Following, Leadership, Outcome, Refusal, Ticket,
 };
 use super::core::judge::Eviction;
-use super::core::partition::{Partition, Standing};
+use super::core::partition::{Partition, RoleState};
 use super::core::policy::Author;
 use super::directories::Directories;
 use super::following::FromLeader;
@@ -52,7 +52,7 @@ use append::ToAppend;
 use log::{Disposal, Log, bounds};
 use waiting::Waiting;
 
-pub(crate) use log::{Closing, Departure};
+pub(crate) use log::{Closing, LogSender};
 pub(crate) use remove::evict;
 pub(crate) use repair::Order;
 
@@ -68,7 +68,7 @@ pub(crate) enum Event {
     /// Asks the driver to create the files of a log that has never been written to.
     Make,
     /// Asks the driver to hand out the log for a move to another directory.
-    Depart(Departure),
+    Depart(LogSender),
     /// The I/O thread has opened the log, or could not.
     Opened(Box<Result<OpenedLog, OpenFailure>>),
     /// Asks the driver to patch or skip a hole.
@@ -76,15 +76,15 @@ pub(crate) enum Event {
     /// The I/O thread has tried to reopen the log after a repair. The flag says whether the repair succeeded.
     Repaired(Box<Result<OpenedLog, OpenFailure>>, bool),
     /// The metadata give this broker the role of leader or follower.
-    Play(Part),
+    Play(AssignedRole),
     /// A follower has asked for records.
     FollowerFetch(FollowerFetch),
     /// The leader has answered this follower.
     FromLeader(Box<FromLeader>),
     /// A mirror changes the log.
-    Mirror(Box<super::mirrored::Asked>),
+    Mirror(Box<super::mirrored::StepRequest>),
     /// A message from tiered storage.
-    Tiered(Box<super::tiered::Told>),
+    Tiered(Box<super::tiered::TierMessage>),
     /// The controller has answered the proposal made at this epoch.
     IsrAnswered(PartitionEpoch, IsrAnswer),
     /// As of this metadata version, the follower is not allowed in the ISR.
@@ -120,12 +120,12 @@ impl Event {
 
 /// The role that the metadata assign to this broker.
 #[derive(Clone, Debug)]
-pub(crate) enum Part {
+pub(crate) enum AssignedRole {
     Lead(Leadership),
     Follow(Following),
 }
 
-impl Part {
+impl AssignedRole {
     fn leader_epoch(&self) -> LeaderEpoch {
         match self {
             Self::Lead(leadership) => leadership.leader_epoch,
@@ -136,7 +136,7 @@ impl Part {
 
 /// A request that has not been answered yet.
 #[derive(Debug)]
-struct Asked {
+struct PendingRequest {
     by: AskedBy,
     /// The request's batch, until the core admits it for appending.
     batch: Option<Batch>,
@@ -158,20 +158,20 @@ pub(crate) struct Driver {
     counters: Arc<Counters>,
     traffic: Arc<ReplicaTraffic>,
     /// The role that the replica will take once its log is ready.
-    part: Option<Part>,
+    part: Option<AssignedRole>,
     /// The high watermark that the journal had when the log was opened.
     opened_high_watermark: Offset,
-    asked: HashMap<Ticket, Asked>,
+    asked: HashMap<Ticket, PendingRequest>,
     next_ticket: u64,
     /// The requests that wait for the log to open, or for the disk to catch up.
     waiting: Waiting,
     turn: Turn,
     /// The core's state in the last published view.
-    shown: Option<Standing>,
+    published_state: Option<RoleState>,
     /// The log's start and end offsets in the last view that this replica published as leader.
-    shown_bounds: (Offset, Offset),
+    published_bounds: (Offset, Offset),
     /// The last stable offset in the last view that this replica published as leader.
-    shown_stable: Offset,
+    published_stable: Offset,
     damage: repair::Damage,
     /// When the core asked for the flush that acknowledgements are waiting for.
     flush_asked: Option<MonoMillis>,
@@ -208,11 +208,11 @@ impl combining::Writer<Event> for Driver {
             }
             self.turn.may_have_changed_log |= event.may_change_log();
             self.turn.is_changed |= event.outdates_reports();
-            self.take_in(now, event);
+            self.handle_event(now, event);
         }
         self.append_group(now);
-        self.tend_tier(now);
-        self.tend(now);
+        self.apply_pending_tier_work(now);
+        self.handle_damage(now);
         self.count_producers();
         self.publish();
         self.answer();
@@ -249,9 +249,9 @@ impl Driver {
             next_ticket: 0,
             waiting: Waiting::default(),
             turn: Turn::default(),
-            shown: None,
-            shown_bounds: (Offset::ZERO, Offset::ZERO),
-            shown_stable: Offset::ZERO,
+            published_state: None,
+            published_bounds: (Offset::ZERO, Offset::ZERO),
+            published_stable: Offset::ZERO,
             damage: repair::Damage::default(),
             flush_asked: None,
             may_have_foreign_producers: true,
@@ -262,7 +262,7 @@ impl Driver {
         }
     }
 
-    fn take_in(&mut self, now: MonoMillis, event: Event) {
+    fn handle_event(&mut self, now: MonoMillis, event: Event) {
         match event {
             Event::Request(request) => {
                 if request.is_write() {
@@ -277,14 +277,14 @@ impl Driver {
             Event::Resume => self.resume(now),
             Event::Open => self.open(now),
             Event::Make => self.make(now),
-            Event::Depart(taker) => self.depart(&taker),
+            Event::Depart(taker) => self.hand_out_log(&taker),
             Event::Opened(result) => self.opened(now, *result),
             Event::Repair(order) => self.order_repair(now, *order),
             Event::Repaired(result, is_done) => {
                 self.opened(now, *result);
                 self.repaired(now, is_done);
             }
-            Event::Play(part) => self.play(now, part),
+            Event::Play(part) => self.assign_role(now, part),
             Event::FollowerFetch(fetch) => {
                 self.last_fetches.note(fetch.follower, now);
                 // R12: ignore the fetch of a follower that has deleted records which this leader retains.
@@ -295,9 +295,9 @@ impl Driver {
                 self.turn.is_changed |= self.core.is_set_back_by(&fetch);
                 self.decide(now, effect::Event::FollowerFetch(fetch));
             }
-            Event::FromLeader(answer) => self.hear_leader(now, *answer),
+            Event::FromLeader(answer) => self.apply_fetch_response(now, *answer),
             Event::Mirror(asked) => self.mirror(now, *asked),
-            Event::Tiered(told) => self.hear_of_tier(now, *told),
+            Event::Tiered(told) => self.handle_tier_message(now, *told),
             Event::IsrAnswered(partition_epoch, answer) => self.decide(
                 now,
                 effect::Event::IsrAnswered {
@@ -346,7 +346,7 @@ impl Driver {
         // If the log cannot be opened or created, report a storage error. After a "not the leader" error, the client would refresh its
         // metadata and come straight back to this broker.
         let is_unavailable = match &self.log {
-            Log::Unavailable => matches!(self.part, Some(Part::Lead(_))),
+            Log::Unavailable => matches!(self.part, Some(AssignedRole::Lead(_))),
             Log::Unwritten(_) => request.is_write() && self.leads(),
             _ => false,
         };
@@ -398,7 +398,7 @@ impl Driver {
     }
 
     fn leads(&self) -> bool {
-        matches!(self.core.standing(), Standing::Leads(_))
+        matches!(self.core.standing(), RoleState::Leads(_))
     }
 
     /// Starts creating the log if this broker leads and the log does not exist. Other brokers refuse writes, so they need no log for them.
@@ -413,7 +413,7 @@ impl Driver {
         self.next_ticket += 1;
         self.asked.insert(
             ticket,
-            Asked {
+            PendingRequest {
                 by,
                 batch,
                 done: None,
@@ -506,11 +506,11 @@ impl Driver {
         }
     }
 
-    fn play(&mut self, now: MonoMillis, part: Part) {
+    fn assign_role(&mut self, now: MonoMillis, part: AssignedRole) {
         match &self.log {
             Log::Open(_) | Log::Unwritten(_) | Log::Making => {
                 self.part = Some(part);
-                self.play_waiting(now);
+                self.apply_pending_role(now);
             }
             Log::Closed
             | Log::Opening { .. }
@@ -522,7 +522,7 @@ impl Driver {
             }
             Log::Doomed(_) | Log::Gone => {}
         }
-        if let Some(Part::Lead(leadership)) = &self.part {
+        if let Some(AssignedRole::Lead(leadership)) = &self.part {
             let mut effects = Effects::new();
             self.core.lead_later(leadership, &mut effects);
             for effect in effects {
@@ -532,24 +532,24 @@ impl Driver {
     }
 
     /// Takes on the pending role, if there is one and the log is ready for it.
-    fn play_waiting(&mut self, now: MonoMillis) {
+    fn apply_pending_role(&mut self, now: MonoMillis) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
         let is_ready = self.reach_floor(now);
         let Some(part) = self.part.take_if(|_| is_ready) else {
             return;
         };
-        if let Part::Follow(following) = &part {
+        if let AssignedRole::Follow(following) = &part {
             self.carry_alignment(following);
         }
         let (bounds, high_watermark) = (self.bounds(), self.opened_high_watermark);
         let event = match part {
-            Part::Lead(leadership) => effect::Event::Lead {
+            AssignedRole::Lead(leadership) => effect::Event::Lead {
                 leadership,
                 bounds,
                 high_watermark,
             },
-            Part::Follow(following) => effect::Event::Follow {
+            AssignedRole::Follow(following) => effect::Event::Follow {
                 following,
                 bounds,
                 high_watermark,

@@ -52,7 +52,7 @@ use core::effect::FollowerFetch;
 use core::judge::Eviction;
 use core::partition::Partition;
 use directories::Directories;
-use driver::{Closing, Driver, Event, Part};
+use driver::{AssignedRole, Closing, Driver, Event};
 use following::FromLeader;
 use isr_change::IsrAnswer;
 use last_fetches::LastFetches;
@@ -112,7 +112,7 @@ pub struct Replica {
     work: WorkQueue,
     clock: Arc<dyn Clock>,
     /// Whether this replica is already in the worker thread's queue.
-    is_handed_over: AtomicBool,
+    is_queued_for_worker: AtomicBool,
     is_open_asked: AtomicBool,
     /// Whether the expiry of producers has been requested and may be unfinished.
     is_expiring: AtomicBool,
@@ -122,7 +122,7 @@ pub struct Replica {
     assigned_directory: Mutex<DirectoryId>,
     /// The directory that has the log, or in which the log will be created.
     directory: Mutex<Option<DirectoryId>>,
-    trouble: Mutex<repair::Trouble>,
+    trouble: Mutex<repair::DamageState>,
     /// Whether the log's recovery could not distinguish damage from a torn tail.
     is_in_doubt: AtomicBool,
     /// Whether the topic was deleted but is kept for a restore, so that no copy of the log may be removed.
@@ -164,7 +164,7 @@ impl Replica {
                 me: replica.clone(),
                 work: outbound.work.clone(),
                 clock: outbound.clock.clone(),
-                is_handed_over: AtomicBool::new(false),
+                is_queued_for_worker: AtomicBool::new(false),
                 is_open_asked: AtomicBool::new(false),
                 is_expiring: AtomicBool::new(false),
                 no_open_before: AtomicU64::new(0),
@@ -296,7 +296,7 @@ impl Replica {
     }
 
     /// Gives the replica the role that the metadata assign to it.
-    pub(crate) fn play(&self, part: Part) {
+    pub(crate) fn play(&self, part: AssignedRole) {
         self.post(Event::Play(part));
     }
 
@@ -311,7 +311,7 @@ impl Replica {
     pub fn leader_said(&self, answer: FromLeader) {
         self.lock.complete(Event::FromLeader(Box::new(answer)));
         if self.lock.finish_completions() {
-            self.hand_over();
+            self.queue_for_worker();
         }
     }
 
@@ -319,7 +319,7 @@ impl Replica {
     /// must not be delayed.
     pub(crate) fn isr_answered(&self, proposed_at: PartitionEpoch, answer: IsrAnswer) {
         self.lock.complete(Event::IsrAnswered(proposed_at, answer));
-        self.hand_over();
+        self.queue_for_worker();
     }
 
     /// Tells a leader that the follower is no longer allowed in the ISR, for example because it was fenced or is shutting down.
@@ -426,12 +426,12 @@ impl Replica {
     fn post(&self, event: Event) {
         self.lock.complete(event);
         if self.lock.run_completions() {
-            self.hand_over();
+            self.queue_for_worker();
         }
     }
 
-    fn hand_over(&self) {
-        let is_in_line = self.is_handed_over.swap(true, Ordering::AcqRel);
+    fn queue_for_worker(&self) {
+        let is_in_line = self.is_queued_for_worker.swap(true, Ordering::AcqRel);
         if let Some(me) = self.me.upgrade().filter(|_| !is_in_line)
             && self.work.send(me).is_err()
         {
@@ -445,9 +445,9 @@ impl Replica {
     /// Runs at most `turn_count` turns. If work remains, the replica goes to the back of the worker thread's queue.
     pub fn work_for(&self, turn_count: usize) {
         // Clear the flag before reading the queue, so that any thread that finds leftover work from now on queues the replica again.
-        self.is_handed_over.store(false, Ordering::Release);
+        self.is_queued_for_worker.store(false, Ordering::Release);
         if self.lock.run_for(turn_count) {
-            self.hand_over();
+            self.queue_for_worker();
         }
     }
 }

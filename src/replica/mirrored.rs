@@ -31,7 +31,7 @@ pub enum NotTaken {
 
 /// A step in the partition's queue, with its preconditions and the channel for its result.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct StepRequest {
     pub(crate) step: Step,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) log_end: Offset,
@@ -51,7 +51,7 @@ impl Replica {
         step: Step,
     ) -> Result<(), NotTaken> {
         let (done, answer) = oneshot::channel();
-        self.post(Event::Mirror(Box::new(Asked {
+        self.post(Event::Mirror(Box::new(StepRequest {
             step,
             leader_epoch,
             log_end,

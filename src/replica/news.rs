@@ -30,7 +30,7 @@ struct State<K> {
     /// The waker of the waiting reader, and the total weight at which to wake it.
     waiting: Option<(Waker, u64)>,
     /// The number of further changes that the list accepts while the reader is not waiting. `None` once the list is abandoned.
-    patience: Option<usize>,
+    changes_until_abandoned: Option<usize>,
 }
 
 /// The list was abandoned, so changes may be missing from it. The reader has to start a new one.
@@ -44,7 +44,7 @@ impl<K: Ord> News<K> {
             changed: BTreeSet::new(),
             weight: 0,
             waiting: None,
-            patience: Some(patience),
+            changes_until_abandoned: Some(patience),
         }))
     }
 
@@ -55,9 +55,11 @@ impl<K: Ord> News<K> {
     pub fn note(&self, key: K, weight: u64) -> Result<(), Abandoned> {
         let mut state = self.state();
         if state.waiting.is_none() {
-            state.patience = state.patience.and_then(|left| left.checked_sub(1));
+            state.changes_until_abandoned = state
+                .changes_until_abandoned
+                .and_then(|left| left.checked_sub(1));
         }
-        state.patience.ok_or(Abandoned)?;
+        state.changes_until_abandoned.ok_or(Abandoned)?;
         state.changed.insert(key);
         state.weight = state.weight.saturating_add(weight);
         let total = state.weight;
@@ -76,7 +78,7 @@ impl<K: Ord> News<K> {
     /// The list has been abandoned, which is permanent.
     pub fn take(&self, patience: usize) -> Result<BTreeSet<K>, Abandoned> {
         let mut state = self.state();
-        *state.patience.as_mut().ok_or(Abandoned)? = patience;
+        *state.changes_until_abandoned.as_mut().ok_or(Abandoned)? = patience;
         (state.weight, state.waiting) = (0, None);
         Ok(std::mem::take(&mut state.changed))
     }
@@ -84,7 +86,7 @@ impl<K: Ord> News<K> {
     /// Returns `Ready` once the changes since the last [`News::take`] have a total weight of at least `wanted`, or the list is abandoned.
     pub fn poll_weight(&self, wanted: u64, waker: &Waker) -> Poll<()> {
         let mut state = self.state();
-        if state.weight >= wanted || state.patience.is_none() {
+        if state.weight >= wanted || state.changes_until_abandoned.is_none() {
             return Poll::Ready(());
         }
         state.waiting = Some((waker.clone(), wanted));

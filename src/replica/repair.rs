@@ -84,7 +84,7 @@ pub enum Lent {
 
 /// The state of a replica's damage, as its driver last published it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Trouble {
+pub(crate) struct DamageState {
     /// Whether the log has been opened. The other fields are meaningful only after that.
     pub(crate) is_known: bool,
     pub(crate) is_suspect: bool,
@@ -108,7 +108,7 @@ pub(crate) struct Refetch {
     pub(crate) was_aligned: bool,
 }
 
-impl Trouble {
+impl DamageState {
     pub(crate) fn is_damage(&self) -> bool {
         self.is_suspect
             || !self.holes.is_empty()
@@ -137,7 +137,7 @@ impl Damaged {
 }
 
 impl Replica {
-    pub(crate) fn trouble(&self) -> MutexGuard<'_, Trouble> {
+    pub(crate) fn trouble(&self) -> MutexGuard<'_, DamageState> {
         self.trouble.lock()
     }
 
@@ -193,7 +193,7 @@ impl Replica {
 
     /// Returns the holes that can be patched now. Also makes the driver retry a postponed salvage.
     pub fn needs(&self) -> Vec<Need> {
-        let Trouble {
+        let DamageState {
             is_suspect, holes, ..
         } = self.trouble().clone();
         if is_suspect {

@@ -28,7 +28,7 @@ use super::core::effect::{Following, Leadership};
 use super::core::judge::Eviction;
 use super::directories::{Directories, log_key, replica_key};
 use super::directory_moves::DirectoryMoves;
-use super::driver::{Part, evict};
+use super::driver::{AssignedRole, evict};
 use super::following::{FetchOrder, FetchOrders};
 use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
 use super::last_fetches::LastFetches;
@@ -333,9 +333,9 @@ impl Replicas {
         let key = replica.key();
         let assigned = directory_of(partition, self.me);
         replica.assign_directory(assigned);
-        self.directories.settle(&replica);
+        self.directories.assign_if_possible(&replica);
         if self.lies_in(key).is_some_and(|found| found != assigned) {
-            self.directories.doubt(key);
+            self.directories.queue_directory_report(key);
         }
         if assigned == DIRECTORY_DAMAGED || self.directories.was_salvaged(&replica) {
             // The log must be open to be repaired, or to be found intact.
@@ -354,11 +354,11 @@ impl Replicas {
                 .store(home.is_in_doubt(log_key(key)), Ordering::Relaxed);
         }
         if partition.leader == Some(self.me) {
-            replica.play(Part::Lead(leadership(partition)));
+            replica.play(AssignedRole::Lead(leadership(partition)));
             self.order(FetchOrder::Stop(key));
             return;
         }
-        replica.play(Part::Follow(Following {
+        replica.play(AssignedRole::Follow(Following {
             leader: partition.leader,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,

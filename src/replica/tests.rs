@@ -404,7 +404,7 @@ fn a_log_is_made_when_something_is_written_to_it() {
 
 /// Regression: a request for a topic's offsets created and synced a directory for each of its partitions.
 #[test]
-fn a_partition_is_looked_at_without_a_trace_on_the_disk() {
+fn reading_an_unwritten_partition_creates_no_files() {
     let mut world = World::new(&[]);
     let before = world.disk.counts();
     world.replica().ask_open();
@@ -542,7 +542,7 @@ fn a_follower_makes_its_log_for_the_first_record() {
 
 /// Regression: batches that timed out during a long recovery scan were still appended afterwards, once for each of the client's retries.
 #[test]
-fn what_waits_for_a_log_is_dropped_at_its_deadline() {
+fn a_request_waiting_for_its_log_times_out() {
     let world = World::new(&[]);
     let in_time = world.produce(Acks::All, LONG);
     // This request is submitted last, because submitting another one could already expire it.
@@ -581,7 +581,7 @@ fn a_batch_holds_its_share_until_it_is_appended_or_dropped() {
 }
 
 #[test]
-fn what_waits_for_a_log_is_carried_out_in_order() {
+fn requests_waiting_for_a_log_run_in_order() {
     let world = World::new(&[]);
     let first = world.produce(Acks::None, LONG);
     let delete = world.delete_before(None);
@@ -620,7 +620,7 @@ fn a_log_that_can_not_be_made_is_left_alone_for_a_while() {
 /// Regression: a log whose path was occupied was retried only when another log was opened or deleted. It could therefore wait for ever, and
 /// block the node's shutdown.
 #[test]
-fn a_log_whose_place_is_taken_is_tried_again_and_holds_up_no_stop() {
+fn a_log_with_an_occupied_path_is_retried_and_does_not_block_shutdown() {
     let taken = || {
         let world = World::new(&[]);
         let earlier = ottla_storage::LogId::new(uuid::Uuid::from_u128(9 << 64));
@@ -771,7 +771,7 @@ fn a_batch_that_breaks_a_rule_does_not_harm_its_neighbours() {
 }
 
 #[test]
-fn more_than_a_group_holds_is_written_in_several() {
+fn appends_larger_than_one_group_use_several_writes() {
     let world = World::new(&[]);
     let parts: Vec<_> = (0..5)
         .map(|_| world.produce_bytes(Acks::All, LONG, &batch(1, 600_000)))
@@ -932,7 +932,7 @@ fn a_log_that_waits_for_its_scan_is_opened_after_it() {
 
 /// Retention also applies to a log that has not been opened since a restart, and does not open it.
 #[test]
-fn retention_takes_from_a_log_that_nobody_has_opened() {
+fn retention_applies_to_a_closed_log() {
     let flags = |bytes| {
         [
             ("log.segment.bytes", "1048576"),

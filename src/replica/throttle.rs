@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_is_the_rate_in_the_mean_however_large_each_piece_is() {
+    fn the_average_rate_holds_for_any_transfer_size() {
         for piece in [100, 5_000, 70_000] {
             let throttle = Throttle::default();
             throttle.set(Some(10_000));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_rate_everything_passes_and_with_none_nothing() {
+    fn no_rate_is_unlimited_and_rate_zero_blocks() {
         let throttle = Throttle::default();
         throttle.passed(at(1), u64::MAX);
         assert_eq!(

@@ -54,11 +54,11 @@ impl Follower {
     }
 
     pub(crate) fn moved(&mut self, bounds: LogBounds) {
-        self.lies(bounds);
+        self.set_bounds(bounds);
         self.clamp(self.high_watermark);
     }
 
-    fn lies(&mut self, bounds: LogBounds) {
+    fn set_bounds(&mut self, bounds: LogBounds) {
         self.flush_in_flight &= bounds.flushed_end == self.bounds.flushed_end;
         self.bounds = bounds;
     }
@@ -76,7 +76,7 @@ impl Follower {
         bounds: LogBounds,
         effects: &mut Effects,
     ) {
-        self.lies(bounds);
+        self.set_bounds(bounds);
         if leader_epoch != self.following.leader_epoch {
             return;
         }
@@ -140,7 +140,7 @@ impl Follower {
 
     /// Resets the high watermark to the new log start after the whole log was discarded (KAFKA-9491).
     pub(crate) fn restarted(&mut self, bounds: LogBounds) {
-        self.lies(bounds);
+        self.set_bounds(bounds);
         self.high_watermark = bounds.start;
     }
 }

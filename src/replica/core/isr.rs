@@ -89,7 +89,7 @@ mod tests {
 
     /// R4: an expansion counts at once, a shrink only once it is committed.
     #[test]
-    fn whoever_may_be_a_member_counts() {
+    fn committed_and_proposed_members_both_count() {
         let epoch = PartitionEpoch::ZERO;
         let third = BrokerId::from_wire(3).unwrap();
         let mut isr = Isr::new(set(&[1, 2]), 3);

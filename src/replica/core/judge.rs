@@ -12,7 +12,7 @@ use std::ops::Range;
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
 use super::effect::{Following, LogBounds};
-use super::partition::Standing;
+use super::partition::RoleState;
 use super::policy::{Floor, LogPolicy, Writers};
 
 /// A request to remove some of a log's records.
@@ -137,7 +137,7 @@ pub(crate) enum Breach {
 /// Everything that a verdict depends on, apart from the request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts {
-    pub(crate) standing: Standing,
+    pub(crate) standing: RoleState,
     /// The leader epoch of the role that the replica takes as soon as its log is ready.
     pub(crate) next_epoch: Option<LeaderEpoch>,
     pub(crate) policy: LogPolicy,
@@ -169,7 +169,7 @@ impl Facts {
 
     /// Returns the step that carries out `removal`, or the reason why the removal is not allowed.
     pub(crate) fn judge(&self, removal: &Removal) -> Result<Step, Objection> {
-        use Standing::{Follows, Leads};
+        use RoleState::{Follows, Leads};
         self.check().map_err(Objection::Broken)?;
         let (epoch, committed) = self.standing.position().unzip();
         let (committed, end) = (committed.unwrap_or_default(), self.bounds.end);
@@ -180,7 +180,7 @@ impl Facts {
             (&(Removal::Diverged(to) | Removal::LeaderEnds(to)), Follows { following, .. }) => {
                 Some(Step::Truncate(
                     to,
-                    self.fate_of_end(to, following, committed)?,
+                    self.fate_of_truncated(to, following, committed)?,
                 ))
             }
             (&Removal::BehindLeader(start), Follows { .. }) => {
@@ -246,7 +246,7 @@ impl Facts {
     /// Decides whether a follower may truncate its log at `to`, and whether it sets the removed records aside.
     ///
     /// R9: a follower removes committed records only after an unclean election that an operator or the topic's setting chose.
-    fn fate_of_end(
+    fn fate_of_truncated(
         &self,
         to: Offset,
         following: Following,

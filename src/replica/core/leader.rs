@@ -75,7 +75,7 @@ pub(crate) struct Leader {
     /// Whether the metadata of `partition_epoch` ask for a handover.
     is_handing_over: bool,
     /// The end of the last write that was acknowledged, or will be, without waiting for the followers.
-    promised_alone: Offset,
+    leader_only_acked_end: Offset,
     for_high_watermark: Waiting,
     for_flush: Waiting,
     for_log_start: Waiting,
@@ -110,7 +110,7 @@ impl Leader {
             bounds,
             flush_in_flight: false,
             is_handing_over: leadership.is_handing_over,
-            promised_alone: Offset::ZERO,
+            leader_only_acked_end: Offset::ZERO,
             for_high_watermark: Waiting::default(),
             for_flush: Waiting::default(),
             for_log_start: Waiting::default(),
@@ -118,7 +118,7 @@ impl Leader {
     }
 
     /// Begins a later epoch with the same broker as leader. A flush in flight carries over.
-    pub(crate) fn succeed(
+    pub(crate) fn next_epoch(
         &self,
         now: MonoMillis,
         leadership: Leadership,
@@ -127,7 +127,7 @@ impl Leader {
         let high_watermark = self.high_watermark();
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
         next.flush_in_flight = self.flush_in_flight;
-        next.promised_alone = self.promised_alone.min(bounds.end);
+        next.leader_only_acked_end = self.leader_only_acked_end.min(bounds.end);
         // The followers' progress is valid only in the very next epoch. If this broker has missed an epoch, a follower may have truncated
         // its log during it.
         let is_next = self.epoch.next() == Some(next.epoch);
@@ -394,11 +394,11 @@ impl Leader {
         effects: &mut Effects,
     ) {
         let acks = match acks {
-            Acks::Leader if self.is_closing(now) => Acks::All,
+            Acks::Leader if self.must_wait_for_followers(now) => Acks::All,
             asked => asked,
         };
         if acks == Acks::Leader {
-            self.promised_alone = self.promised_alone.max(end);
+            self.leader_only_acked_end = self.leader_only_acked_end.max(end);
         }
         match acks {
             Acks::All => self.for_high_watermark.add(end, ticket, deadline),
@@ -450,7 +450,7 @@ impl Leader {
         self.epoch_start = bounds.end;
         self.bounds = bounds;
         self.flush_in_flight = false;
-        self.promised_alone = Offset::ZERO;
+        self.leader_only_acked_end = Offset::ZERO;
         for (id, progress) in &mut self.followers {
             **progress = Progress::at_start(now, self.isr.may_contain(*id));
         }

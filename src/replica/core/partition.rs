@@ -34,7 +34,7 @@ pub struct EpochState {
 
 /// A summary of a replica's current role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum RoleState {
     Leads(EpochState),
     Follows {
         following: Following,
@@ -43,7 +43,7 @@ pub(crate) enum Standing {
     Refuses(Refusal),
 }
 
-impl Standing {
+impl RoleState {
     /// The leader epoch and the high watermark of a replica that leads or follows.
     pub(crate) fn position(self) -> Option<(LeaderEpoch, Offset)> {
         match self {
@@ -87,17 +87,17 @@ impl Partition {
         }
     }
 
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> RoleState {
         match &self.role {
-            Role::Unassigned => Standing::Refuses(Refusal::NotLeader),
-            Role::Ended(refusal) => Standing::Refuses(*refusal),
-            Role::Leader(leader) => Standing::Leads(EpochState {
+            Role::Unassigned => RoleState::Refuses(Refusal::NotLeader),
+            Role::Ended(refusal) => RoleState::Refuses(*refusal),
+            Role::Leader(leader) => RoleState::Leads(EpochState {
                 leader_epoch: leader.epoch(),
                 epoch_start: leader.epoch_start(),
                 high_watermark: leader.high_watermark(),
                 common_start: leader.common_start(),
             }),
-            Role::Follower(follower) => Standing::Follows {
+            Role::Follower(follower) => RoleState::Follows {
                 following: follower.following(),
                 high_watermark: follower.high_watermark(),
             },
@@ -312,7 +312,7 @@ impl Partition {
                 }
                 Ordering::Greater => {
                     leader.end(Refusal::NotLeader, effects);
-                    leader.succeed(now, leadership, bounds)
+                    leader.next_epoch(now, leadership, bounds)
                 }
             },
         };

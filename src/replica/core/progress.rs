@@ -157,7 +157,7 @@ mod tests {
 
     /// KAFKA-15221: a delayed fetch from a dead process can report records that the restarted broker no longer has.
     #[test]
-    fn what_older_metadata_or_an_older_process_say_comes_too_late() {
+    fn stale_metadata_and_stale_broker_epochs_are_ignored() {
         let now = MonoMillis::ZERO;
         let mut progress = Progress::at_start(now, true);
         progress.gone(ImageVersion(5));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_of_a_growing_log_keeps_up_by_having_what_there_was() {
+    fn a_follower_is_caught_up_if_it_reaches_the_log_end_of_its_previous_fetch() {
         let at = MonoMillis::from_millis;
         let end = Offset::from(40_u32);
         let mut progress = Progress::at_start(at(0), true);

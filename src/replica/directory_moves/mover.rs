@@ -29,11 +29,11 @@ const ROUNDS_MAX: usize = 4;
 /// The longest uninterrupted wait. After it, the thread checks for a shutdown or a deleted replica.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 /// How often a switch checks whether the metadata name the new directory. Writes are blocked until they do.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The state of a move after the thread has worked on it.
 #[derive(Debug)]
-enum Course {
+enum MoveStatus {
     /// The move has finished or failed permanently, or the replica is no longer on this broker.
     Over,
     /// Copying cannot start yet.
@@ -61,8 +61,8 @@ impl<C: Fn() -> bool> Mover<C> {
                     .remove(&wanted.key)
                     .filter(|(number, _)| *number == wanted.number);
                 let course = self.take_turn(wanted, copy.map(|(_, copy)| *copy));
-                has_waiting |= !matches!(course, Course::Over);
-                if let Course::Copying(copy) = course {
+                has_waiting |= !matches!(course, MoveStatus::Over);
+                if let MoveStatus::Copying(copy) = course {
                     copies.insert(wanted.key, (wanted.number, copy));
                 }
             }
@@ -98,24 +98,24 @@ impl<C: Fn() -> bool> Mover<C> {
         }
     }
 
-    fn take_turn(&self, wanted: Move, copy: Option<FutureLog>) -> Course {
+    fn take_turn(&self, wanted: Move, copy: Option<FutureLog>) -> MoveStatus {
         let (key, log) = (wanted.key, log_key(wanted.key));
         let replica = self.replicas.find(key.topic, key.partition);
-        let course = match replica
-            .map_or(Ok(Course::Over), |one| self.carry_out(&one, wanted, copy))
-        {
+        let course = match replica.map_or(Ok(MoveStatus::Over), |one| {
+            self.carry_out(&one, wanted, copy)
+        }) {
             Ok(course) => course,
-            Err(MoveError::Stopped) => Course::Waits,
+            Err(MoveError::Stopped) => MoveStatus::Waits,
             Err(error @ (MoveError::Offline | MoveError::NoRoom)) => {
                 tracing::error!(%log, %error, "the move of a replica to another directory failed, and will not be retried");
-                Course::Over
+                MoveStatus::Over
             }
             Err(error) => {
                 tracing::warn!(%log, %error, "the move of a replica to another directory failed, and will be retried");
-                Course::Waits
+                MoveStatus::Waits
             }
         };
-        if matches!(course, Course::Over) {
+        if matches!(course, MoveStatus::Over) {
             self.moves().end(wanted);
         }
         course
@@ -126,16 +126,16 @@ impl<C: Fn() -> bool> Mover<C> {
         replica: &Replica,
         wanted: Move,
         mut copy: Option<FutureLog>,
-    ) -> Result<Course, MoveError> {
+    ) -> Result<MoveStatus, MoveError> {
         let from = replica.directory().and_then(|id| self.dir(id));
         let (Some(from), Some(to)) = (from, self.dir(wanted.to)) else {
-            return Ok(Course::Waits);
+            return Ok(MoveStatus::Waits);
         };
         if !self.moves().is_wanted(wanted) {
             return Err(MoveError::Stopped);
         }
         if from.id() == to.id() {
-            return Ok(Course::Over);
+            return Ok(MoveStatus::Over);
         }
         if from.failure().is_some() || to.failure().is_some() {
             return Err(MoveError::Offline);
@@ -152,7 +152,7 @@ impl<C: Fn() -> bool> Mover<C> {
                     (),
                 );
             }
-            return Ok(Course::Waits);
+            return Ok(MoveStatus::Waits);
         }
         copy.take_if(|copy| !copy.is_from(from));
         if copy.is_none() {
@@ -162,7 +162,7 @@ impl<C: Fn() -> bool> Mover<C> {
         let Some(mut copy) = copy else {
             // The log has never been written to. Create its files, so that it can be moved like any other log.
             replica.ask_for_files();
-            return Ok(Course::Waits);
+            return Ok(MoveStatus::Waits);
         };
         if self.catch_up(replica, wanted, &mut copy)?
             && self.may_switch(replica, from, to)
@@ -171,14 +171,14 @@ impl<C: Fn() -> bool> Mover<C> {
             let course = match replica.depart() {
                 Some(log) => self
                     .switch(replica, log, (from, to), copy)
-                    .map(|()| Course::Over),
-                None => Ok(Course::Copying(Box::new(copy))),
+                    .map(|()| MoveStatus::Over),
+                None => Ok(MoveStatus::Copying(Box::new(copy))),
             };
             self.moves().end_switch();
-            self.replicas.homes().doubt(wanted.key);
+            self.replicas.homes().queue_directory_report(wanted.key);
             return course;
         }
-        Ok(Course::Copying(Box::new(copy)))
+        Ok(MoveStatus::Copying(Box::new(copy)))
     }
 
     /// Copies for at most `ROUNDS_MAX` rounds. Returns whether the copy has nearly caught up.
@@ -246,7 +246,7 @@ impl<C: Fn() -> bool> Mover<C> {
             return Err(error);
         }
         replica.change_directory(to.id());
-        self.replicas.homes().doubt(key);
+        self.replicas.homes().queue_directory_report(key);
         let is_deleted = || {
             let found = self.replicas.find(key.topic, key.partition);
             found.is_none_or(|found| !std::ptr::eq(&raw const *found, replica))
@@ -267,7 +267,7 @@ impl<C: Fn() -> bool> Mover<C> {
                 replica.opened(Err(OpenFailure::Unavailable));
                 return Ok(());
             }
-            self.moves().wait(LOOK_EVERY);
+            self.moves().wait(METADATA_POLL_INTERVAL);
         }
         let log = log_key(key);
         self.remove_old(from, to, key);

@@ -19,7 +19,7 @@ use ottla_telemetry::traffic::ReplicaTraffic;
 use super::super::core::effect::{self, Acks, Refusal, Ticket};
 use super::super::producer_holds;
 use super::super::request::{Batch, Done, Produce, Request, RequestError, Writer};
-use super::{Asked, Driver, Log, Turn};
+use super::{Driver, Log, PendingRequest, Turn};
 
 /// A batch that the core has admitted, and that will be appended as part of a group.
 #[derive(Debug)]
@@ -33,12 +33,12 @@ pub(super) struct ToAppend {
 }
 
 /// The new producer ids in one group of appends.
-struct Newcomers<'a> {
-    asked: &'a HashMap<Ticket, Asked>,
+struct NewProducers<'a> {
+    asked: &'a HashMap<Ticket, PendingRequest>,
     admitted: Vec<(ProducerId, &'a Holder)>,
 }
 
-impl Newcomers<'_> {
+impl NewProducers<'_> {
     /// If the log does not know the batch's producer id, checks that the client may create another one, and remembers the id.
     fn admit(&mut self, log: &mut PartitionLog, append: &ToAppend) -> Result<(), RequestError> {
         let batch = BatchView::parse(&append.batch.bytes).ok();
@@ -69,7 +69,7 @@ impl Driver {
             self.forget_foreign_producers();
             let Log::Open(log) = &mut self.log else { break };
             let wall = self.clock.wall();
-            let mut newcomers = Newcomers {
+            let mut newcomers = NewProducers {
                 asked: &self.asked,
                 admitted: Vec::new(),
             };
@@ -181,7 +181,7 @@ fn is_repeat(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
 fn append_one_group(
     log: &mut PartitionLog,
     appends: &mut [ToAppend],
-    newcomers: &mut Newcomers<'_>,
+    newcomers: &mut NewProducers<'_>,
     now: WallMillis,
     policy: &Policy,
     turn: &mut Turn,

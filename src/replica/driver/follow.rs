@@ -21,7 +21,7 @@ use super::log::{Log, bounds};
 const RECENT_RECORDS_MAX: u64 = 100_000;
 
 impl Driver {
-    pub(super) fn hear_leader(&mut self, now: MonoMillis, from: FromLeader) {
+    pub(super) fn apply_fetch_response(&mut self, now: MonoMillis, from: FromLeader) {
         let has_hole_at_end = self.hole_at_end().is_some();
         let shares_start = self.shares_start();
         let Some(follower) = self.core.follower() else {
@@ -29,7 +29,7 @@ impl Driver {
         };
         let log = match &mut self.log {
             Log::Open(log) => log,
-            Log::Unwritten(_) => return self.hear_first(now, from),
+            Log::Unwritten(_) => return self.apply_to_unwritten(now, from),
             _ => return,
         };
         let leader_epoch = from.leader_epoch;
@@ -75,7 +75,7 @@ impl Driver {
                 }
                 match result {
                     Ok(bytes) => self.traffic.add(|flows| &flows.replication_bytes_in, bytes),
-                    Err(error) => self.say(&error),
+                    Err(error) => self.log_append_error(&error),
                 }
                 effect::Event::Replicated {
                     leader_epoch,
@@ -112,7 +112,7 @@ impl Driver {
 
     /// Handles a fetch response for a log that has no files yet, and is therefore empty. Unless the response is empty too, the driver
     /// creates the files and drops the response. The next fetch returns the same data.
-    fn hear_first(&mut self, now: MonoMillis, from: FromLeader) {
+    fn apply_to_unwritten(&mut self, now: MonoMillis, from: FromLeader) {
         if from.offset > Offset::ZERO {
             return;
         }
@@ -148,7 +148,7 @@ impl Driver {
         }
     }
 
-    fn say(&self, error: &FollowerAppendError) {
+    fn log_append_error(&self, error: &FollowerAppendError) {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };

@@ -14,10 +14,10 @@ use ottla_storage::{LogEvent, LogView};
 
 use super::super::core::effect::{self, LogBounds};
 use super::super::core::judge::Eviction;
-use super::super::core::partition::Standing;
+use super::super::core::partition::RoleState;
 use super::super::directories::{Opening, log_key};
 use super::super::{OPEN_PAUSE, OpenFailure, OpenedLog};
-use super::{Driver, Part};
+use super::{AssignedRole, Driver};
 
 /// The state of a partition's log.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub(crate) type Closing = mpsc::SyncSender<()>;
 
 /// The channel on which the driver hands out its log for a move to another directory. The driver drops the sender if the log is not
 /// available. The mover returns the log through [`Replica::opened`](super::super::Replica::opened).
-pub(crate) type Departure = mpsc::SyncSender<PartitionLog>;
+pub(crate) type LogSender = mpsc::SyncSender<PartitionLog>;
 
 impl Driver {
     pub(super) fn open(&mut self, now: MonoMillis) {
@@ -105,14 +105,14 @@ impl Driver {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
-        let is_led = matches!(self.part, Some(Part::Lead(_)));
+        let is_led = matches!(self.part, Some(AssignedRole::Lead(_)));
         let config = self.config.log.clone();
         match self.directories.open(replica, config, is_led) {
             Opening::UnderWay => self.log = Log::Opening { is_scanned: false },
             Opening::Unwritten => {
                 self.turn.is_changed = true;
                 self.log = Log::Unwritten(now);
-                self.play_waiting(now);
+                self.apply_pending_role(now);
             }
         }
     }
@@ -127,7 +127,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn depart(&mut self, taker: &Departure) {
+    pub(super) fn hand_out_log(&mut self, taker: &LogSender) {
         if let Log::Open(log) = &mut self.log
             && !log.is_ready()
         {
@@ -151,7 +151,7 @@ impl Driver {
         // Until the broker has heard from the other replicas, any of them may still need a tombstone or a marker.
         log.hold_deletes();
         // A newly created or recovered log does not list an epoch without records, so record the current epoch again.
-        if let Standing::Leads(state) = self.core.standing()
+        if let RoleState::Leads(state) = self.core.standing()
             && let Some(epoch) = self.core.policy().epoch_in_log(state.leader_epoch)
         {
             log.assign_epoch(epoch);
@@ -169,15 +169,15 @@ impl Driver {
     }
 
     /// Handles the result of reopening the log after a move or a repair.
-    fn arrived(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
+    fn on_reopened(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         match result {
             Ok(OpenedLog { log, .. }) => {
                 self.take_log(log);
                 // A repair may have filled a hole, so wake the fetches that are waiting at it.
-                self.shown = None;
+                self.published_state = None;
                 self.check_invariants(now);
                 self.moved(now);
-                self.play_waiting(now);
+                self.apply_pending_role(now);
             }
             Err(OpenFailure::Offline) => self.end(now, effect::Event::Offline, Disposal::Keep),
             // The mover reports these failures only if it has given up because the node is shutting down.
@@ -187,7 +187,7 @@ impl Driver {
         }
     }
 
-    fn made(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
+    fn on_created(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         self.turn.is_changed = true;
         match result {
             Ok(OpenedLog { log, .. }) => {
@@ -207,8 +207,8 @@ impl Driver {
     pub(super) fn opened(&mut self, now: MonoMillis, result: Result<OpenedLog, OpenFailure>) {
         let is_scanned = match std::mem::replace(&mut self.log, Log::Gone) {
             Log::Opening { is_scanned } => is_scanned,
-            Log::Making => return self.made(now, result),
-            Log::Moving(_) => return self.arrived(now, result),
+            Log::Making => return self.on_created(now, result),
+            Log::Moving(_) => return self.on_reopened(now, result),
             Log::Doomed(disposal) => {
                 self.dispose(result.ok().map(|opened| opened.log), disposal);
                 return;
@@ -223,7 +223,7 @@ impl Driver {
                 self.turn.is_changed = true;
                 self.take_log(log);
                 self.opened_high_watermark = high_watermark;
-                self.play_waiting(now);
+                self.apply_pending_role(now);
             }
             // The recovery scan has finished in the meantime, and no further event will announce that, so retry now.
             Err(OpenFailure::Unrecovered) if is_scanned => self.start_opening(now),
@@ -315,7 +315,7 @@ impl Driver {
         };
         match (log, disposal) {
             (None, Disposal::Keep | Disposal::Close(_)) => {}
-            (Some(log), Disposal::Keep) => self.directories.let_go(&replica, log),
+            (Some(log), Disposal::Keep) => self.directories.close_and_keep(&replica, log),
             (Some(log), Disposal::Close(closing)) => {
                 self.directories.close(&replica, log, move || drop(closing));
             }

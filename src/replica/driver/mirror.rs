@@ -7,7 +7,7 @@ use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError};
 use ottla_storage::time::MonoMillis;
 
 use super::super::core::judge::Removal;
-use super::super::mirrored::{Asked, NotTaken, Step};
+use super::super::mirrored::{NotTaken, Step, StepRequest};
 use super::Driver;
 use super::log::Log;
 use super::remove::NotRemoved;
@@ -29,14 +29,14 @@ impl Driver {
         }
     }
 
-    pub(super) fn mirror(&mut self, now: MonoMillis, asked: Asked) {
+    pub(super) fn mirror(&mut self, now: MonoMillis, asked: StepRequest) {
         let result = self.take_step(now, &asked);
         self.publish();
         // If the mirror has stopped waiting, it learns the result from the view.
         let _ = asked.done.send(result);
     }
 
-    fn take_step(&mut self, now: MonoMillis, asked: &Asked) -> Result<(), NotTaken> {
+    fn take_step(&mut self, now: MonoMillis, asked: &StepRequest) -> Result<(), NotTaken> {
         if !self.core.is_mirrored_in(asked.leader_epoch) {
             return Err(NotTaken::Outdated);
         }

@@ -1,28 +1,28 @@
 //! Ends a turn by publishing the new view and then answering requests. In this order, an acknowledged append is always in the view.
 
 use super::super::core::effect::{Outcome, Refusal};
-use super::super::core::partition::Standing;
+use super::super::core::partition::RoleState;
 use super::super::request::Done;
 use super::super::view::{Change, Followed, Led, View};
-use super::{Driver, Log, Part};
+use super::{AssignedRole, Driver, Log};
 
 impl Driver {
     pub(super) fn publish(&mut self) {
         let standing = self.core.standing();
-        if !self.turn.is_changed && self.shown == Some(standing) {
+        if !self.turn.is_changed && self.published_state == Some(standing) {
             return;
         }
         let waits_for_log = self.waits_for_log();
         let is_being_made = matches!(self.log, Log::Making);
         let view = match (standing, &mut self.log) {
-            (Standing::Leads(state), Log::Unwritten(_) | Log::Making) => View::Led(Led {
+            (RoleState::Leads(state), Log::Unwritten(_) | Log::Making) => View::Led(Led {
                 state,
                 log: self
                     .directories
                     .unwritten(self.core.policy().epoch_in_log(state.leader_epoch)),
             }),
             (
-                Standing::Follows {
+                RoleState::Follows {
                     following,
                     high_watermark,
                 },
@@ -36,7 +36,7 @@ impl Driver {
                 reported_start: ottla_storage::Offset::ZERO,
                 log: self.directories.unwritten(None),
             }),
-            (Standing::Leads(state), Log::Open(log)) => {
+            (RoleState::Leads(state), Log::Open(log)) => {
                 log.note_high_watermark(state.high_watermark);
                 View::Led(Led {
                     state,
@@ -44,7 +44,7 @@ impl Driver {
                 })
             }
             (
-                Standing::Follows {
+                RoleState::Follows {
                     following,
                     high_watermark,
                 },
@@ -63,12 +63,12 @@ impl Driver {
                     log: log.view(),
                 })
             }
-            (Standing::Leads(state), Log::Moving(log)) => View::Led(Led {
+            (RoleState::Leads(state), Log::Moving(log)) => View::Led(Led {
                 state,
                 log: log.clone(),
             }),
             (
-                Standing::Follows {
+                RoleState::Follows {
                     following,
                     high_watermark,
                 },
@@ -82,32 +82,32 @@ impl Driver {
                 reported_start: self.damage.reported_start(log),
                 log: log.clone(),
             }),
-            (Standing::Refuses(Refusal::NotLeader), _) if waits_for_log => View::Closed,
-            (Standing::Refuses(refusal), _) => View::Refused(refusal),
-            (Standing::Leads(_) | Standing::Follows { .. }, _) => {
+            (RoleState::Refuses(Refusal::NotLeader), _) if waits_for_log => View::Closed,
+            (RoleState::Refuses(refusal), _) => View::Refused(refusal),
+            (RoleState::Leads(_) | RoleState::Follows { .. }, _) => {
                 unreachable!("a partition plays its part only with an open log")
             }
         };
         let change = self.change(&view);
-        let before = self.shown.replace(standing);
+        let before = self.published_state.replace(standing);
         self.turn.is_changed = false;
         self.published.publish(view, change);
-        let is_offline = standing == Standing::Refuses(Refusal::Offline);
+        let is_offline = standing == RoleState::Refuses(Refusal::Offline);
         if is_offline
             && before != Some(standing)
             && let Some(replica) = self.replica.upgrade()
         {
             // Report the offline replica, or the controller would leave the leadership here. The report is built from the view, so the view
             // must be published first.
-            self.directories.doubt(replica.key());
+            self.directories.queue_directory_report(replica.key());
         }
     }
 
     /// Whether the replica will lead, or fetch from a leader, once its log is open.
     fn waits_for_log(&self) -> bool {
         match &self.part {
-            Some(Part::Lead(_)) => true,
-            Some(Part::Follow(following)) => following.leader.is_some(),
+            Some(AssignedRole::Lead(_)) => true,
+            Some(AssignedRole::Follow(following)) => following.leader.is_some(),
             None => false,
         }
     }
@@ -124,9 +124,9 @@ impl Driver {
             return other;
         };
         let bounds = (led.log.log_start(), led.log.log_end());
-        let was = std::mem::replace(&mut self.shown_bounds, bounds);
-        let was_stable = std::mem::replace(&mut self.shown_stable, led.last_stable_offset());
-        let (Some(Standing::Leads(before)), after) = (self.shown, led.state) else {
+        let was = std::mem::replace(&mut self.published_bounds, bounds);
+        let was_stable = std::mem::replace(&mut self.published_stable, led.last_stable_offset());
+        let (Some(RoleState::Leads(before)), after) = (self.published_state, led.state) else {
             return other;
         };
         if before.leader_epoch != after.leader_epoch || was.0 != bounds.0 {
@@ -134,7 +134,7 @@ impl Driver {
         }
         // When a transaction ends, `read_committed` consumers can read its records too, and not only the appended marker.
         let ends_transaction =
-            was_stable < before.high_watermark && was_stable != self.shown_stable;
+            was_stable < before.high_watermark && was_stable != self.published_stable;
         // If the high watermark is at the log's end in both views, exactly the appended bytes have become visible.
         let is_level = before.high_watermark == was.1 && after.high_watermark == bounds.1;
         let visible_bytes = if ends_transaction {

@@ -16,7 +16,7 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::log::{Disposal, Log, bounds};
-use super::{Driver, Part};
+use super::{AssignedRole, Driver};
 use crate::Replica;
 use crate::core::effect::{Event, LogBounds};
 use crate::core::judge::{Breach, Eviction, Facts, Fate, Objection, Removal, Step};
@@ -34,7 +34,7 @@ impl Driver {
     fn facts(&self, bounds: LogBounds, last_epoch: Option<LeaderEpoch>) -> Facts {
         Facts {
             standing: self.core.standing(),
-            next_epoch: self.part.as_ref().map(Part::leader_epoch),
+            next_epoch: self.part.as_ref().map(AssignedRole::leader_epoch),
             policy: self.core.policy(),
             floor: self.core.floor(),
             bounds,
@@ -151,7 +151,7 @@ impl Driver {
             (Step::Restart(..), _) | (Step::Truncate(..), true)
         ) {
             // Every waiting fetch has to look at the log again.
-            self.shown = None;
+            self.published_state = None;
             self.decide(now, Event::Restarted(after));
         } else {
             self.moved(now);
@@ -229,7 +229,7 @@ impl Driver {
         now: MonoMillis,
         replica: Arc<Replica>,
     ) -> Option<WallMillis> {
-        if !matches!(self.part, Some(Part::Lead(_))) {
+        if !matches!(self.part, Some(AssignedRole::Lead(_))) {
             return Some(WallMillis::MAX);
         }
         let (key, config) = (log_key(replica.key()), &self.config.log);

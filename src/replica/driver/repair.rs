@@ -14,18 +14,18 @@ use ottla_storage::time::MonoMillis;
 use tokio::sync::oneshot;
 
 use super::super::core::judge::Removal;
-use super::super::core::partition::Standing;
-use super::super::repair::{Lent, Need, Refetch, Trouble, merged};
+use super::super::core::partition::RoleState;
+use super::super::repair::{DamageState, Lent, Need, Refetch, merged};
 use super::remove::NotRemoved;
 use super::{Driver, Log};
 
 /// How long a leader waits for the controller to replace it before it closes its log for a salvage.
-const HANDOVER_PATIENCE: Duration = Duration::from_secs(2);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after a salvage that could not be done, for example on a full disk.
 const SALVAGE_PAUSE: Duration = Duration::from_secs(10);
 
 /// How long a follower whose log starts after its leader's waits for the leader to adopt that start, before copying the missing records.
-const START_PATIENCE: Duration = Duration::from_secs(1);
+const LATER_START_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request for a repair, with the channel for its result.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(crate) enum Order {
 /// The driver's state for tracking and repairing damage.
 #[derive(Debug, Default)]
 pub(super) struct Damage {
-    pub(super) trouble: Trouble,
+    pub(super) trouble: DamageState,
     /// Whether `trouble` or the log may have changed since `trouble` was published.
     pub(super) is_stale: bool,
     suspect_since: Option<MonoMillis>,
@@ -69,11 +69,11 @@ impl Damage {
 
 impl Driver {
     /// Starts any repair that is due, and publishes the damage. Runs at the end of each turn, and returns at once for an intact replica.
-    pub(super) fn tend(&mut self, now: MonoMillis) {
+    pub(super) fn handle_damage(&mut self, now: MonoMillis) {
         if !self.damage.is_stale && !self.damage.trouble.is_damage() {
             return;
         }
-        self.look_at_log();
+        self.refresh_damage();
         if self.damage.trouble.is_suspect {
             self.salvage_if_due(now);
         } else if let Some(hole) = self.hole_at_end()
@@ -93,12 +93,12 @@ impl Driver {
                     was_aligned: trouble.aligned == Some(leader_epoch),
                 });
             }
-            self.look_at_log();
+            self.refresh_damage();
         }
         self.publish_trouble();
     }
 
-    fn look_at_log(&mut self) {
+    fn refresh_damage(&mut self) {
         let trouble = &mut self.damage.trouble;
         match &self.log {
             Log::Open(log) => {
@@ -125,7 +125,7 @@ impl Driver {
                     (true, view.is_suspect(), holes);
             }
             Log::Unwritten(_) | Log::Making => trouble.is_known = true,
-            Log::Doomed(_) | Log::Gone => *trouble = Trouble::default(),
+            Log::Doomed(_) | Log::Gone => *trouble = DamageState::default(),
             _ => {}
         }
         let followed = self.core.follower().map(|it| it.following().leader_epoch);
@@ -155,7 +155,7 @@ impl Driver {
                 || trouble.is_damage()
                 || replica.assigned_directory() == DIRECTORY_DAMAGED)
         {
-            self.directories.doubt(replica.key());
+            self.directories.queue_directory_report(replica.key());
         }
     }
 
@@ -178,7 +178,7 @@ impl Driver {
             .is_some_and(|replica| replica.assigned_directory() == DIRECTORY_DAMAGED);
         let may_close = !self.leads()
             || (is_noted && self.damage.is_stale)
-            || now.since(since) >= HANDOVER_PATIENCE;
+            || now.since(since) >= HANDOVER_TIMEOUT;
         if may_close && now >= self.damage.no_salvage_before {
             self.begin_repair(Repair::Salvage);
         }
@@ -190,7 +190,7 @@ impl Driver {
         (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
         let end = self.bounds().start;
         self.damage.refills_below = self.damage.refills_below.max(end);
-        if now.since(*self.damage.short_since.get_or_insert(now)) >= START_PATIENCE
+        if now.since(*self.damage.short_since.get_or_insert(now)) >= LATER_START_TIMEOUT
             && now >= self.damage.no_salvage_before
             && self.begin_repair(Repair::StartEarlier(start))
             && let Some(replica) = self.replica.upgrade()
@@ -203,11 +203,11 @@ impl Driver {
     pub(super) fn order_repair(&mut self, now: MonoMillis, order: Order) {
         let trouble = &self.damage.trouble;
         let aligned = match self.core.standing() {
-            Standing::Leads(state) => Some(state.leader_epoch),
-            Standing::Follows { following, .. } => trouble
+            RoleState::Leads(state) => Some(state.leader_epoch),
+            RoleState::Follows { following, .. } => trouble
                 .aligned
                 .filter(|epoch| *epoch == following.leader_epoch),
-            Standing::Refuses(_) => None,
+            RoleState::Refuses(_) => None,
         };
         let has_begun = match &order {
             Order::Patch { need, .. } if Some(need.leader_epoch) != aligned => false,
@@ -265,7 +265,7 @@ impl Driver {
     /// Publishes the result of a repair after the log has been reopened.
     pub(super) fn repaired(&mut self, now: MonoMillis, is_done: bool) {
         self.damage.suspect_since = None;
-        self.look_at_log();
+        self.refresh_damage();
         self.publish_trouble();
         match self.damage.running.take() {
             Some(order) => self.finish(order, is_done),

@@ -7,24 +7,24 @@ use ottla_storage::time::MonoMillis;
 
 use super::log::Log;
 use super::remove::NotRemoved;
-use super::{Driver, Part};
+use super::{AssignedRole, Driver};
 use crate::core::effect;
 use crate::core::judge::Removal;
-use crate::tiered::Told;
+use crate::tiered::TierMessage;
 
 impl Driver {
-    pub(super) fn hear_of_tier(&mut self, now: MonoMillis, told: Told) {
+    pub(super) fn handle_tier_message(&mut self, now: MonoMillis, told: TierMessage) {
         match told {
-            Told::Policy(tier) => self.decide(now, effect::Event::Tier(tier)),
-            Told::Producers(earlier) => self.earlier_producers = Some(Box::new(earlier)),
+            TierMessage::Policy(tier) => self.decide(now, effect::Event::Tier(tier)),
+            TierMessage::Producers(earlier) => self.earlier_producers = Some(Box::new(earlier)),
             // A failure can be ignored, because the next round of tiered storage repeats the request.
-            Told::Remove(removal) => drop(self.remove(now, &removal)),
+            TierMessage::Remove(removal) => drop(self.remove(now, &removal)),
         }
     }
 
     /// If the replica is about to lead, ensures that its log continues the remote log. Returns false if the leadership has to wait.
     pub(super) fn reach_floor(&mut self, now: MonoMillis) -> bool {
-        let (Some(floor), Some(Part::Lead(_))) = (self.core.floor(), &self.part) else {
+        let (Some(floor), Some(AssignedRole::Lead(_))) = (self.core.floor(), &self.part) else {
             return true;
         };
         let Log::Open(log) = &self.log else {
@@ -47,7 +47,7 @@ impl Driver {
     }
 
     /// Applies inherited producer state and a pending leadership, once the log is ready for them. Runs at the end of each turn.
-    pub(super) fn tend_tier(&mut self, now: MonoMillis) {
+    pub(super) fn apply_pending_tier_work(&mut self, now: MonoMillis) {
         if let Log::Open(log) = &mut self.log
             && let Some(earlier) = self
                 .earlier_producers
@@ -56,7 +56,7 @@ impl Driver {
             log.inherit_producers(*earlier);
         }
         if self.awaits_floor() {
-            self.play_waiting(now);
+            self.apply_pending_role(now);
         }
     }
 }

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_for_so_many() {
+    fn the_queue_is_bounded_by_request_count() {
         let told = Arc::new(Told::default());
         let mut waiting = Waiting::default();
         for part in 0..Limits::default().request_count {

@@ -176,7 +176,7 @@ fn is_offline(replica: &Replica) -> bool {
 }
 
 #[test]
-fn new_replicas_are_spread_and_told_before_their_logs_are_made() {
+fn new_replicas_are_spread_and_reported_before_their_logs_exist() {
     let pair = Pair::new();
     for number in 0..10 {
         pair.hear(partition(number), ME, DIRECTORY_UNASSIGNED);
@@ -196,7 +196,7 @@ fn new_replicas_are_spread_and_told_before_their_logs_are_made() {
 }
 
 #[test]
-fn a_named_directory_is_taken_and_is_no_news() {
+fn an_assigned_directory_is_used_and_not_reported() {
     let pair = Pair::new();
     let replica = pair.hear(partition(0), ME, pair.id(1));
     pair.write(&replica);
@@ -205,7 +205,7 @@ fn a_named_directory_is_taken_and_is_no_news() {
 }
 
 #[test]
-fn a_start_tells_what_the_journals_say() {
+fn a_restart_reports_the_directories_from_the_journals() {
     let pair = Pair::new();
     let replica = pair.hear(partition(0), ME, pair.id(1));
     pair.write(&replica);
@@ -279,7 +279,7 @@ fn a_follower_makes_a_new_log_in_place_of_a_lost_one_and_a_leader_does_not() {
 
 /// Regression: a log that could not be opened was not reported to the controller, so its broker kept the leadership.
 #[test]
-fn a_log_that_can_not_be_opened_is_told_as_lost() {
+fn a_log_that_cannot_be_opened_is_reported_as_lost() {
     let pair = Pair::new();
     let replica = pair.hear(partition(0), ME, pair.id(0));
     pair.write(&replica);
@@ -322,7 +322,7 @@ fn a_directory_that_hangs_has_lost_its_replicas_until_it_answers() {
 
 /// Regression: while a disk was missing, its replicas continued in another directory. When it returned, the outdated copies were opened.
 #[test]
-fn of_two_copies_the_one_that_the_metadata_name_goes_on() {
+fn the_metadata_choose_between_two_copies_of_a_log() {
     let pair = Pair::new();
     let old = pair.hear(partition(0), OTHER, pair.id(0));
     pair.write(&old);

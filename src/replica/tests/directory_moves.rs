@@ -256,7 +256,7 @@ fn a_move_goes_on_after_a_restart_and_can_be_taken_back() {
 }
 
 #[test]
-fn a_replica_without_records_or_that_is_to_come_gets_its_home() {
+fn empty_and_future_replicas_get_the_requested_directory() {
     let pair = Pair::on([SimDisk::new(), SimDisk::new()]);
     let nowhere = DirectoryId::new(uuid::Uuid::from_u128(1 << 90));
     let move_to = |to| pair.replicas.move_to_directory(key(), to);

@@ -10,7 +10,7 @@ const DECLINED: Result<Step, Objection> = Err(Objection::Unfounded);
 
 fn leader(writers: Writers, is_tiered: bool) -> Facts {
     Facts {
-        standing: Standing::Leads(EpochState {
+        standing: RoleState::Leads(EpochState {
             leader_epoch: 5.into(),
             epoch_start: 30.into(),
             high_watermark: 20.into(),
@@ -41,7 +41,7 @@ fn follower(unclean_epoch: Option<LeaderEpoch>) -> Facts {
     };
     let high_watermark = 20.into();
     Facts {
-        standing: Standing::Follows {
+        standing: RoleState::Follows {
             following,
             high_watermark,
         },

@@ -27,7 +27,7 @@ impl Leader {
     }
 
     /// Whether a handover requires this leader to wait for its followers before it acknowledges a write with `acks=1`.
-    pub(super) fn is_closing(&self, now: MonoMillis) -> bool {
+    pub(super) fn must_wait_for_followers(&self, now: MonoMillis) -> bool {
         if !self.is_handing_over {
             return false;
         }
@@ -40,9 +40,9 @@ impl Leader {
             return;
         }
         // If no follower is in sync, the successor comes from the ELR, whose members are only known to have the committed records.
-        let is_committed = self.promised_alone <= self.high_watermark();
+        let is_committed = self.leader_only_acked_end <= self.high_watermark();
         let is_copied = self.successors().next().is_some()
-            && self.all_successors(|it| it.log_end() >= Some(self.promised_alone));
+            && self.all_successors(|it| it.log_end() >= Some(self.leader_only_acked_end));
         if is_committed || is_copied {
             self.propose(self.successors().collect(), effects);
         }

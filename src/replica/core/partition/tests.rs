@@ -88,9 +88,9 @@ impl World {
 
     fn led(&self) -> Result<EpochState, Refusal> {
         match self.partition.standing() {
-            Standing::Leads(state) => Ok(state),
-            Standing::Follows { .. } => Err(Refusal::NotLeader),
-            Standing::Refuses(refusal) => Err(refusal),
+            RoleState::Leads(state) => Ok(state),
+            RoleState::Follows { .. } => Err(Refusal::NotLeader),
+            RoleState::Refuses(refusal) => Err(refusal),
         }
     }
 
@@ -452,7 +452,7 @@ fn take(world: &mut World, step: &Step) {
             count,
             high_watermark,
         } => {
-            if matches!(world.partition.standing(), Standing::Follows { following, .. }
+            if matches!(world.partition.standing(), RoleState::Follows { following, .. }
                 if following.leader_epoch == epoch(leader_epoch))
             {
                 world.replicated(leader_epoch, count, high_watermark);
@@ -577,7 +577,7 @@ fn the_high_watermark_stands_still_below_the_minimum() {
 }
 
 #[test]
-fn what_waits_ends_with_the_leader_epoch_and_not_in_the_next() {
+fn pending_requests_fail_when_the_leader_epoch_ends() {
     let mut world = World::new(settings(1, true));
     world.lead(leadership(1, 1, &[]));
     let ticket = world.produce(Acks::All, 10);
@@ -785,7 +785,7 @@ fn a_follower_that_lacks_the_leaders_epoch_cuts_to_its_own_and_asks_again() {
 
 /// KAFKA-9491: when a follower restarts its log at the leader's log start, its high watermark must not stay below that offset.
 #[test]
-fn the_high_watermark_goes_with_a_log_that_is_begun_anew() {
+fn restarting_a_log_resets_its_high_watermark() {
     let mut world = World::new(settings(1, false));
     world.follow(1);
     world.replicated(1, 10, 4);
@@ -1012,7 +1012,7 @@ fn a_follower_that_is_not_let_in_holds_up_nobody() {
 
 /// Regression: an idle partition kept timed-out requests until its next event. The periodic ISR check must expire them.
 #[test]
-fn a_look_at_the_set_ends_what_is_over() {
+fn an_isr_check_times_out_expired_requests() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.produce(Acks::Leader, 10);
@@ -1026,7 +1026,7 @@ fn a_look_at_the_set_ends_what_is_over() {
 
 /// If this broker has missed an epoch, another broker may have led in it, and the follower may have truncated its log.
 #[test]
-fn what_a_follower_had_counts_only_in_the_very_next_leader_epoch() {
+fn follower_progress_carries_over_only_to_the_next_epoch() {
     for (next, committed) in [(2, 10), (3, 0)] {
         let mut world = World::new(settings(2, false));
         world.lead(leadership(1, 1, &[]));
@@ -1082,7 +1082,7 @@ fn a_follower_is_let_in_only_without_the_deleted_records() {
 /// `NOT_ENOUGH_REPLICAS` tells a client that its batch was not written, so the client sends it again. A batch that is already in the log
 /// must therefore never get that error, even if the ISR shrinks below its minimum.
 #[test]
-fn what_is_appended_is_never_called_unwritten() {
+fn an_appended_batch_never_gets_not_enough_replicas() {
     let mut world = World::new(settings(2, false));
     world.lead(leadership(1, 1, &[2]));
     let ticket = world.produce(Acks::All, 10);

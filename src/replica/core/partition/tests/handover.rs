@@ -99,7 +99,7 @@ fn a_withdrawn_handover_holds_nothing_back() {
 /// The change that adds a move's last replica to the ISR also requests the handover. The leader learns of that request only from the
 /// metadata, which arrive after the controller's answer.
 #[test]
-fn a_handover_is_heard_of_after_the_answer_to_the_same_change() {
+fn a_handover_request_applies_after_the_isr_answer_of_the_same_epoch() {
     let mut world = World::new(settings(1, false));
     world.lead(leadership(1, 1, &[]));
     world.fetch(2, Offset::ZERO, true);
