@@ -172,7 +172,7 @@ impl Admission {
                 Reply::Silent | Reply::Waiting(_) | Reply::Held(_) => Ok(()),
             };
             let principal = session
-                .take_news()
+                .take_login_result()
                 .transpose()
                 .map_err(CloseReason::Refused)?;
             sent?;

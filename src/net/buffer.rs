@@ -29,8 +29,8 @@ const UNUSED_FOR: Duration = Duration::from_secs(5);
 /// The idle receive buffers of one data core.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
-    small: Shelf,
-    large: Shelf,
+    small: BufferStack,
+    large: BufferStack,
     /// Whether [`free_unused`] is awake. It sleeps while the pool has nothing to free.
     is_watched: bool,
     grown: Rc<Notify>,
@@ -38,13 +38,13 @@ pub(crate) struct Pool {
 
 /// A stack of idle buffers of one size.
 #[derive(Debug, Default)]
-struct Shelf {
+struct BufferStack {
     buffers: Vec<BytesMut>,
     /// The number of buffers that have not been used since the last call of `shrink`.
     unused: usize,
 }
 
-impl Shelf {
+impl BufferStack {
     fn pop(&mut self) -> Option<BytesMut> {
         let buffer = self.buffers.pop();
         self.unused = self.unused.min(self.buffers.len());
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_is_never_exceeded_but_by_one_alone() {
+    fn only_a_sole_reservation_may_start_above_the_limit() {
         let budget = Budget::new(100);
         let alone = budget.try_take(150).unwrap();
         assert!(budget.try_take(1).is_none());

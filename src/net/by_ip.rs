@@ -109,7 +109,7 @@ pub(super) struct ByIp {
 
 /// A guard that counts one connection towards its address's limit until it is dropped.
 #[derive(Debug)]
-pub(super) struct OfIp {
+pub(super) struct IpCountGuard {
     table: Arc<ByIp>,
     ip: IpAddr,
 }
@@ -123,7 +123,7 @@ impl ByIp {
     }
 
     /// Counts a new connection from `ip`. Returns `None` if that address has reached its limit.
-    pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Option<OfIp> {
+    pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Option<IpCountGuard> {
         let rules = self.quota.0.load();
         let mut counts = self.counts();
         let count = counts.get(&ip).copied().unwrap_or(0);
@@ -137,7 +137,7 @@ impl ByIp {
             return None;
         }
         counts.insert(ip, count + 1);
-        Some(OfIp {
+        Some(IpCountGuard {
             table: Arc::clone(self),
             ip,
         })
@@ -148,7 +148,7 @@ impl ByIp {
     }
 }
 
-impl Drop for OfIp {
+impl Drop for IpCountGuard {
     fn drop(&mut self) {
         let mut counts = self.table.counts();
         if let Some(count) = counts.get_mut(&self.ip) {

@@ -36,7 +36,7 @@ use super::admit::Admitted;
 use super::buffer::{Budget, LARGE, Pool, SMALL, Share};
 use super::last_read;
 use super::output::{Output, Progress};
-use super::pace::Pace;
+use super::pace::StallDetector;
 use super::session::Session;
 use super::stopwatch::Stopwatch;
 use super::stream::Stream;
@@ -181,7 +181,7 @@ pub(crate) struct Connection<S> {
     /// The budget reserved for the frame in `buffer`, once its size is known. It covers the received bytes and room for the next read.
     share: Option<Share>,
     /// Detects whether the incomplete frame in `buffer` has stalled.
-    pace: Pace,
+    pace: StallDetector,
     /// The unanswered requests, in the order of their arrival.
     slots: VecDeque<Slot>,
     output: Output,
@@ -218,7 +218,7 @@ impl<S: Service> Connection<S> {
             last_frame: 0,
             longest_frame: 0,
             share: None,
-            pace: Pace::new(shared.frame_within),
+            pace: StallDetector::new(shared.frame_within),
             slots: VecDeque::new(),
             output: Output::default(),
             sending: VecDeque::new(),
@@ -314,7 +314,7 @@ impl<S: Service> Connection<S> {
     /// Splits complete frames off the buffer and starts their requests. Returns whether it made progress.
     fn start_frames(&mut self, turn: &Turn) -> bool {
         let mut progress = false;
-        while self.heed_session_and_quota() && !(progress && turn.is_over()) {
+        while self.apply_session_and_quota() && !(progress && turn.is_over()) {
             match self.next_frame() {
                 Ok(Some((frame, share))) => {
                     progress = true;
@@ -359,11 +359,11 @@ impl<S: Service> Connection<S> {
     }
 
     /// Applies any login result or quota throttle that earlier requests have caused. Returns whether the next request may start.
-    fn heed_session_and_quota(&mut self) -> bool {
+    fn apply_session_and_quota(&mut self) -> bool {
         match self
             .session
             .as_ref()
-            .and_then(|session| session.take_news())
+            .and_then(|session| session.take_login_result())
         {
             Some(Ok(principal)) => self.service.authenticated(principal),
             Some(Err(refusal)) => self.end = Some(CloseReason::Refused(refusal).into()),
@@ -404,7 +404,7 @@ impl<S: Service> Connection<S> {
         }
         self.last_frame = size;
         self.longest_frame = self.longest_frame.max(size);
-        self.pace.rest();
+        self.pace.reset();
         Ok(frame::cut(&mut self.buffer, limit)?.zip(self.share.take()))
     }
 
@@ -608,7 +608,7 @@ impl<S: Service> Connection<S> {
         }
         let received = self.buffer.len();
         if received == 0 || !self.wants_bytes() {
-            self.pace.rest();
+            self.pace.reset();
         } else {
             let is_awaited = self.shared.budget.is_awaited();
             if self.pace.poll_stalled(received, is_awaited, cx).is_ready() {

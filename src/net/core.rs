@@ -19,33 +19,33 @@ use tokio::task::LocalSet;
 
 use super::admit::Admission;
 use super::buffer::{Budget, Pool, free_unused};
-use super::by_ip::OfIp;
+use super::by_ip::IpCountGuard;
 use super::connection::{Connection, ConnectionLimits, End, Shared};
-use super::descriptors::{Pass, Seated};
+use super::descriptors::{AccountedService, DescriptorGuard};
 use super::last_read;
 use super::listener::Guard;
 use crate::reply::{CloseReason, Service};
 
 /// The maximum number of accepted sockets that can wait in one core's queue.
-const DEALT_COUNT_MAX: usize = 128;
+const QUEUED_SOCKETS_MAX: usize = 128;
 
 /// The listener's handle to a data core.
 #[derive(Debug)]
 pub(crate) struct CoreHandle {
-    sockets: mpsc::Sender<Dealt>,
+    sockets: mpsc::Sender<AssignedSocket>,
     pub(super) connections: Arc<AtomicUsize>,
     thread: JoinHandle<()>,
 }
 
 /// An accepted socket in a core's queue. It already counts as one of that core's connections.
 #[derive(Debug)]
-struct Dealt {
+struct AssignedSocket {
     socket: TcpStream,
     peer: SocketAddr,
     /// How long the connection must wait because its address has exceeded the connection rate.
     delay: Duration,
-    count: (Count, OfIp),
-    pass: Option<Pass>,
+    count: (Count, IpCountGuard),
+    pass: Option<DescriptorGuard>,
 }
 
 /// A guard that decrements a core's connection count when it is dropped.
@@ -91,7 +91,7 @@ pub trait CoreStart: Clone + Send + 'static {
 impl CoreHandle {
     /// Starts the thread.
     pub(crate) fn start<F: CoreStart>(config: CoreConfig, start: F) -> io::Result<Self> {
-        let (sockets, dealt) = mpsc::channel(DEALT_COUNT_MAX);
+        let (sockets, dealt) = mpsc::channel(QUEUED_SOCKETS_MAX);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
@@ -116,18 +116,18 @@ impl CoreHandle {
 
     /// Passes a socket to the core. Blocks while the core's queue is full, so that a burst of connections waits in the kernel's backlog
     /// instead of being refused. If the core has exited, closes the socket and returns `false`.
-    pub(super) fn deal(
+    pub(super) fn assign(
         &self,
         socket: TcpStream,
         peer: SocketAddr,
-        of_ip: OfIp,
+        of_ip: IpCountGuard,
         delay: Duration,
-        pass: Option<Pass>,
+        pass: Option<DescriptorGuard>,
     ) -> bool {
         self.connections.fetch_add(1, Ordering::AcqRel);
         let count = (Count(self.connections.clone()), of_ip);
         self.sockets
-            .blocking_send(Dealt {
+            .blocking_send(AssignedSocket {
                 socket,
                 peer,
                 delay,
@@ -151,7 +151,11 @@ impl CoreHandle {
     }
 }
 
-async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Receiver<Dealt>) {
+async fn serve<F: CoreStart>(
+    config: CoreConfig,
+    start: F,
+    mut dealt: mpsc::Receiver<AssignedSocket>,
+) {
     let shared = Rc::new(Shared {
         pool: RefCell::new(Pool::default()),
         budget: config.budget,
@@ -164,7 +168,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
     let admission = Rc::new(Admission::new(config.policy, config.strangers_max));
     let service = start.start(config.index);
     let connections = Rc::new(RefCell::new(tokio::task::JoinSet::new()));
-    while let Some(Dealt {
+    while let Some(AssignedSocket {
         socket,
         peer,
         delay,
@@ -177,9 +181,9 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
         if !config.accepting.load(Ordering::Acquire) {
             continue;
         }
-        match take_over(socket, config.guard.silence_max) {
+        match configure_socket(socket, config.guard.silence_max) {
             Ok(socket) => {
-                let service = Seated::new(service(peer), pass);
+                let service = AccountedService::new(service(peer), pass);
                 let admission = admission.clone();
                 let shared = shared.clone();
                 let unauthenticated = config.unauthenticated.clone();
@@ -189,7 +193,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
                     // Create the future inside `select!`. If it were moved there, the task would reserve memory for both copies.
                     let (end, client_id) = tokio::select! {
                         biased;
-                        ended = live((socket, peer, delay), service, (admission, shared), stopping) => ended,
+                        ended = run_connection((socket, peer, delay), service, (admission, shared), stopping) => ended,
                         () = displaced => (End::Displaced, None),
                     };
                     unauthenticated.add(matches!(end, End::Closed(CloseReason::Refused(_))).into());
@@ -210,7 +214,7 @@ async fn serve<F: CoreStart>(config: CoreConfig, start: F, mut dealt: mpsc::Rece
 }
 
 /// Waits for `delay`, then authenticates and serves one connection. Returns why it ended, and its client id.
-async fn live<S: Service>(
+async fn run_connection<S: Service>(
     (socket, peer, delay): (tokio::net::TcpStream, SocketAddr, Duration),
     mut service: S,
     (admission, shared): (Rc<Admission>, Rc<Shared>),
@@ -241,7 +245,7 @@ async fn live<S: Service>(
     }
 }
 
-fn take_over(
+fn configure_socket(
     socket: TcpStream,
     silence_max: Option<Duration>,
 ) -> io::Result<tokio::net::TcpStream> {
@@ -270,7 +274,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         for silence_max in [None, Some(Duration::from_secs(10))] {
             let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-            let taken = take_over(listener.accept().unwrap().0, silence_max).unwrap();
+            let taken = configure_socket(listener.accept().unwrap().0, silence_max).unwrap();
             let socket = SockRef::from(&taken);
             assert_eq!(socket.keepalive().unwrap(), silence_max.is_some());
             #[cfg(target_os = "linux")]

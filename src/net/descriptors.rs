@@ -8,8 +8,8 @@
 //!   full node therefore still reads the first request of every new connection, and recognises other nodes and the command line.
 //! - A connection whose first request was served is never closed to make room.
 
+mod accounted;
 mod lobby;
-mod seated;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -24,8 +24,8 @@ use ottla_telemetry::counters::Counter;
 use ottla_telemetry::holdings::{Hold, Holdings, Kind, Pool, Refusal, Size};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+pub(crate) use self::accounted::AccountedService;
 use self::lobby::{Lobby, Ticket};
-pub(crate) use self::seated::Seated;
 pub use self::shares::Process;
 use self::shares::{CONNECTION_BYTES, Caller, DirectoryUse, Shares};
 
@@ -95,26 +95,26 @@ struct Room {
 
 /// Accounts for the file descriptors of one listener's new connections.
 #[derive(Debug)]
-pub(crate) struct Entrance {
+pub(crate) struct ListenerDescriptors {
     descriptors: Arc<Descriptors>,
     lobby: Arc<Lobby>,
 }
 
-impl Entrance {
+impl ListenerDescriptors {
     pub(crate) fn new(descriptors: Arc<Descriptors>) -> Self {
         let lobby = Lobby::new(descriptors.shares.lobby);
         Self { descriptors, lobby }
     }
 
     /// Accounts for a new connection. Increments `refused` if that displaces another connection from the lobby.
-    pub(crate) fn enter(&self, address: IpAddr, refused: &Counter) -> Pass {
+    pub(crate) fn enter(&self, address: IpAddr, refused: &Counter) -> DescriptorGuard {
         let descriptors = self.descriptors.clone();
         let room = descriptors.divide();
         if shares::takes_silent(room.limit, room.free) {
             let holder = descriptors
                 .holdings
                 .holder(principal::ANONYMOUS, "", address);
-            return Pass {
+            return DescriptorGuard {
                 place: Some(Place::Ledger(holder.hold(Kind::Connections, CONNECTION))),
                 displaced: None,
                 descriptors,
@@ -122,7 +122,7 @@ impl Entrance {
             };
         }
         let (ticket, displaced) = self.lobby.enter(address, refused);
-        Pass {
+        DescriptorGuard {
             place: Some(Place::Lobby { _ticket: ticket }),
             displaced: Some(displaced),
             descriptors,
@@ -133,7 +133,7 @@ impl Entrance {
 
 /// A guard that accounts for one connection's file descriptor until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Pass {
+pub(crate) struct DescriptorGuard {
     descriptors: Arc<Descriptors>,
     address: IpAddr,
     /// The share to which the descriptor is charged. `None` once the connection has been refused.
@@ -149,13 +149,13 @@ enum Place {
     Reserve { _permit: OwnedSemaphorePermit },
 }
 
-impl Pass {
+impl DescriptorGuard {
     fn is_in_lobby(&self) -> bool {
         matches!(self.place, Some(Place::Lobby { .. }))
     }
 
     /// Charges the connection to a client that has logged in, but has sent no request yet.
-    fn rename(&mut self, principal: &str, client_id: &str) {
+    fn charge_to_principal(&mut self, principal: &str, client_id: &str) {
         if let Some(Place::Ledger(hold)) = &mut self.place {
             let holdings = &self.descriptors.holdings;
             hold.move_to(&holdings.holder(principal, client_id, self.address));
@@ -189,7 +189,7 @@ impl Pass {
     }
 }
 
-impl Drop for Pass {
+impl Drop for DescriptorGuard {
     fn drop(&mut self) {
         self.place = None;
         self.descriptors.divide();

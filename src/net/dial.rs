@@ -15,10 +15,10 @@ use ottla_telemetry::clock;
 use tokio::net::{TcpStream, lookup_host};
 
 /// The minimum time between two warnings about the same host.
-const SAY_EVERY: Duration = Duration::from_secs(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time of the last warning about each unreachable host. The map stays small, because only configured and registered nodes are dialled.
-static SAID: Mutex<BTreeMap<String, MonoMillis>> = Mutex::new(BTreeMap::new());
+static LAST_WARNED: Mutex<BTreeMap<String, MonoMillis>> = Mutex::new(BTreeMap::new());
 
 /// Connects as [`TcpStream::connect`] does. Must be called within a runtime.
 ///
@@ -55,9 +55,9 @@ async fn resolve(host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
 /// Logs why `host` is unreachable. The warning is rate-limited, because callers retry many times per second.
 pub(super) fn warn_seldom(host: &str, reason: std::fmt::Arguments<'_>) {
     let now = clock::mono();
-    let mut said = SAID.lock();
+    let mut said = LAST_WARNED.lock();
     let last = said.get(host);
-    if last.is_none_or(|last| now.since(*last) >= SAY_EVERY) {
+    if last.is_none_or(|last| now.since(*last) >= WARN_INTERVAL) {
         said.insert(host.to_owned(), now);
         tracing::warn!("{reason}");
     }
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_to_itself_is_told_from_one_to_a_peer() {
+    async fn a_self_connection_is_detected() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let own = socket.local_addr().unwrap();

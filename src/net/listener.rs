@@ -21,7 +21,7 @@ use super::buffer::{Budget, SMALL};
 use super::by_ip::{ByIp, ConnectionQuota, Rates};
 use super::connection::ConnectionLimits;
 use super::core::{CoreConfig, CoreHandle, CoreStart};
-use super::descriptors::{Descriptors, Entrance};
+use super::descriptors::{Descriptors, ListenerDescriptors};
 
 /// The pause after `accept` has failed, for example because no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -292,7 +292,7 @@ impl Server {
             by_core: cores.iter().map(|core| core.connections.clone()).collect(),
             ..ConnectionCounts::default()
         });
-        let dealer = Dealer {
+        let dealer = AcceptLoop {
             counts: counts.clone(),
             socket: socket.clone(),
             accepting: accepting.clone(),
@@ -300,7 +300,7 @@ impl Server {
             quota: config.quota.clone(),
             by_ip: ByIp::new(config.quota.clone()),
             rates: Rates::default(),
-            entrance: listener.descriptors.map(Entrance::new),
+            entrance: listener.descriptors.map(ListenerDescriptors::new),
             cores,
         };
         let thread = std::thread::Builder::new()
@@ -337,7 +337,7 @@ impl Server {
         let mut cores = Vec::new();
         for mut server in servers {
             if let Some(acceptor) = server.acceptor.take() {
-                cores.extend(server.refuse(acceptor).join().unwrap_or_default());
+                cores.extend(server.stop_accepting(acceptor).join().unwrap_or_default());
                 server.stopping.notify_waiters();
             }
         }
@@ -345,7 +345,7 @@ impl Server {
     }
 
     /// Stops accepting connections, and returns the accept thread. The port is released when that thread has exited.
-    fn refuse(&self, acceptor: Acceptor) -> JoinHandle<Vec<CoreHandle>> {
+    fn stop_accepting(&self, acceptor: Acceptor) -> JoinHandle<Vec<CoreHandle>> {
         self.accepting.store(false, Ordering::Release);
         // Shutting the socket down wakes the thread that is blocked in `accept`. Connecting to the socket would wake it too, but that fails
         // if the machine has lost the address or the backlog is full.
@@ -359,14 +359,14 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if let Some(acceptor) = self.acceptor.take() {
-            drop(self.refuse(acceptor));
+            drop(self.stop_accepting(acceptor));
             self.stopping.notify_waiters();
         }
     }
 }
 
 /// The accept loop.
-struct Dealer {
+struct AcceptLoop {
     counts: Arc<ConnectionCounts>,
     socket: Arc<TcpListener>,
     accepting: Arc<AtomicBool>,
@@ -374,11 +374,11 @@ struct Dealer {
     quota: Arc<ConnectionQuota>,
     by_ip: Arc<ByIp>,
     rates: Rates,
-    entrance: Option<Entrance>,
+    entrance: Option<ListenerDescriptors>,
     cores: Vec<CoreHandle>,
 }
 
-impl Dealer {
+impl AcceptLoop {
     fn run(mut self) -> Vec<CoreHandle> {
         loop {
             let accepted = self.socket.accept();
@@ -413,7 +413,7 @@ impl Dealer {
         let entrance = self.entrance.as_ref();
         let pass = || entrance.map(|it| it.enter(peer.ip(), &self.counts.refused));
         let is_dealt = count < self.quota.count_max()
-            && fewest.is_some_and(|core| core.deal(socket, peer, of_ip, delay, pass()));
+            && fewest.is_some_and(|core| core.assign(socket, peer, of_ip, delay, pass()));
         if is_dealt {
             self.counts.accepted.add(1);
         } else {

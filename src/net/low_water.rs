@@ -4,7 +4,7 @@
 //! A TLS client may send a batch as a thousand small records. Reading each record separately costs more than decrypting it.
 //!
 //! - The mark never exceeds the number of bytes that are certain to arrive, so it never delays the end of a frame.
-//! - Bytes below the mark are read after at most [`PATIENCE`], so that a slow client does not appear stalled.
+//! - Bytes below the mark are read after at most [`MARK_TIMEOUT`], so that a slow client does not appear stalled.
 
 use std::io;
 use std::os::fd::AsFd as _;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, Sleep};
 const RECORD_MAX: usize = 5 + (16 << 10) + 2048;
 /// The highest mark. It is low enough for the received bytes to still be in the processor's cache when they are read.
 const MARK_MAX: usize = 256 << 10;
-const PATIENCE: Duration = Duration::from_millis(20);
+const MARK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The low-water mark of one socket.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl LowWater {
         let mark = if wanted < RECORD_MAX {
             self.waiting = None;
             0
-        } else if self.is_patient(missing, cx) {
+        } else if self.has_recent_progress(missing, cx) {
             wanted
         } else {
             0
@@ -57,13 +57,13 @@ impl LowWater {
         Ok(())
     }
 
-    /// Whether the frame has made progress within the last `PATIENCE`.
-    fn is_patient(&mut self, missing: usize, cx: &mut Context<'_>) -> bool {
-        let begin = || (missing, Box::pin(tokio::time::sleep(PATIENCE)));
+    /// Whether the frame has made progress within the last `MARK_TIMEOUT`.
+    fn has_recent_progress(&mut self, missing: usize, cx: &mut Context<'_>) -> bool {
+        let begin = || (missing, Box::pin(tokio::time::sleep(MARK_TIMEOUT)));
         let (before, timer) = self.waiting.get_or_insert_with(begin);
         if *before != missing {
             *before = missing;
-            timer.as_mut().reset(Instant::now() + PATIENCE);
+            timer.as_mut().reset(Instant::now() + MARK_TIMEOUT);
         }
         timer.as_mut().poll(cx).is_pending()
     }

@@ -16,11 +16,11 @@ use tokio::time::{Instant, Sleep};
 use super::buffer::SMALL;
 
 /// The number of progress checks in each window.
-const LOOKS: u32 = 12;
+const CHECKS_PER_WINDOW: u32 = 12;
 
 /// Tracks the progress of one connection's incomplete frame.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct StallDetector {
     within: Duration,
     window: Option<Window>,
     /// The timer for the next check. It may still be set for an earlier window, and is then reset when it fires. That is cheaper than
@@ -45,7 +45,7 @@ impl Window {
     }
 }
 
-impl Pace {
+impl StallDetector {
     /// `within` is the length of a window.
     pub(crate) fn new(within: Duration) -> Self {
         Self {
@@ -56,7 +56,7 @@ impl Pace {
     }
 
     /// Ends the current window, because the frame is complete or the connection is not reading.
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.window = None;
     }
 
@@ -70,7 +70,7 @@ impl Pace {
     ) -> Poll<()> {
         loop {
             let window = self.window.get_or_insert_with(|| Window::begin(received));
-            let due = window.last_look.0 + self.within / LOOKS;
+            let due = window.last_look.0 + self.within / CHECKS_PER_WINDOW;
             let timer = self
                 .timer
                 .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(due)));
@@ -90,7 +90,7 @@ impl Pace {
             } else {
                 window.last_look = (now, received);
             }
-            timer.as_mut().reset(now + self.within / LOOKS);
+            timer.as_mut().reset(now + self.within / CHECKS_PER_WINDOW);
         }
     }
 }
@@ -104,11 +104,11 @@ mod tests {
     #[tokio::test]
     async fn slow_is_not_stalled_and_each_frame_has_its_time() {
         const WITHIN: Duration = Duration::from_millis(100);
-        let mut pace = Pace::new(WITHIN);
+        let mut pace = StallDetector::new(WITHIN);
         let mut is_stalled = |received: Option<usize>| {
             let mut cx = Context::from_waker(Waker::noop());
             let Some(received) = received else {
-                pace.rest();
+                pace.reset();
                 return false;
             };
             pace.poll_stalled(received, false, &mut cx).is_ready()
@@ -123,7 +123,7 @@ mod tests {
     }
 
     /// Simulates the passing of `time`.
-    async fn pass(pace: &mut Pace, time: Duration) {
+    async fn pass(pace: &mut StallDetector, time: Duration) {
         let window = pace.window.as_mut().unwrap();
         window.begin.0 -= time;
         window.last_look.0 -= time;
@@ -132,19 +132,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_stands_still_makes_room_sooner_if_others_wait() {
+    async fn a_stall_is_detected_sooner_if_others_wait_for_the_budget() {
         const WITHIN: Duration = Duration::from_mins(2);
         let mut cx = Context::from_waker(Waker::noop());
-        let mut pace = Pace::new(WITHIN);
+        let mut pace = StallDetector::new(WITHIN);
         assert!(pace.poll_stalled(4, true, &mut cx).is_pending());
         for received in 5..9 {
-            pass(&mut pace, WITHIN / LOOKS).await;
+            pass(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
             let stalled = pace.poll_stalled(received, true, &mut cx);
             assert!(stalled.is_pending(), "it moves");
         }
-        pass(&mut pace, WITHIN / LOOKS).await;
+        pass(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
         assert!(pace.poll_stalled(8, false, &mut cx).is_pending());
-        pass(&mut pace, WITHIN / LOOKS).await;
+        pass(&mut pace, WITHIN / CHECKS_PER_WINDOW).await;
         assert!(pace.poll_stalled(8, true, &mut cx).is_ready());
     }
 }

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use crate::reply::{CloseReason, Reply, Response};
 
 /// The minimum time between two re-authentications, because each one costs a password hash.
-const DISTANCE: Duration = Duration::from_secs(1);
+const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The longest session lifetime. It is practically unlimited, but cannot overflow an `Instant`.
 const LIFETIME_MAX: Duration = Duration::from_hours(365 * 24);
 
@@ -46,8 +46,8 @@ pub(super) struct Session {
     established: RefCell<Option<Established>>,
     /// Whether a login must succeed before other requests are served.
     is_pending: Cell<bool>,
-    /// The principal of a successful first login, or the reason for a failed login. The connection collects it with `take_news`.
-    news: RefCell<Option<Result<Arc<str>, Refusal>>>,
+    /// The principal of a successful first login, or the reason for a failed login. The connection collects it with `take_login_result`.
+    login_result: RefCell<Option<Result<Arc<str>, Refusal>>>,
 }
 
 #[derive(Debug, Default)]
@@ -78,13 +78,13 @@ struct Established {
 
 /// The fields of a request's header that are needed to encode its response.
 #[derive(Clone, Copy)]
-struct Asked {
+struct RequestId {
     api: ApiKey,
     version: i16,
     correlation_id: i32,
 }
 
-impl Asked {
+impl RequestId {
     fn answer(self, body: impl FnOnce(&mut Writer, i16)) -> Reply {
         let Self {
             api,
@@ -109,7 +109,7 @@ impl Session {
                 client,
                 state: RefCell::default(),
                 established: RefCell::default(),
-                news: RefCell::default(),
+                login_result: RefCell::default(),
             })
         })
     }
@@ -121,8 +121,8 @@ impl Session {
 
     /// Takes the principal of a first login that has just succeeded, or the reason why a login has failed. After a failure, the connection
     /// must send its queued responses and close.
-    pub(super) fn take_news(&self) -> Option<Result<Arc<str>, Refusal>> {
-        self.news.take()
+    pub(super) fn take_login_result(&self) -> Option<Result<Arc<str>, Refusal>> {
+        self.login_result.take()
     }
 
     /// Returns the reason why the login in progress will fail, if it is already known. It can then be logged even if the client disconnects
@@ -138,12 +138,12 @@ impl Session {
 
     /// Returns the reply to a frame that is part of a login or must be rejected. Returns `None` if the service should handle the frame.
     ///
-    /// The caller must wait for the reply and call [`Session::take_news`] before it starts another frame.
+    /// The caller must wait for the reply and call [`Session::take_login_result`] before it starts another frame.
     pub(super) fn intercept(self: &Rc<Self>, frame: &BytesMut) -> Option<Reply> {
         let key = frame.first_chunk().copied().map_or(-1, i16::from_be_bytes);
         let reply = match self.state.take() {
             State::Exchanging(login, exchange) => {
-                self.clone().go_on(login, exchange, frame.clone())
+                self.clone().continue_login(login, exchange, frame.clone())
             }
             State::Idle if key == ApiKey::SaslHandshake.code() && self.may_begin() => {
                 self.clone().begin(frame.clone())
@@ -166,7 +166,7 @@ impl Session {
             session.ends.is_some()
                 && session
                     .renewed
-                    .is_none_or(|renewed| renewed.elapsed() >= DISTANCE)
+                    .is_none_or(|renewed| renewed.elapsed() >= REAUTH_INTERVAL_MIN)
         })
     }
 
@@ -240,7 +240,7 @@ impl Session {
         })
     }
 
-    fn go_on(self: Rc<Self>, login: Login, exchange: Exchange, frame: BytesMut) -> Reply {
+    fn continue_login(self: Rc<Self>, login: Login, exchange: Exchange, frame: BytesMut) -> Reply {
         Reply::held(async move {
             if login.is_bare {
                 let answer = self.step(login, exchange, &frame).await;
@@ -282,7 +282,7 @@ impl Session {
     }
 
     /// The reply to a request that comes between a handshake and the end of its login.
-    async fn interrupted(&self, asked: Asked) -> Reply {
+    async fn interrupted(&self, asked: RequestId) -> Reply {
         let error_code = ErrorCode::IllegalSaslState;
         let served = asked.api.served();
         let reply = match asked.api {
@@ -360,7 +360,7 @@ impl Session {
                 )));
             }
             none => {
-                self.news.replace(Some(Ok(principal.clone())));
+                self.login_result.replace(Some(Ok(principal.clone())));
                 *none = Some(Established {
                     mechanism: login.mechanism,
                     principal,
@@ -376,11 +376,11 @@ impl Session {
     async fn fail(&self, refusal: Refusal) {
         self.is_pending.set(true);
         tokio::time::sleep(self.policy.failure_delay).await;
-        self.news.replace(Some(Err(refusal)));
+        self.login_result.replace(Some(Err(refusal)));
     }
 }
 
-fn header(frame: &[u8]) -> Result<(Asked, Reader<'_>), CloseReason> {
+fn header(frame: &[u8]) -> Result<(RequestId, Reader<'_>), CloseReason> {
     let mut reader = Reader::new(frame);
     let RequestHeader {
         api,
@@ -389,7 +389,7 @@ fn header(frame: &[u8]) -> Result<(Asked, Reader<'_>), CloseReason> {
         ..
     } = RequestHeader::decode(&mut reader)?;
     Ok((
-        Asked {
+        RequestId {
             api,
             version,
             correlation_id,

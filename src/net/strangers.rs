@@ -117,7 +117,7 @@ mod tests {
 
     /// Regression: a connection was closed in the middle of its login, because a flood from another address had made it the oldest.
     #[test]
-    fn a_flood_displaces_its_own_and_those_that_stand_still() {
+    fn a_flood_displaces_its_own_stalled_connections() {
         let strangers = Strangers::new(3);
         let (client, flood) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
         let mut all = [client, flood, flood].map(|address| strangers.enter(address));

@@ -269,7 +269,7 @@ fn answers_come_in_the_order_of_the_requests() {
 
 /// A batch can remain in its partition's queue after its request has been answered or its connection has closed.
 #[test]
-fn what_is_kept_of_an_answered_request_still_counts() {
+fn retained_request_bytes_count_after_the_response() {
     let node = Node::start(limits());
     let mut client = node.connect();
     let mut request = vec![b'k'; 700_000];
@@ -482,7 +482,7 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
 
 /// Regression: clients that announced large frames and sent almost none of their bytes used up the whole memory budget.
 #[test]
-fn of_a_frame_that_is_half_sent_counts_what_has_come() {
+fn a_partial_frame_is_charged_by_its_received_bytes() {
     let node = Node::start(limits());
     let stalled: Vec<_> = (0..20)
         .map(|_| {
@@ -502,7 +502,7 @@ fn of_a_frame_that_is_half_sent_counts_what_has_come() {
 
 /// Partly received frames fill the whole budget, and all of them must still complete.
 #[test]
-fn frames_that_fill_the_room_together_come_through() {
+fn partial_frames_that_fill_the_budget_still_complete() {
     let node = Node::start(ConnectionLimits {
         in_flight_bytes: 8 << 20,
         ..limits()

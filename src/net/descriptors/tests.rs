@@ -8,7 +8,7 @@ use crate::peers::FOLLOWER_CLIENT_ID;
 
 const HOST: [u8; 4] = [10, 0, 0, 1];
 
-fn entrance() -> Entrance {
+fn entrance() -> ListenerDescriptors {
     let process = Process {
         open_files_max: 1024,
         memory_bytes: 1 << 30,
@@ -16,10 +16,14 @@ fn entrance() -> Entrance {
         listeners: 1,
         http_listeners: 1,
     };
-    Entrance::new(Descriptors::new(process, Arc::default()))
+    ListenerDescriptors::new(Descriptors::new(process, Arc::default()))
 }
 
-fn connect(entrance: &Entrance, principal: &str, client_id: &str) -> Option<Pass> {
+fn connect(
+    entrance: &ListenerDescriptors,
+    principal: &str,
+    client_id: &str,
+) -> Option<DescriptorGuard> {
     let mut pass = entrance.enter(HOST.into(), &Counter::default());
     let caller = Caller::of(principal, client_id, false);
     let verdict = pass.settle(caller, principal, client_id);
@@ -27,14 +31,14 @@ fn connect(entrance: &Entrance, principal: &str, client_id: &str) -> Option<Pass
 }
 
 /// Opens connections until one is refused.
-fn leak(entrance: &Entrance, client_id: &str) -> Vec<Pass> {
+fn leak(entrance: &ListenerDescriptors, client_id: &str) -> Vec<DescriptorGuard> {
     let more = std::iter::from_fn(|| connect(entrance, principal::ANONYMOUS, client_id));
     let leaked: Vec<_> = more.take(1024).collect();
     assert!(leaked.len() < 1024, "{client_id} was never refused");
     leaked
 }
 
-fn is_displaced(pass: &mut Pass) -> bool {
+fn is_displaced(pass: &mut DescriptorGuard) -> bool {
     let receiver = pass.displaced.as_mut();
     receiver.is_some_and(|it| it.try_recv() == Err(TryRecvError::Closed))
 }

@@ -10,23 +10,23 @@ use ottla_security::principal;
 use ottla_telemetry::holdings::Refusal;
 use ottla_wire::private::PrivateRequest;
 
-use super::Pass;
+use super::DescriptorGuard;
 use super::shares::Caller;
 use crate::connection::client_id;
 use crate::reply::{CloseReason, Holding, Reply, Served, Service};
 
-pub(crate) struct Seated<S> {
+pub(crate) struct AccountedService<S> {
     service: S,
     /// `None` on a listener that is not part of a node.
-    pass: Option<Rc<RefCell<Pass>>>,
+    pass: Option<Rc<RefCell<DescriptorGuard>>>,
     is_settled: Cell<bool>,
     principal: Option<Arc<str>>,
     /// The client id of a request that arrived before the login.
     early_client_id: Cell<Option<String>>,
 }
 
-impl<S: Service> Seated<S> {
-    pub(crate) fn new(service: S, pass: Option<Pass>) -> Self {
+impl<S: Service> AccountedService<S> {
+    pub(crate) fn new(service: S, pass: Option<DescriptorGuard>) -> Self {
         Self {
             service,
             pass: pass.map(|pass| Rc::new(RefCell::new(pass))),
@@ -64,7 +64,7 @@ impl<S: Service> Seated<S> {
     }
 }
 
-impl<S: Service> Service for Seated<S> {
+impl<S: Service> Service for AccountedService<S> {
     /// This method is called only for requests that arrive before the login. All others use `start_holding`.
     fn start(&self, frame: BytesMut) -> Reply {
         self.early_client_id.set(client_id(&frame));
@@ -86,7 +86,8 @@ impl<S: Service> Service for Seated<S> {
     fn authenticated(&mut self, principal: Arc<str>) {
         if let Some(pass) = self.pass.as_ref().filter(|_| !self.is_settled.get()) {
             let client_id = self.early_client_id.take().unwrap_or_default();
-            pass.borrow_mut().rename(&principal, &client_id);
+            pass.borrow_mut()
+                .charge_to_principal(&principal, &client_id);
         }
         self.principal = Some(principal.clone());
         self.service.authenticated(principal);
