@@ -188,7 +188,7 @@ impl Checkups {
             leads: self.leads(),
         };
         self.carriers
-            .greet(peer, &messages::encode(&call), ANSWER_WITHIN)
+            .send_checkup(peer, &messages::encode(&call), ANSWER_WITHIN)
             .await
     }
 

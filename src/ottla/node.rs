@@ -60,13 +60,13 @@ mod systemd;
 mod trimming;
 
 use data_plane::DataPlane;
-use desk::Desk;
+use desk::BrokerCallService;
 use directories::Directories;
 use quorum::{QuorumThread, registration};
 use systemd::Systemd;
 
 /// How long a stopping node tries to transfer its leaderships.
-const LEAVE_PATIENCE: Duration = Duration::from_secs(30);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The file systems that a node uses. Tests can replace the real ones.
 #[derive(Clone, Debug)]
@@ -211,14 +211,14 @@ impl Ending {
 
 /// The channel through which any thread can ask the node to stop. The first reason reported takes effect.
 #[derive(Clone, Debug)]
-struct Endings {
+struct StopRequests {
     waiting: SyncSender<Ending>,
     first: watch::Sender<Option<Ending>>,
     /// Whether the node has its process to itself. Only then does it catch signals and report to systemd.
     owns_process: bool,
 }
 
-impl Endings {
+impl StopRequests {
     fn new() -> (Self, Receiver<Ending>) {
         let (waiting, endings) = sync_channel(8);
         let first = watch::Sender::new(None);
@@ -293,13 +293,13 @@ impl Node {
     /// # Errors
     /// See [`StartError`]. Unless the error is fatal, nothing is left running. A retry reuses the files that were already created.
     pub fn start(config: NodeConfig, disks: &Disks) -> Result<Self, StartError> {
-        Self::start_with(config, disks, Endings::new())
+        Self::start_with(config, disks, StopRequests::new())
     }
 
     fn start_with(
         config: NodeConfig,
         disks: &Disks,
-        (ending, endings): (Endings, Receiver<Ending>),
+        (ending, endings): (StopRequests, Receiver<Ending>),
     ) -> Result<Self, StartError> {
         clock::distrust();
         let config = identity::complete(config, &*disks.storage, &ending)?;
@@ -348,7 +348,7 @@ impl Node {
         );
         let is_replaced = || identity::has_replaced_disk(&config, &directories, &security, &ending);
         if let Err(error) = crate::tiering::check_new_url(&config, &*disks.storage, is_replaced) {
-            return Err(directories.unused(store_refusal(&config, &error)));
+            return Err(directories.abort_start(store_refusal(&config, &error)));
         }
         monitor.opened(
             directories
@@ -367,7 +367,7 @@ impl Node {
         );
         let quorum = match quorum {
             Ok(quorum) => quorum,
-            Err(error) => return Err(directories.unused(error)),
+            Err(error) => return Err(directories.abort_start(error)),
         };
         http.iter().for_each(http::Http::announce);
         let (isr_proposals, proposed) = isr_change::queue();
@@ -401,7 +401,7 @@ impl Node {
         ));
         monitor.joined(broker.clone());
         let checkups = quorum.start_checkups(broker.clone(), registration.command.incarnation);
-        quorum.serve(Desk::new(side.service, broker.clone()).with_checkups(checkups));
+        quorum.serve(BrokerCallService::new(side.service, broker.clone()).with_checkups(checkups));
         let lifecycle = take_role(&broker, &quorum, (registration, proposed), ending);
         let session = config.controller.session_timeout;
         let replaced = quorum
@@ -420,11 +420,11 @@ impl Node {
                 return Err(error);
             }
             quorum.stop();
-            return Err(directories.unused(error));
+            return Err(directories.abort_start(error));
         }
         let image = broker.metadata.image();
         security.metadata_loaded();
-        warn_of_overruled(&config, &image, broker.cluster_id(&image));
+        warn_about_ignored_settings(&config, &image, broker.cluster_id(&image));
         let fetchers = {
             let (metadata, registration) = (broker.metadata.clone(), broker.registration.clone());
             let epoch = Box::new(move || *registration.borrow());
@@ -520,7 +520,7 @@ impl Node {
         self.monitor.stopping();
         self.systemd.notify(systemd::STOPPING);
         self.leave();
-        self.quorum.hand_over(LEAVE_PATIENCE);
+        self.quorum.hand_over(HANDOVER_TIMEOUT);
         self.close();
     }
 
@@ -550,13 +550,13 @@ impl Node {
             .filter(|one| one.id != self.broker.id);
         let patience = if others.any(|other| other.is_active()) {
             tracing::info!("stopping: transferring partition leadership to other brokers");
-            LEAVE_PATIENCE
+            HANDOVER_TIMEOUT
         } else {
             Duration::ZERO
         };
         lifecycle.stop(patience);
         let left = reached(lifecycle.state(), State::ShuttingDown);
-        self.quorum.wait_at_most(LEAVE_PATIENCE, left);
+        self.quorum.wait_at_most(HANDOVER_TIMEOUT, left);
     }
 }
 
@@ -568,7 +568,7 @@ fn take_role(
         Registration,
         tokio::sync::mpsc::UnboundedReceiver<isr_change::IsrProposal>,
     ),
-    ending: Endings,
+    ending: StopRequests,
 ) -> Option<Lifecycle> {
     let (runtime, channel) = (quorum.runtime(), broker.admin.channel().clone());
     task::spawn_on(
@@ -606,7 +606,7 @@ fn take_role(
 
 /// Warns about settings that have no effect. An authorizer needs a high enough feature level, and an existing cluster keeps its own cluster
 /// id and `min.insync.replicas`.
-fn warn_of_overruled(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
+fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
     if config.security.authorizer.is_some() && !is_enforced(image) {
         tracing::error!(
             "authorizer.class.name protects nothing yet: every client that can connect may read, write and delete \
@@ -696,7 +696,7 @@ fn unspecified() -> SocketAddr {
     SocketAddr::from(([0, 0, 0, 0], 0))
 }
 
-fn bind(config: &NodeConfig, ending: &Endings) -> Result<Vec<Listener>, StartError> {
+fn bind(config: &NodeConfig, ending: &StopRequests) -> Result<Vec<Listener>, StartError> {
     let size = |given: Option<u32>| given.and_then(|size| usize::try_from(size).ok());
     let network = &config.network;
     let options = SocketOptions {
@@ -713,7 +713,7 @@ fn bind(config: &NodeConfig, ending: &Endings) -> Result<Vec<Listener>, StartErr
 fn bind_one(
     listener: &ListenerConfig,
     options: SocketOptions,
-    ending: &Endings,
+    ending: &StopRequests,
 ) -> Result<Listener, StartError> {
     let host = match listener.host.as_str() {
         "" => "::",

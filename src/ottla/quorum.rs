@@ -45,9 +45,9 @@ use crate::task;
 
 use crate::security::{ClientSecurity, Policy};
 use application::Application;
-use bootstrap::{Asked, Step, Waiting};
+use bootstrap::{PeerResponse, Step, Waiting};
 use hello::{Hello, PeersDigest};
-use keeper::Keeper;
+use keeper::MembershipManager;
 use transport::Peers;
 
 pub use crate::broker::members::node_id;
@@ -55,8 +55,8 @@ pub(crate) use census::{Presence, census};
 pub(crate) use imported::IMPORTED_METADATA;
 pub(crate) use joining::{Admission, Joining};
 pub(crate) use keeper::{QuorumHandle, Registry};
-pub(crate) use left_behind::LeftBehind;
-use listener::Doors;
+pub(crate) use left_behind::MovedMembers;
+use listener::ListenerState;
 pub use listener::{BrokerConnection, BrokerDoor, CallAnswer, ServeBrokers};
 pub(crate) use roster::Roster;
 pub use transport::Carriers;
@@ -274,7 +274,7 @@ pub struct QuorumMember {
     /// The handle through which the node installs its service for calls from brokers.
     pub door: BrokerDoor,
     /// The members whose stored addresses are no longer in `--peers`.
-    pub(crate) left_behind: LeftBehind,
+    pub(crate) left_behind: MovedMembers,
     server: Option<Server>,
     /// The id of this incarnation of the cluster.
     pub(crate) quorum: Uuid,
@@ -323,17 +323,17 @@ impl QuorumMember {
             is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
             peers: PeersDigest::of(&config.peers),
         };
-        let doors = Doors::new(me, roster.clone());
+        let doors = ListenerState::new(me, roster.clone());
         let limits = listener_config(config.policy.clone());
-        let visits = listener::Visits(doors.clone(), config.policy.clone());
+        let visits = listener::QuorumConnectionFactory(doors.clone(), config.policy.clone());
         let serve = |listener| Server::start_guarded(listener, &limits, GUARD, &visits);
         let server = listener.map(serve).transpose()?;
-        let asking = Asking {
+        let asking = PeerPoller {
             peers: config.peers.clone(),
             connections: Peers::of(roster, &config.dialling),
             doors: doors.clone(),
         };
-        let mut search = Search {
+        let mut search = QuorumStartup {
             config,
             doors,
             asking,
@@ -342,13 +342,14 @@ impl QuorumMember {
         };
         let raft = search.run(machine).await?;
         let me = search.doors.hello();
-        let left_behind = LeftBehind::find(&raft, &search.asking, joining.address.as_deref());
+        let left_behind = MovedMembers::find(&raft, &search.asking, joining.address.as_deref());
         let would_found = search.is_alone();
         let has_registry = registry.is_some();
-        let keeper = Keeper::new(raft.clone(), search.asking, search.config.leaving, registry);
+        let keeper =
+            MembershipManager::new(raft.clone(), search.asking, search.config.leaving, registry);
         search.doors.admit_through(&keeper);
         let (admitted, admission) = watch::channel(Admission::Pending);
-        task::spawn(keeper::say_who_leads(raft.clone()));
+        task::spawn(keeper::log_leader_changes(raft.clone()));
         let mut tasks = vec![task::spawn(majority::watch(raft.clone()))];
         if server.is_some() {
             tasks.push(task::spawn(keeper.clone().run()));
@@ -396,15 +397,15 @@ impl QuorumMember {
 }
 
 /// The nodes of `--peers`, and the connections for exchanging `Hello` with them.
-struct Asking {
+struct PeerPoller {
     peers: Vec<Peer>,
     connections: Peers,
-    doors: Doors,
+    doors: ListenerState,
 }
 
-impl Asking {
+impl PeerPoller {
     /// Requests a `Hello` from all peers concurrently. For the peer with this node's id, the local `Hello` is used without a call.
-    async fn ask_all(&self) -> Vec<Asked> {
+    async fn ask_all(&self) -> Vec<PeerResponse> {
         let me = self.doors.hello();
         let mut asking = tokio::task::JoinSet::new();
         for (at, peer) in self.peers.iter().cloned().enumerate() {
@@ -425,7 +426,7 @@ impl Asking {
                     Err(error) => tracing::debug!(%peer, %error, "a peer did not answer"),
                 }
                 let hello = hello.ok();
-                (at, Asked { peer, hello })
+                (at, PeerResponse { peer, hello })
             });
         }
         let mut asked = asking.join_all().await;
@@ -435,19 +436,19 @@ impl Asking {
 }
 
 /// The state of a starting node while it finds or creates its quorum.
-struct Search {
+struct QuorumStartup {
     config: QuorumConfig,
-    doors: Doors,
-    asking: Asking,
+    doors: ListenerState,
+    asking: PeerPoller,
     /// The addresses of `--join`.
     seeds: Vec<Peer>,
     raft: Option<Raft>,
 }
 
-impl Search {
+impl QuorumStartup {
     async fn run(&mut self, machine: impl StateMachine) -> Result<Raft, QuorumError> {
         let mut machine = Some(machine);
-        let mut said = Said::default();
+        let mut said = ThrottledWarning::default();
         let me = self.doors.hello();
         let (is_alone, dir) = (self.is_alone(), self.config.log_dir.clone());
         if me.is_initialized && is_alone {
@@ -457,7 +458,7 @@ impl Search {
             if me.incarnation.is_some() {
                 self.begin_imported().await?;
             }
-            self.mend().await?;
+            self.repair_log().await?;
             let raft = self.open((cluster, me.incarnation), &mut machine).await?;
             if raft.is_initialized().await? {
                 return Ok(raft);
@@ -511,7 +512,7 @@ impl Search {
     }
 
     /// Asks all peers, and decides what a node without a quorum does next.
-    async fn next_step(&self) -> (Vec<Asked>, Step) {
+    async fn next_step(&self) -> (Vec<PeerResponse>, Step) {
         let asked = self.asking.ask_all().await;
         if let Some(peers) = bootstrap::found(&asked) {
             self.doors.set_peers(PeersDigest::of(&peers));
@@ -539,7 +540,8 @@ impl Search {
     async fn await_leader_at_seeds(&self) {
         let me = self.doors.hello();
         let connections = &self.asking.connections;
-        joining::insist(connections, &self.seeds, Some(&me), &Application::Cluster).await;
+        joining::apply_until_granted(connections, &self.seeds, Some(&me), &Application::Cluster)
+            .await;
     }
 
     /// Waits until a leader is found through `seeds`, then binds the disk to that leader's cluster and opens the log.
@@ -550,9 +552,17 @@ impl Search {
     ) -> Result<Raft, QuorumError> {
         let me = self.doors.hello();
         let me = Some(&me).filter(|me| me.cluster.is_some());
-        let found =
-            joining::insist(&self.asking.connections, seeds, me, &Application::Cluster).await;
-        self.asking.connections.roster().hear_of(found.voters);
+        let found = joining::apply_until_granted(
+            &self.asking.connections,
+            seeds,
+            me,
+            &Application::Cluster,
+        )
+        .await;
+        self.asking
+            .connections
+            .roster()
+            .set_reported_voters(found.voters);
         tracing::info!(cluster = %found.cluster, "joining the quorum of an existing cluster");
         self.open((found.cluster, found.incarnation), machine).await
     }
@@ -561,7 +571,7 @@ impl Search {
     async fn unless_ambiguous(&self, step: Step) -> Step {
         if matches!(step, Step::Initialize { .. }) {
             for peer in self.asking.peers.iter().filter(|peer| peer.id.is_none()) {
-                if is_of_many(peer).await {
+                if has_several_addresses(peer).await {
                     return Step::Wait(Waiting::Ambiguous(peer.clone()));
                 }
             }
@@ -619,7 +629,7 @@ impl Search {
 }
 
 /// Whether the peer's name resolves to several IPv4 or several IPv6 addresses, as the name of a load-balanced service does.
-async fn is_of_many(peer: &Peer) -> bool {
+async fn has_several_addresses(peer: &Peer) -> bool {
     let Ok(found) = tokio::net::lookup_host((peer.host.as_str(), peer.port)).await else {
         return false;
     };
@@ -630,11 +640,11 @@ async fn is_of_many(peer: &Peer) -> bool {
 
 /// Logs why a node is waiting. An unchanged message is repeated only after `SAY_EVERY`.
 #[derive(Default)]
-struct Said {
+struct ThrottledWarning {
     last: Option<(String, tokio::time::Instant)>,
 }
 
-impl Said {
+impl ThrottledWarning {
     fn say(&mut self, waiting: String) {
         let now = tokio::time::Instant::now();
         let is_said = |(last, at): &(String, tokio::time::Instant)| {

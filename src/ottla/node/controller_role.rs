@@ -8,7 +8,7 @@ use ottla_raft::Raft;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::{Ending, Endings};
+use super::{Ending, StopRequests};
 use crate::broker::Broker;
 use crate::broker::controller_channel::{Carry as _, CarryClass};
 use crate::metadata::Publisher;
@@ -37,7 +37,7 @@ pub(super) async fn admitted(metadata: Publisher, mut admission: watch::Receiver
 pub(super) async fn keep_contact(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<Admission>,
-    endings: Endings,
+    endings: StopRequests,
 ) {
     admission.mark_changed();
     while admission.changed().await.is_ok() {

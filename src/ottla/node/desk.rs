@@ -23,7 +23,7 @@ use crate::wire::header::RequestHeader;
 use crate::wire::reader::Reader;
 
 /// Serves the calls of brokers.
-pub(super) struct Desk {
+pub(super) struct BrokerCallService {
     service: ControllerService,
     checkups: Option<Arc<Checkups>>,
     broker: Arc<Broker>,
@@ -38,7 +38,7 @@ struct Caller {
     registered: Rc<Cell<Option<(BrokerId, BrokerEpoch)>>>,
 }
 
-impl Desk {
+impl BrokerCallService {
     pub(super) fn new(service: ControllerService, broker: Arc<Broker>) -> Self {
         Self {
             service,
@@ -57,7 +57,7 @@ impl Desk {
     }
 }
 
-impl ServeBrokers for Desk {
+impl ServeBrokers for BrokerCallService {
     fn checkup(&self, body: &[u8]) -> Option<Vec<u8>> {
         self.checkups.as_ref()?.answer(body)
     }
@@ -236,7 +236,7 @@ mod tests {
         );
         let admin = Admin::new("cluster".into(), controller, quorum, channel);
         let broker = Arc::new(Broker::new(config, metadata, admin, replicas, security));
-        Desk::new(service, broker).connected(&Core::start())
+        BrokerCallService::new(service, broker).connected(&Core::start())
     }
 
     /// Builds a client's request as broker 2 would forward it.
@@ -270,7 +270,7 @@ mod tests {
     /// Regression: such a request got an empty response, which means that the node is not ready yet. The forwarding broker retried 300
     /// times in half a minute before its client saw the failure.
     #[test]
-    fn a_request_that_can_not_be_answered_is_told_so() {
+    fn an_invalid_forwarded_request_is_reported_as_unanswerable() {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .build()

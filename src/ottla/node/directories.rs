@@ -104,7 +104,7 @@ impl Directories {
             match start(path) {
                 Ok(dir) => dirs.push(dir),
                 Err(error) => {
-                    let error = name_a_twin(error, &dirs);
+                    let error = explain_lock_error(error, &dirs);
                     for dir in &dirs {
                         end_unused(dir);
                     }
@@ -188,7 +188,7 @@ impl Directories {
     }
 
     /// Closes the directories after a failed startup, preserving their clean-shutdown markers, and returns `error`.
-    pub(super) fn unused(self, error: StartError) -> StartError {
+    pub(super) fn abort_start(self, error: StartError) -> StartError {
         self.dirs.iter().for_each(|dir| end_unused(dir));
         error
     }
@@ -237,7 +237,7 @@ pub(crate) fn survey(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>,
 }
 
 /// Turns a lock error into `SameDirectory` if this node itself holds the lock, under another path.
-fn name_a_twin(error: log_dir::StartError, started: &[Arc<LogDir>]) -> StartError {
+fn explain_lock_error(error: log_dir::StartError, started: &[Arc<LogDir>]) -> StartError {
     let log_dir::StartError::Locked { path } = &error else {
         return error.into();
     };

@@ -7,14 +7,14 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::{Disks, Ending, Endings, Node, StartError};
+use super::{Disks, Ending, Node, StartError, StopRequests};
 use crate::broker::Broker;
 use crate::config::NodeConfig;
 
 /// The handle of a node that is starting or running.
 #[derive(Debug)]
 pub(crate) struct Embedded {
-    endings: Endings,
+    endings: StopRequests,
     shared: Arc<Shared>,
     thread: JoinHandle<Result<(), StartError>>,
 }
@@ -29,7 +29,7 @@ struct Shared {
 impl Embedded {
     /// Returns before the node is ready, because it may need other nodes for that.
     pub(crate) fn spawn(config: NodeConfig) -> io::Result<Self> {
-        let (mut endings, ended) = Endings::new();
+        let (mut endings, ended) = StopRequests::new();
         endings.owns_process = false;
         let shared = Arc::<Shared>::default();
         let thread = {
@@ -60,7 +60,7 @@ impl Embedded {
     }
 
     /// Starts a shutdown that transfers no leaderships. Use it when the whole cluster stops.
-    pub(crate) fn dismiss(&self) {
+    pub(crate) fn stop_without_handover(&self) {
         self.shared.is_dismissed.store(true, Ordering::Release);
         self.endings.end(Ending::Asked);
     }
@@ -74,7 +74,7 @@ impl Embedded {
 
 fn run(
     config: NodeConfig,
-    endings: (Endings, Receiver<Ending>),
+    endings: (StopRequests, Receiver<Ending>),
     shared: &Shared,
 ) -> Result<(), StartError> {
     let node = match Node::start_with(config, &Disks::default(), endings) {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Endings, StartError, hostname, names};
+use super::{StartError, StopRequests, hostname, names};
 use crate::config::{Bracketed, HttpConfig, NodeConfig, registry};
 use crate::console::Console;
 use crate::http::HttpServer;
@@ -56,7 +56,7 @@ pub(super) fn start(
     (monitor, console): (&Arc<Monitor>, &Arc<Console>),
     security: &Arc<Security>,
     descriptors: &Arc<Descriptors>,
-    endings: &Endings,
+    endings: &StopRequests,
 ) -> Result<Http, StartError> {
     let Some(http) = http else {
         return Ok(Http::Off);

@@ -9,7 +9,7 @@ use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::LogDir;
 
 use super::directories::Directories;
-use super::{Endings, StartError, hostname, names};
+use super::{StartError, StopRequests, hostname, names};
 use crate::config::{Bracketed, Endpoint, NodeConfig};
 use crate::metadata::{BrokerId, Publisher};
 use crate::net::{Listener, SocketOptions};
@@ -35,7 +35,7 @@ pub(super) struct QuorumListener {
 pub(super) fn complete(
     config: NodeConfig,
     fs: &dyn Fs,
-    endings: &Endings,
+    endings: &StopRequests,
 ) -> Result<NodeConfig, StartError> {
     if config.membership.needs_id {
         let id = if let Some(id) = stored_id(&config, fs) {
@@ -68,7 +68,7 @@ pub(super) fn has_replaced_disk(
     config: &NodeConfig,
     directories: &Directories,
     security: &Security,
-    endings: &Endings,
+    endings: &StopRequests,
 ) -> bool {
     directories.metadata().cluster_id().is_none()
         && names::unless_ended(endings, Joining::is_member(config, &security.to_quorum))
@@ -115,7 +115,7 @@ fn is_local(host: &str) -> bool {
 pub(super) fn bind_quorum(
     config: &NodeConfig,
     fs: &dyn Fs,
-    endings: &Endings,
+    endings: &StopRequests,
 ) -> Result<Option<QuorumListener>, StartError> {
     let Some((host, port)) = config.quorum_address() else {
         return Ok(None);

@@ -77,7 +77,7 @@ fn similar(config: &NodeConfig, fs: &dyn Fs, dir: &Path, first_missing: &Path) -
         dir.strip_prefix(first_missing).ok()?,
     );
     let entries = fs.list(&first_missing.with_file_name(".")).ok()?;
-    let near = entries.iter().filter(|entry| is_slip(name, &entry.name));
+    let near = entries.iter().filter(|entry| is_typo(name, &entry.name));
     near.map(|entry| first_missing.with_file_name(&entry.name).join(rest))
         .find(|path| {
             !config.storage.dirs.contains(path)
@@ -86,7 +86,7 @@ fn similar(config: &NodeConfig, fs: &dyn Fs, dir: &Path, first_missing: &Path) -
 }
 
 /// Whether two names differ only in case, in a dash, or by one wrong, missing or swapped letter in a word.
-fn is_slip(one: &str, other: &str) -> bool {
+fn is_typo(one: &str, other: &str) -> bool {
     let words = |name: &str| -> Vec<Vec<u8>> {
         name.to_ascii_lowercase()
             .split(['-', '_', '.'])
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_is_told_from_a_name_that_differs_on_purpose() {
+    fn a_typo_is_distinguished_from_a_deliberately_different_name() {
         for name in [
             "kafka-log",
             "kafak-logs",
@@ -135,7 +135,7 @@ mod tests {
             "kafja-logs",
             "kafka-logd",
         ] {
-            assert!(is_slip(name, "kafka-logs"), "{name}");
+            assert!(is_typo(name, "kafka-logs"), "{name}");
         }
         for (one, other) in [
             ("data1", "data2"),
@@ -147,7 +147,7 @@ mod tests {
             ("east", "west"),
             ("data", "data-new"),
         ] {
-            assert!(!is_slip(one, other), "{one}");
+            assert!(!is_typo(one, other), "{one}");
         }
     }
 

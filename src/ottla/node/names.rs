@@ -14,11 +14,11 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
-use super::quorum::tell_of_signals;
-use super::{Endings, StartError};
+use super::quorum::stop_on_signal;
+use super::{StartError, StopRequests};
 
 /// Nothing is logged if a name resolves within this time.
-const SILENT: Duration = Duration::from_secs(1);
+const WARN_AFTER: Duration = Duration::from_secs(1);
 /// The interval at which the warning is repeated.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 /// The delay between DNS lookups.
@@ -31,7 +31,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub(super) fn resolve(
     (host, port): (&str, u16),
     setting: &str,
-    endings: &Endings,
+    endings: &StopRequests,
 ) -> Result<SocketAddr, StartError> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok((address, port).into());
@@ -52,7 +52,7 @@ pub(super) fn resolve(
 /// # Errors
 /// The node was asked to stop before `work` finished.
 pub(super) fn unless_ended<T>(
-    endings: &Endings,
+    endings: &StopRequests,
     work: impl Future<Output = T>,
 ) -> Result<T, StartError> {
     listen_for_signals(endings.clone())?;
@@ -71,7 +71,7 @@ pub(super) fn unless_ended<T>(
 async fn wait_for(
     host: &str,
     setting: &str,
-    endings: &Endings,
+    endings: &StopRequests,
     look_up: impl AsyncFn() -> io::Result<SocketAddr>,
 ) -> Result<SocketAddr, StartError> {
     let mut found = pin!(async {
@@ -83,7 +83,7 @@ async fn wait_for(
             sleep(LOOK_EVERY).await;
         }
     });
-    if let Ok(address) = timeout(SILENT, &mut found).await {
+    if let Ok(address) = timeout(WARN_AFTER, &mut found).await {
         return Ok(address);
     }
     listen_for_signals(endings.clone())?;
@@ -105,11 +105,11 @@ async fn wait_for(
 
 /// Starts a thread that reports stop signals to `endings`. Returns once its handlers are installed, so that a signal no longer kills the
 /// process.
-fn listen_for_signals(endings: Endings) -> Result<(), StartError> {
+fn listen_for_signals(endings: StopRequests) -> Result<(), StartError> {
     let runtime = runtime()?;
     let (listening, listens) = sync_channel(1);
     let listen = async move {
-        let mut telling = pin!(tell_of_signals(endings));
+        let mut telling = pin!(stop_on_signal(endings));
         tokio::select! {
             biased;
             // The first poll installs the signal handlers.
@@ -142,7 +142,7 @@ mod tests {
     /// Regression: in Kubernetes, the node exited repeatedly until its pod's name appeared in DNS.
     #[test]
     fn a_name_that_is_known_late_is_waited_for() {
-        let (endings, _told) = Endings::new();
+        let (endings, _told) = StopRequests::new();
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
         let tries = Cell::new(0);
         let known_late = async || {
@@ -157,8 +157,8 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_a_name_can_be_told_to_end() {
-        let (endings, _told) = Endings::new();
+    fn a_node_can_be_stopped_while_it_waits_for_dns() {
+        let (endings, _told) = StopRequests::new();
         endings.end(Ending::Asked);
         let never = async || Err(io::ErrorKind::NotFound.into());
         let waiting = wait_for("kafka-0", "listeners", &endings, never);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_platform::collect::CollectTree as _;
 
 use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, Publisher};
-use crate::quorum::{LeftBehind, node_id};
+use crate::quorum::{MovedMembers, node_id};
 
 /// How long the controller may take to fence a broker whose session has expired.
 const FENCE_WITHIN: Duration = Duration::from_secs(2);
@@ -18,11 +18,11 @@ const FENCE_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub(super) struct OldBrokers {
     epochs: BTreeMap<BrokerId, BrokerEpoch>,
-    left_behind: LeftBehind,
+    left_behind: MovedMembers,
 }
 
 impl OldBrokers {
-    pub(super) fn new(stored: &MetadataImage, left_behind: LeftBehind) -> Self {
+    pub(super) fn new(stored: &MetadataImage, left_behind: MovedMembers) -> Self {
         let brokers = stored.brokers().iter();
         Self {
             epochs: brokers

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use crate::metadata::{MetadataImage, Publisher};
 
 /// The minimum interval between searches.
-const DISTANCE: Duration = Duration::from_secs(1);
+const SEARCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 
 #[derive(Clone)]
@@ -36,7 +36,7 @@ impl OldSecrets {
         drop(raft.applied().wait_for(Option::is_some).await);
         mirror_writes.mark_changed();
         while mirror_writes.changed().await.is_ok() {
-            sleep(DISTANCE).await;
+            sleep(SEARCH_INTERVAL_MIN).await;
             mirror_writes.mark_unchanged();
             let this = self.clone();
             let found = tokio::task::spawn_blocking(move || this.search()).await;

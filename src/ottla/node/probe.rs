@@ -30,11 +30,11 @@ impl Prober for TcpProber {
             let tries = async {
                 let mut refusals = 0;
                 loop {
-                    match knock(&address).await {
-                        Door::Open => return false,
-                        Door::Closing => refusals = 0,
-                        Door::Shut if refusals == 1 => return true,
-                        Door::Shut => refusals += 1,
+                    match try_connect(&address).await {
+                        PortState::Open => return false,
+                        PortState::Closing => refusals = 0,
+                        PortState::Shut if refusals == 1 => return true,
+                        PortState::Shut => refusals += 1,
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -45,17 +45,17 @@ impl Prober for TcpProber {
 }
 
 /// The result of one connection attempt.
-enum Door {
+enum PortState {
     Open,
     /// The connection was accepted and closed right away.
     Closing,
     Shut,
 }
 
-async fn knock((host, port): &(String, u16)) -> Door {
+async fn try_connect((host, port): &(String, u16)) -> PortState {
     let mut stream = match dial::connect((host.as_str(), *port)).await {
         Ok(stream) => stream,
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Door::Shut,
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return PortState::Shut,
         // The peer accepted the connection and closed it before `connect` returned.
         Err(error)
             if matches!(
@@ -66,15 +66,15 @@ async fn knock((host, port): &(String, u16)) -> Door {
                     | io::ErrorKind::BrokenPipe
             ) =>
         {
-            return Door::Closing;
+            return PortState::Closing;
         }
         // The address cannot be resolved or reached, which does not prove that the process is dead.
-        Err(_) => return Door::Open,
+        Err(_) => return PortState::Open,
     };
     let closed = stream.read_u8();
     match tokio::time::timeout(OPEN_AFTER, closed).await {
-        Ok(Err(_)) => Door::Closing,
-        Ok(Ok(_)) | Err(_) => Door::Open,
+        Ok(Err(_)) => PortState::Closing,
+        Ok(Ok(_)) | Err(_) => PortState::Open,
     }
 }
 
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn who_listens_is_there_and_whose_port_is_closed_is_gone() {
+    fn an_open_port_means_alive_and_a_closed_port_means_gone() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         assert!(!is_gone(port, async {}));
@@ -114,7 +114,7 @@ mod tests {
     /// Regression: a killed process closed its connection to the controller before it closed its listener. It then counted as alive until
     /// its session expired.
     #[test]
-    fn who_is_ending_while_we_knock_is_gone() {
+    fn a_process_that_exits_during_the_probe_is_gone() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let ending = async move {

@@ -18,14 +18,14 @@ use tokio::task::LocalSet;
 use uuid::Uuid;
 
 use super::controller_role::RelayedPeers;
-use super::desk::Desk;
+use super::desk::BrokerCallService;
 use super::directories::{Directories, cluster_id};
 use super::identity::QuorumListener;
 use super::log_sizes;
 use super::old_brokers::OldBrokers;
 use super::old_secrets::OldSecrets;
 use super::probe::TcpProber;
-use super::{Disks, Ending, Endings, StartError};
+use super::{Disks, Ending, StartError, StopRequests};
 use crate::broker::admin::Admin;
 use crate::broker::controller_channel::ControllerChannel;
 use crate::broker::controller_service::ControllerService;
@@ -75,7 +75,7 @@ struct Handles {
 pub(super) struct QuorumThread {
     handles: Handles,
     runtime: Handle,
-    endings: Endings,
+    endings: StopRequests,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
@@ -94,7 +94,7 @@ struct Setup {
     to_brokers: Option<ClientSecurity>,
     publisher: Publisher,
     counters: Arc<Counters>,
-    endings: Endings,
+    endings: StopRequests,
 }
 
 impl QuorumThread {
@@ -105,7 +105,7 @@ impl QuorumThread {
         directories: &Directories,
         (publisher, counters): (&Publisher, &Arc<Counters>),
         (listener, roster, security): (Option<QuorumListener>, Roster, &Security),
-        endings: Endings,
+        endings: StopRequests,
     ) -> Result<Self, StartError> {
         let mut identity = directories.identity()?;
         let (listener, address) = listener
@@ -221,8 +221,8 @@ impl QuorumThread {
     }
 
     /// Starts serving other brokers' calls on the quorum listener.
-    pub(super) fn serve(&self, desk: Desk) {
-        self.handles.door.serve(Arc::new(desk));
+    pub(super) fn serve(&self, service: BrokerCallService) {
+        self.handles.door.serve(Arc::new(service));
     }
 
     /// Watches the leader's latest response to this node's application for membership.
@@ -355,9 +355,9 @@ fn run(
     local.block_on(runtime, async {
         let endings = setup.endings.clone();
         // Handle signals first, so that the node can be stopped while it waits for other nodes.
-        task::spawn_local(tell_of_signals(endings.clone()));
+        task::spawn_local(stop_on_signal(endings.clone()));
         if endings.owns_process {
-            task::spawn_local(tell_counters(setup.counters.clone()));
+            task::spawn_local(log_counters_on_signal(setup.counters.clone()));
         }
         let member = tokio::select! {
             biased;
@@ -366,7 +366,7 @@ fn run(
         };
         match member {
             Ok((handles, member)) => {
-                task::spawn_local(tell_of_fatal(member.raft.clone(), endings));
+                task::spawn_local(stop_on_fatal_error(member.raft.clone(), endings));
                 started(Ok(handles));
                 let _ = stopped.await;
                 member.stop().await;
@@ -426,7 +426,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
     if !snapshot_interval.is_zero() {
         task::spawn_local(take_snapshots(member.raft.clone(), snapshot_interval));
     }
-    task::spawn_local(write_anew(
+    task::spawn_local(purge_after_downgrade(
         member.raft.clone(),
         publisher.clone(),
         dirs,
@@ -457,7 +457,7 @@ async fn start(setup: Setup) -> Result<(Handles, QuorumMember), StartError> {
 }
 
 /// Waits for SIGTERM or SIGINT, and then asks the node to stop.
-pub(super) async fn tell_of_signals(endings: Endings) {
+pub(super) async fn stop_on_signal(endings: StopRequests) {
     if !endings.owns_process {
         return;
     }
@@ -477,7 +477,7 @@ pub(super) async fn tell_of_signals(endings: Endings) {
 }
 
 /// Logs the counters on each SIGUSR1.
-async fn tell_counters(counters: Arc<Counters>) {
+async fn log_counters_on_signal(counters: Arc<Counters>) {
     match signal(SignalKind::user_defined1()) {
         Ok(mut asked) => {
             while asked.recv().await.is_some() {
@@ -503,7 +503,7 @@ async fn take_snapshots(raft: Raft, interval: Duration) {
 
 /// After each downgrade of the feature level, takes a snapshot and purges the entries that older releases may be unable to read. Without
 /// the purge, the leader would still send those entries to a node with an empty disk.
-async fn write_anew(
+async fn purge_after_downgrade(
     raft: Raft,
     publisher: Publisher,
     dirs: Vec<Arc<LogDir>>,
@@ -559,6 +559,6 @@ async fn wait_for_drains(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
 }
 
 /// Stops the node when the quorum reports a fatal error.
-async fn tell_of_fatal(raft: Raft, endings: Endings) {
+async fn stop_on_fatal_error(raft: Raft, endings: StopRequests) {
     endings.end(Ending::Fatal(raft.fatal().await.to_string()));
 }

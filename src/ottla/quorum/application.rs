@@ -33,7 +33,7 @@ pub(super) struct Applicant {
 
 /// The answer to an application.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Ruling {
+pub(super) struct ApplicationResponse {
     pub(super) cluster: Uuid,
     pub(super) incarnation: Option<Uuid>,
     pub(super) voters: Addresses,
@@ -115,7 +115,7 @@ fn read_record(reader: &mut Reader<'_>) -> Option<NodeRecord> {
     })
 }
 
-impl Ruling {
+impl ApplicationResponse {
     /// The responding node's incarnation id, or its cluster id if it has no incarnation.
     pub(super) fn quorum(&self) -> Uuid {
         self.incarnation.unwrap_or(self.cluster)
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_are_those_of_the_page_and_may_grow() {
+    fn the_encoding_matches_the_docs_and_allows_new_fields() {
         let node = BrokerId::from_wire(4).unwrap();
         let application = Application::Membership(Applicant {
             node,
@@ -186,7 +186,7 @@ mod tests {
         bytes.push(7);
         assert_eq!(Application::decode(&bytes), Some(application));
 
-        let ruling = Ruling {
+        let ruling = ApplicationResponse {
             cluster: Uuid::from_bytes([0xc1; 16]),
             incarnation: None,
             voters: Vec::new(),
@@ -201,6 +201,6 @@ mod tests {
         ]
         .concat();
         assert_eq!(ruling.encode(), bytes);
-        assert_eq!(Ruling::decode(&bytes), Some(ruling));
+        assert_eq!(ApplicationResponse::decode(&bytes), Some(ruling));
     }
 }

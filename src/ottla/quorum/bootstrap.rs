@@ -19,7 +19,7 @@ use crate::metadata::BrokerId;
 
 /// An entry of `--peers`, which may be this node, and the response from its address.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct PeerResponse {
     pub(super) peer: Peer,
     pub(super) hello: Option<Hello>,
 }
@@ -30,9 +30,7 @@ pub(super) enum Step {
     /// Wait, and then ask the peers again.
     Wait(Waiting),
     /// A quorum exists. Bind the disk to its cluster and wait for the leader to call.
-    Join {
-        cluster: Uuid,
-    },
+    Join { cluster: Uuid },
     /// Create a quorum with these members.
     Initialize {
         /// The cluster id, if an earlier attempt has already chosen one.
@@ -68,7 +66,7 @@ pub(super) enum Waiting {
         ours: Uuid,
     },
     /// One id answers at two addresses.
-    Twins { node: BrokerId, peers: [Peer; 2] },
+    DuplicateId { node: BrokerId, peers: [Peer; 2] },
     /// None of the peers' addresses leads to this node.
     Unnamed(Vec<Peer>),
     /// A peer's name resolves to several machines, so a different one may answer each time.
@@ -82,8 +80,8 @@ pub(super) enum Waiting {
 }
 
 /// Returns the peers with their ids filled in, or `None` while an id is still unknown.
-pub(super) fn found(asked: &[Asked]) -> Option<Vec<Peer>> {
-    let named = |asked: &Asked| {
+pub(super) fn found(asked: &[PeerResponse]) -> Option<Vec<Peer>> {
+    let named = |asked: &PeerResponse| {
         let said = || asked.hello.map(|hello| hello.node);
         let id = asked.peer.id.or_else(said)?;
         Some(Peer {
@@ -95,12 +93,12 @@ pub(super) fn found(asked: &[Asked]) -> Option<Vec<Peer>> {
 }
 
 /// Decides the next step of the node `me` from the peers' latest responses.
-pub(super) fn decide(me: &Hello, asked: &[Asked]) -> Step {
+pub(super) fn decide(me: &Hello, asked: &[PeerResponse]) -> Step {
     let answered: Vec<(&Peer, Hello)> = asked
         .iter()
         .filter_map(|asked| Some((&asked.peer, asked.hello?)))
         .collect();
-    if let Some(waiting) = confusion(&answered) {
+    if let Some(waiting) = find_id_mismatch(&answered) {
         return Step::Wait(waiting);
     }
     let peers: Vec<Peer> = asked.iter().map(|asked| asked.peer.clone()).collect();
@@ -164,7 +162,7 @@ pub(super) fn decide(me: &Hello, asked: &[Asked]) -> Step {
 }
 
 /// Detects a peer that answers with an unexpected id, or one id that answers at two addresses.
-fn confusion(answered: &[(&Peer, Hello)]) -> Option<Waiting> {
+fn find_id_mismatch(answered: &[(&Peer, Hello)]) -> Option<Waiting> {
     for (at, (peer, hello)) in answered.iter().enumerate() {
         let found = hello.node;
         if let Some(wanted) = peer.id.filter(|wanted| *wanted != found) {
@@ -173,7 +171,7 @@ fn confusion(answered: &[(&Peer, Hello)]) -> Option<Waiting> {
         let mut earlier = answered.iter().take(at);
         if let Some((twin, _)) = earlier.find(|(_, hello)| hello.node == found) {
             let peers = [(*twin).clone(), (*peer).clone()];
-            return Some(Waiting::Twins { node: found, peers });
+            return Some(Waiting::DuplicateId { node: found, peers });
         }
     }
     None
@@ -218,7 +216,7 @@ impl fmt::Display for Waiting {
                 f,
                 "node {peer} belongs to cluster {theirs}, not to {ours}: correct --peers or --data"
             ),
-            Self::Twins { node, peers } => write!(
+            Self::DuplicateId { node, peers } => write!(
                 f,
                 "node {node} answers at {} and at {}: give each node an --id of its own, and name each once in {SERVERS}",
                 peers[0], peers[1]
@@ -309,10 +307,10 @@ mod tests {
     }
 
     /// Builds the response of `node`. `is_named` says whether `--peers` includes its id.
-    fn asked(node: i32, is_named: bool, hello: Option<Hello>) -> Asked {
+    fn asked(node: i32, is_named: bool, hello: Option<Hello>) -> PeerResponse {
         let mut peer = peer(node);
         peer.id = peer.id.filter(|_| is_named);
-        Asked { peer, hello }
+        PeerResponse { peer, hello }
     }
 
     fn step(me: Hello, answers: &[Hello]) -> Step {
@@ -335,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_lowest_begins_and_only_when_all_are_empty() {
+    fn only_the_lowest_id_creates_the_cluster_and_only_if_all_are_empty() {
         let begin = Step::Initialize {
             cluster: None,
             members: founders(&[1, 2, 3]),
@@ -359,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wiped_node_joins_what_is_there() {
+    fn a_wiped_node_joins_the_existing_cluster() {
         let join = Step::Join { cluster: CLUSTER };
         assert_eq!(step(empty(1), &[member(2)]), join);
         assert_eq!(step(empty(1), &[empty(2), member(3)]), join);
@@ -373,7 +371,7 @@ mod tests {
 
     /// The node with the lowest id crashed after it stored the cluster id but before it wrote the first entry, and now restarts.
     #[test]
-    fn a_beginning_that_was_cut_short_goes_on_under_the_same_name() {
+    fn an_interrupted_bootstrap_keeps_its_cluster_id() {
         let named = |node| Hello {
             cluster: Some(CLUSTER),
             ..empty(node)
@@ -391,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_waited_for_and_said() {
+    fn a_mismatch_makes_the_node_wait_with_a_reason() {
         let stray = Hello {
             peers: PeersDigest(9),
             ..empty(3)
@@ -438,7 +436,7 @@ mod tests {
 
     /// Returns the step of node `me` when the peers are listed without ids, and all nodes have received the same answers.
     fn unnamed(me: i32, answers: &[(i32, Option<Hello>)]) -> Step {
-        let mut asked: Vec<Asked> = answers
+        let mut asked: Vec<PeerResponse> = answers
             .iter()
             .map(|(node, hello)| asked(*node, false, *hello))
             .collect();
@@ -474,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_behind_an_address_must_be_beyond_doubt() {
+    fn a_node_waits_while_the_ids_of_its_peers_are_ambiguous() {
         let all = [1, 2].map(|node| (node, Some(empty(node))));
         let wait = |step| match step {
             Step::Wait(waiting) => waiting.to_string(),

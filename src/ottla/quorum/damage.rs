@@ -8,14 +8,14 @@
 
 use ottla_raft::{Raft, StartError, inspect};
 
-use super::{ASK_EVERY, QuorumError, QuorumLog, Said, Search, node_id};
+use super::{ASK_EVERY, QuorumError, QuorumLog, QuorumStartup, ThrottledWarning, node_id};
 
 /// The smallest number of other nodes that can be a majority without this one.
 const OTHERS_MIN: usize = 2;
 
-impl Search {
+impl QuorumStartup {
     /// Returns once the quorum's files can be opened.
-    pub(super) async fn mend(&self) -> Result<(), QuorumError> {
+    pub(super) async fn repair_log(&self) -> Result<(), QuorumError> {
         let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
         let repair_failed = |source| QuorumError::Repair {
             dir: dir.clone(),
@@ -78,7 +78,7 @@ impl Search {
     }
 
     async fn wait_for_others(&self, problem: &str) {
-        let (me, mut said) = (self.doors.hello(), Said::default());
+        let (me, mut said) = (self.doors.hello(), ThrottledWarning::default());
         loop {
             let asked = self.asking.ask_all().await;
             let others = asked

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use ottla_raft::Raft;
 
-use super::keeper::Keeper;
+use super::keeper::MembershipManager;
 use super::{ClusterIdentity, SAY_EVERY};
 
 /// Follows the membership until the node stops. `would_found` is true if the node's settings would create a cluster on an empty disk.
 pub(super) async fn run(
-    keeper: Arc<Keeper>,
+    keeper: Arc<MembershipManager>,
     identity: Arc<dyn ClusterIdentity>,
     mut would_found: bool,
 ) {
@@ -38,7 +38,7 @@ pub(super) async fn run(
 
 /// Keeps calling an address of `--join` or `--peers` while no member is there. Empty nodes that start there then know that the
 /// cluster exists, and do not create a second one.
-pub(super) async fn greet_if_absent(keeper: Arc<Keeper>, address: String) {
+pub(super) async fn greet_if_absent(keeper: Arc<MembershipManager>, address: String) {
     loop {
         let metrics = keeper.raft.metrics();
         let mut members = metrics.voters.values().chain(metrics.observers.values());

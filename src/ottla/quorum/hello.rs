@@ -212,7 +212,7 @@ mod tests {
 
     /// Checks each byte against docs/formats/hello.md.
     #[test]
-    fn the_bytes_are_those_of_the_page() {
+    fn the_encoding_matches_the_docs() {
         let hello = Hello {
             node: BrokerId::from_wire(3).unwrap(),
             directory: Uuid::from_bytes([0xd1; 16]),

@@ -10,14 +10,14 @@ use std::path::Path;
 use ottla_raft::{Raft, Remains};
 
 use super::bootstrap::{Founder, Step, Waiting};
-use super::{ASK_EVERY, QuorumError, Said, Search, member, node_id};
+use super::{ASK_EVERY, QuorumError, QuorumStartup, ThrottledWarning, member, node_id};
 use crate::controller::MetadataMachine;
 use crate::metadata::{Publisher, snapshot};
 
 /// The snapshot that an import leaves beside the quorum's directory.
 pub(crate) const IMPORTED_METADATA: &str = "imported-metadata";
 
-impl Search {
+impl QuorumStartup {
     /// Returns once the imported cluster has a quorum, and at once if this is not the first start after an import.
     pub(super) async fn begin_imported(&self) -> Result<(), QuorumError> {
         let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
@@ -32,7 +32,7 @@ impl Search {
         };
         self.doors.set_newly_imported();
         if let Some(founder) = self.await_turn().await {
-            self.found(&*file, founder).map_err(failed)?;
+            self.create_quorum(&*file, founder).map_err(failed)?;
             tracing::info!("starting the cluster with the imported or restored metadata");
         } else if self.has_log()? {
             Raft::set_aside(disk, dir).map_err(failed)?;
@@ -49,7 +49,7 @@ impl Search {
             return None;
         }
         let me = self.doors.hello();
-        let mut said = Said::default();
+        let mut said = ThrottledWarning::default();
         loop {
             let (asked, step) = self.next_step().await;
             let waiting = match step {
@@ -72,7 +72,7 @@ impl Search {
     }
 
     /// Writes a quorum whose only voter is this node. As its leader, the node then adds the other peers.
-    fn found(&self, file: &dyn ottla_raft::fs::File, founder: Founder) -> io::Result<()> {
+    fn create_quorum(&self, file: &dyn ottla_raft::fs::File, founder: Founder) -> io::Result<()> {
         let (disk, dir, node) = (&*self.config.disk, &self.config.log_dir, self.config.node);
         let mut state = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
         file.read_at(0, &mut state)?;

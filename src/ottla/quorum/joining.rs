@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::application::{Applicant, Application, Outcome, Ruling};
+use super::application::{Applicant, Application, ApplicationResponse, Outcome};
 use super::hello::Hello;
-use super::keeper::Keeper;
+use super::keeper::MembershipManager;
 use super::transport::{Peers, Target};
-use super::{Said, member};
+use super::{ThrottledWarning, member};
 use crate::clock;
 use crate::config::{NodeConfig, Peer};
 use crate::metadata::node::NodeRecord;
@@ -84,9 +84,10 @@ impl Joining {
             Application::Id(self.record.clone()),
         );
         loop {
-            if let Outcome::Id(id) = insist(&connections, &self.seeds, None, &application)
-                .await
-                .outcome
+            if let Outcome::Id(id) =
+                apply_until_granted(&connections, &self.seeds, None, &application)
+                    .await
+                    .outcome
             {
                 return id;
             }
@@ -107,7 +108,11 @@ impl Joining {
     }
 
     /// Keeps the cluster's record of this node up to date, until the node stops.
-    pub(super) async fn run(self, keeper: Arc<Keeper>, admission: watch::Sender<Admission>) {
+    pub(super) async fn run(
+        self,
+        keeper: Arc<MembershipManager>,
+        admission: watch::Sender<Admission>,
+    ) {
         let (mut retry, started) = (Retry::default(), Instant::now());
         let connections = &keeper.asking.connections;
         loop {
@@ -140,12 +145,12 @@ impl Joining {
                     .await
                 };
                 match ruling {
-                    Ok(Ruling {
+                    Ok(ApplicationResponse {
                         outcome: Outcome::Granted(version),
                         voters,
                         ..
                     }) => {
-                        connections.roster().hear_of(voters);
+                        connections.roster().set_reported_voters(voters);
                         admission.send_replace(Admission::Granted(sent, version));
                         failure = (!is_called).then(|| {
                             Failure::Unanswered(
@@ -155,7 +160,7 @@ impl Joining {
                             )
                         });
                     }
-                    Ok(Ruling {
+                    Ok(ApplicationResponse {
                         outcome: Outcome::Duplicate(reason),
                         ..
                     }) => {
@@ -190,7 +195,7 @@ impl Joining {
     }
 
     /// Describes this node for an application. Returns `None` if it has no quorum listener.
-    async fn applicant(&self, keeper: &Keeper, metrics: &Metrics) -> Option<Applicant> {
+    async fn applicant(&self, keeper: &MembershipManager, metrics: &Metrics) -> Option<Applicant> {
         let (me, roster) = (
             keeper.asking.doors.hello(),
             keeper.asking.connections.roster(),
@@ -227,7 +232,7 @@ impl Joining {
     }
 
     /// Lists the nodes to which an application can be sent, starting with the most likely leader.
-    fn targets(&self, keeper: &Keeper, metrics: &Metrics) -> Vec<Target> {
+    fn targets(&self, keeper: &MembershipManager, metrics: &Metrics) -> Vec<Target> {
         let mut voters: Vec<_> = metrics.voters.iter().collect();
         voters.sort_by_key(|(id, _)| Some(**id) != metrics.leader);
         let mut observers: Vec<_> = metrics.observers.iter().collect();
@@ -265,7 +270,7 @@ fn own_member(metrics: &Metrics) -> Option<&ottla_raft::Member> {
 }
 
 /// Whether this node's copies of the membership and the metadata describe it correctly.
-fn is_known(keeper: &Keeper, metrics: &Metrics, applicant: &Applicant) -> bool {
+fn is_known(keeper: &MembershipManager, metrics: &Metrics, applicant: &Applicant) -> bool {
     let wanted = member(applicant.directory, applicant.address.clone());
     // The leader's --peers may have another name for a listed node's address.
     let is_member = own_member(metrics).is_some_and(|own| {
@@ -287,7 +292,7 @@ enum Failure {
 #[derive(Default)]
 struct Retry {
     since: Option<Instant>,
-    said: Said,
+    said: ThrottledWarning,
 }
 
 impl Retry {
@@ -306,12 +311,12 @@ impl Retry {
 
 /// Repeats an application to `seeds` until a leader grants it. If `me` is given, the leader must belong to the same cluster and
 /// incarnation.
-pub(super) async fn insist(
+pub(super) async fn apply_until_granted(
     connections: &Peers,
     seeds: &[Peer],
     me: Option<&Hello>,
     application: &Application,
-) -> Ruling {
+) -> ApplicationResponse {
     let mut retry = Retry::default();
     loop {
         let targets = seeds.iter().map(|seed| Target::Address(seed.address()));
@@ -328,18 +333,18 @@ async fn apply(
     targets: Vec<Target>,
     me: Option<&Hello>,
     application: &Application,
-) -> Result<Ruling, Failure> {
+) -> Result<ApplicationResponse, Failure> {
     let (bytes, mut failures) = (application.encode(), Vec::new());
     for target in targets {
         let mut ruling = ask(connections, &target, me, &bytes).await;
-        if let Ok(Ruling {
+        if let Ok(ApplicationResponse {
             outcome: Outcome::Elsewhere(leader),
             voters,
             ..
         }) = &ruling
         {
             // Remember the voters even if there is no leader, so that a candidate among them can request this node's vote.
-            connections.roster().hear_of(voters.clone());
+            connections.roster().set_reported_voters(voters.clone());
             if !leader.is_empty() {
                 ruling = ask(connections, &Target::Address(leader.clone()), me, &bytes).await;
             }
@@ -366,7 +371,7 @@ fn no_leader() -> Failure {
     )
 }
 
-fn decided(ruling: Ruling) -> Result<Ruling, Failure> {
+fn decided(ruling: ApplicationResponse) -> Result<ApplicationResponse, Failure> {
     match ruling.outcome {
         Outcome::Wait(reason) => Err(Failure::Refused(reason)),
         Outcome::Elsewhere(_) => Err(no_leader()),
@@ -379,7 +384,7 @@ async fn ask(
     target: &Target,
     me: Option<&Hello>,
     application: &[u8],
-) -> Result<Ruling, Failure> {
+) -> Result<ApplicationResponse, Failure> {
     let address = target.address();
     let answer = connections.apply(target, application).await.map_err(|error| {
         Failure::Unanswered(format!(
@@ -392,7 +397,7 @@ async fn ask(
             "the node at {address} runs a release that cannot be joined: upgrade the cluster first"
         ))
     })?;
-    let ruling = Ruling::decode(&answer).ok_or_else(|| {
+    let ruling = ApplicationResponse::decode(&answer).ok_or_else(|| {
         Failure::Unanswered(format!(
             "the node at {address} is not in a cluster yet: its log says what it waits for"
         ))

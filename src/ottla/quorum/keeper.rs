@@ -19,9 +19,9 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::bootstrap::Asked;
+use super::bootstrap::PeerResponse;
 use super::joining::other_incarnation;
-use super::{Asking, Said, WhoLeaves, broker_id, member, node_id};
+use super::{PeerPoller, ThrottledWarning, WhoLeaves, broker_id, member, node_id};
 use crate::controller::command::AlterNodes;
 use crate::metadata::BrokerId;
 use crate::metadata::node::Seat;
@@ -35,14 +35,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// After this many checks without a leader, the node logs the reason. A normal election takes far less time.
 const LOOK_COUNT_LEADERLESS: u32 = 6;
 /// The warning is repeated after this many further checks.
-const LOOK_COUNT_SAID: u32 = 20;
+const CHECKS_PER_WARNING: u32 = 20;
 /// How long the leader remembers an application. A node that has not been admitted yet applies again within this time.
 const APPLICATION_COUNTS_FOR: Duration = Duration::from_secs(3);
 
 /// The state that the membership task shares with the handlers of applications and orders.
-pub(super) struct Keeper {
+pub(super) struct MembershipManager {
     pub(super) raft: Raft,
-    pub(super) asking: Asking,
+    pub(super) asking: PeerPoller,
     leaving: WhoLeaves,
     /// `None` if the quorum runs without a controller. Only the nodes of `--peers` can then be members.
     registry: Option<Registry>,
@@ -50,32 +50,32 @@ pub(super) struct Keeper {
     wake: Notify,
     /// Held while an order is checked and stored.
     ordering: tokio::sync::Mutex<()>,
-    noted: Mutex<Noted>,
+    noted: Mutex<AdmissionState>,
 }
 
 #[derive(Default)]
-struct Noted {
+struct AdmissionState {
     /// The applicants that the leader has reached, and when.
     applicants: BTreeMap<NodeId, (Member, Instant)>,
     /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature level that it supports.
     founders: BTreeMap<BrokerId, u16>,
     /// Rate-limits the warnings about peers of another cluster or incarnation.
-    strangers: Said,
+    strangers: ThrottledWarning,
 }
 
 /// The task's state for one term as the leader.
 #[derive(Default)]
-struct Reign {
+struct LeaderState {
     /// The term in which this node has passed a barrier, and has therefore applied all earlier commits.
     term: Option<Term>,
     /// When this leader first knew of each node. A node's silence counts only from then, because this node was not calling it before.
     known_since: BTreeMap<NodeId, Instant>,
 }
 
-impl Keeper {
+impl MembershipManager {
     pub(super) fn new(
         raft: Raft,
-        asking: Asking,
+        asking: PeerPoller,
         leaving: WhoLeaves,
         registry: Option<Registry>,
     ) -> Arc<Self> {
@@ -91,13 +91,13 @@ impl Keeper {
         })
     }
 
-    fn noted(&self) -> MutexGuard<'_, Noted> {
+    fn noted(&self) -> MutexGuard<'_, AdmissionState> {
         self.noted.lock()
     }
 
     /// Runs for as long as the node does.
     pub(super) async fn run(self: Arc<Self>) {
-        let (mut leaderless, mut reign) = (0_u32, Reign::default());
+        let (mut leaderless, mut reign) = (0_u32, LeaderState::default());
         let (mut leadership, me) = (self.raft.leadership(), self.raft.node());
         let mut greeted = None;
         loop {
@@ -113,8 +113,8 @@ impl Keeper {
             } else {
                 leaderless.saturating_add(1)
             };
-            if leaderless % LOOK_COUNT_SAID == LOOK_COUNT_LEADERLESS {
-                self.say_who_is_missing().await;
+            if leaderless % CHECKS_PER_WARNING == LOOK_COUNT_LEADERLESS {
+                self.log_missing_voters().await;
             }
             self.raft.set_leaving((self.leaving)().votes.contains(&me));
             if leader == Some(me) {
@@ -124,14 +124,14 @@ impl Keeper {
     }
 
     /// Takes the next step, if one is due.
-    async fn lead(&self, reign: &mut Reign) {
-        let seen = self.look().await;
+    async fn lead(&self, reign: &mut LeaderState) {
+        let seen = self.reachable_nodes().await;
         let metrics = self.raft.metrics();
         if reign.term != Some(metrics.term) {
             if self.raft.barrier().await.is_ok() {
-                *reign = Reign {
+                *reign = LeaderState {
                     term: Some(metrics.term),
-                    ..Reign::default()
+                    ..LeaderState::default()
                 };
                 self.wake.notify_one();
             }
@@ -201,15 +201,15 @@ impl Keeper {
     }
 
     /// Returns this node, the recent applicants, and the peers of this cluster that answer, each with its current directory id and address.
-    async fn look(&self) -> Vec<Seen> {
+    async fn reachable_nodes(&self) -> Vec<Seen> {
         let (asked, me) = (self.asking.ask_all().await, self.asking.doors.hello());
         let mut noted = self.noted();
-        let is_stranger = |asked: &&Asked| {
+        let is_stranger = |asked: &&PeerResponse| {
             asked
                 .hello
                 .is_some_and(|it| it.cluster == me.cluster && it.quorum() != me.quorum())
         };
-        let is_of_other_cluster = |asked: &&Asked| {
+        let is_of_other_cluster = |asked: &&PeerResponse| {
             let theirs = asked.hello.and_then(|it| it.cluster);
             theirs.is_some() && theirs != me.cluster
         };
@@ -225,14 +225,16 @@ impl Keeper {
                 stranger.peer.address()
             ));
         }
-        let listed = asked.into_iter().filter_map(|Asked { peer, hello }| {
-            let hello = hello.filter(|hello| {
-                hello.quorum() == me.quorum() && peer.id.is_none_or(|id| id == hello.node)
-            })?;
-            // Skip a joined node, because it reports its own address in its application.
-            (!self.record(hello.node).has_joined)
-                .then(|| (node_id(hello.node), member(hello.directory, peer.address())))
-        });
+        let listed = asked
+            .into_iter()
+            .filter_map(|PeerResponse { peer, hello }| {
+                let hello = hello.filter(|hello| {
+                    hello.quorum() == me.quorum() && peer.id.is_none_or(|id| id == hello.node)
+                })?;
+                // Skip a joined node, because it reports its own address in its application.
+                (!self.record(hello.node).has_joined)
+                    .then(|| (node_id(hello.node), member(hello.directory, peer.address())))
+            });
         let mut seen: Vec<_> = listed.collect();
         let own = self.asking.connections.roster().address();
         let own = own.map(|address| (node_id(me.node), member(me.directory, address)));
@@ -253,9 +255,9 @@ impl Keeper {
             .collect()
     }
 
-    async fn say_who_is_missing(&self) {
+    async fn log_missing_voters(&self) {
         let (mut seen, metrics, me) = (
-            self.look().await,
+            self.reachable_nodes().await,
             self.raft.metrics(),
             self.asking.doors.hello(),
         );
@@ -290,7 +292,7 @@ impl Keeper {
     }
 }
 
-impl Reign {
+impl LeaderState {
     /// Returns the nodes that have been silent for too long. This includes nodes that have a metadata record but are not members.
     fn dead(&mut self, metrics: &Metrics, seen: &[Seen], registry: &Registry) -> BTreeSet<NodeId> {
         let (before, now) = (std::mem::take(&mut self.known_since), Instant::now());
@@ -313,7 +315,7 @@ impl Reign {
 }
 
 /// Logs each change of the quorum's leader.
-pub(super) async fn say_who_leads(raft: Raft) {
+pub(super) async fn log_leader_changes(raft: Raft) {
     let mut leadership = raft.leadership();
     let mut said = None;
     loop {

@@ -10,21 +10,21 @@ use ottla_raft::{NodeId, Raft};
 
 use super::hello::Hello;
 use super::transport::Peers;
-use super::{Asking, node_id};
+use super::{PeerPoller, node_id};
 
 /// The members whose stored addresses are not in `--peers`.
 #[derive(Clone, Debug)]
-pub(crate) struct LeftBehind {
+pub(crate) struct MovedMembers {
     stored: BTreeMap<NodeId, String>,
     peers: Vec<crate::config::Peer>,
     connections: Peers,
     me: Hello,
 }
 
-impl LeftBehind {
+impl MovedMembers {
     /// Compares the membership of a newly opened log with `--peers`. The result is empty unless this node's own address has changed.
     /// `address` is used as this node's address if `--peers` does not give one.
-    pub(super) fn find(raft: &Raft, asking: &Asking, address: Option<&str>) -> Self {
+    pub(super) fn find(raft: &Raft, asking: &PeerPoller, address: Option<&str>) -> Self {
         let metrics = raft.metrics();
         let roster = asking.connections.roster();
         let is_listed = |address: &str| roster.has(address);

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
-use super::keeper::Keeper;
+use super::keeper::MembershipManager;
 use super::roster::Roster;
 use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;
@@ -76,11 +76,11 @@ pub trait BrokerConnection {
 
 /// The state that all connections of the listener share. It is filled in step by step during startup.
 #[derive(Clone)]
-pub(super) struct Doors(Arc<Inner>);
+pub(super) struct ListenerState(Arc<Inner>);
 
 /// A handle for installing the service that answers calls from brokers.
 #[derive(Clone)]
-pub struct BrokerDoor(pub(super) Doors);
+pub struct BrokerDoor(pub(super) ListenerState);
 
 impl std::fmt::Debug for BrokerDoor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -103,7 +103,7 @@ impl BrokerDoor {
 struct Inner {
     hello: Mutex<Hello>,
     roster: Roster,
-    keeper: OnceLock<Weak<Keeper>>,
+    keeper: OnceLock<Weak<MembershipManager>>,
     raft: OnceLock<Raft>,
     /// Set once `raft` has said that it is initialized.
     has_quorum: AtomicBool,
@@ -113,7 +113,7 @@ struct Inner {
     brokers: Mutex<Option<Arc<dyn ServeBrokers>>>,
 }
 
-impl Doors {
+impl ListenerState {
     /// Creates the state for a node whose quorum has not started yet.
     pub(super) fn new(hello: Hello, roster: Roster) -> Self {
         Self(Arc::new(Inner {
@@ -178,7 +178,7 @@ impl Doors {
     }
 
     /// Starts accepting applications from other nodes.
-    pub(super) fn admit_through(&self, keeper: &Arc<Keeper>) {
+    pub(super) fn admit_through(&self, keeper: &Arc<MembershipManager>) {
         let _ = self.0.keeper.set(Arc::downgrade(keeper));
     }
 
@@ -188,7 +188,7 @@ impl Doors {
     }
 }
 
-impl Doors {
+impl ListenerState {
     /// Whether the Raft node is initialized. A positive result is permanent and is cached, so that the leader's periodic `Hello` calls do
     /// not wake the quorum's thread.
     async fn has_quorum(&self, raft: &Raft) -> bool {
@@ -217,8 +217,8 @@ impl Doors {
 }
 
 /// The state of one incoming connection.
-pub(super) struct Visit {
-    doors: Doors,
+pub(super) struct QuorumConnection {
+    doors: ListenerState,
     core: Rc<Core>,
     policy: Arc<Policy>,
     peer: SocketAddr,
@@ -227,7 +227,7 @@ pub(super) struct Visit {
     client: OnceCell<Dispatcher>,
 }
 
-impl Visit {
+impl QuorumConnection {
     fn client(&self) -> Option<&Dispatcher> {
         if self.client.get().is_none() {
             let brokers = self.doors.brokers().clone()?;
@@ -247,7 +247,7 @@ impl Visit {
     }
 }
 
-impl Service for Visit {
+impl Service for QuorumConnection {
     fn authenticated(&mut self, principal: Arc<str>) {
         if let Some(client) = self.client.get_mut() {
             client.authenticated(principal.clone());
@@ -364,14 +364,14 @@ fn answer(correlation_id: i32, body: &[u8]) -> Reply {
 
 /// Creates the service for each connection, from the listener's shared state and security policy.
 #[derive(Clone)]
-pub(super) struct Visits(pub(super) Doors, pub(super) Arc<Policy>);
+pub(super) struct QuorumConnectionFactory(pub(super) ListenerState, pub(super) Arc<Policy>);
 
-impl CoreStart for Visits {
-    type Service = Visit;
+impl CoreStart for QuorumConnectionFactory {
+    type Service = QuorumConnection;
 
-    fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> Visit> {
+    fn start(self, _core: usize) -> Box<dyn Fn(SocketAddr) -> QuorumConnection> {
         let core = Core::start();
-        Box::new(move |peer| Visit {
+        Box::new(move |peer| QuorumConnection {
             doors: self.0.clone(),
             policy: self.1.clone(),
             peer,
@@ -397,7 +397,7 @@ mod tests {
             peers: PeersDigest(0),
             incarnation: None,
         };
-        let doors = Doors::new(hello, Roster::default());
+        let doors = ListenerState::new(hello, Roster::default());
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.unwrap().block_on(doors.introduce())
     }

@@ -8,7 +8,7 @@ use crate::task;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The warning is repeated after this many checks.
-const LOOK_COUNT_SAID: u32 = 20;
+const CHECKS_PER_WARNING: u32 = 20;
 
 /// Runs for as long as the node does.
 pub(super) async fn watch(raft: Raft) {
@@ -30,7 +30,7 @@ pub(super) async fn watch(raft: Raft) {
             continue;
         };
         // Do not warn at the first failed check, because a process that was just resumed has not had time to receive any responses.
-        if looks % LOOK_COUNT_SAID == 1 {
+        if looks % CHECKS_PER_WARNING == 1 {
             let reason = majority::describe(metrics.node, &silent);
             tracing::warn!("the quorum has no leader: {reason}");
         }

@@ -38,7 +38,7 @@ struct Learned {
     stored: BTreeMap<BrokerId, String>,
     voters: Vec<BrokerId>,
     /// The voters that the leader named when this node last applied to it. The membership may be older or empty.
-    told: Addresses,
+    reported_voters: Addresses,
 }
 
 /// Whether a node that has the right identity may be called.
@@ -90,8 +90,8 @@ impl Roster {
             .collect();
     }
 
-    pub(super) fn hear_of(&self, voters: Addresses) {
-        self.learned().told = voters;
+    pub(super) fn set_reported_voters(&self, voters: Addresses) {
+        self.learned().reported_voters = voters;
     }
 
     /// Returns the addresses of the voters, of this node, and of `asker` if it is a member.
@@ -107,7 +107,7 @@ impl Roster {
     /// Returns the address lists for this node's `Hello` response to `asker`.
     pub(super) fn expected(&self, asker: Option<BrokerId>) -> Expected {
         let mut members = self.members(asker);
-        members.extend_from_slice(&self.learned().told);
+        members.extend_from_slice(&self.learned().reported_voters);
         Expected {
             peers: Some(self.peers.clone()),
             members: Some(members),
@@ -216,7 +216,7 @@ mod tests {
             Verdict::Foreign,
             "it may have joined a copy"
         );
-        other.hear_of(vec![(id.unwrap(), "d:1".to_owned())]);
+        other.set_reported_voters(vec![(id.unwrap(), "d:1".to_owned())]);
         assert_eq!(judge_from("d:1"), Verdict::Ours);
         assert_eq!(judge_from("z:1"), Verdict::Foreign, "it may be a copy");
     }

@@ -67,10 +67,10 @@ impl Target {
 
 /// Connections to the nodes that were called so far.
 #[derive(Clone, Debug)]
-pub(super) struct Peers(Arc<Book>);
+pub(super) struct Peers(Arc<PeersState>);
 
 #[derive(Debug)]
-struct Book {
+struct PeersState {
     /// The addresses from `--peers` whose node ids are known.
     named: Mutex<BTreeMap<NodeId, String>>,
     links: Mutex<Links>,
@@ -78,17 +78,17 @@ struct Book {
     roster: Arc<Roster>,
 }
 
-type Links = HashMap<(Whom, PrivateApi), Arc<Link>>;
+type Links = HashMap<(Destination, PrivateApi), Arc<Link>>;
 
 /// The destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Whom {
+struct Destination {
     addresses: Vec<String>,
     /// The node and directory that must answer. With `None`, any node is accepted.
     addressee: Option<Identity>,
 }
 
-impl Whom {
+impl Destination {
     fn at(address: String) -> Self {
         Self {
             addresses: vec![address],
@@ -132,7 +132,7 @@ impl Peers {
             .peers
             .iter()
             .filter_map(|peer| Some((node_id(peer.id?), peer.address())));
-        Self(Arc::new(Book {
+        Self(Arc::new(PeersState {
             named: Mutex::new(named.collect_tree()),
             links: Mutex::default(),
             security: security.clone(),
@@ -163,7 +163,7 @@ impl Peers {
     ) -> Result<Option<Vec<u8>>, AskError> {
         let whom = match to {
             Target::Member(peer) => self.member(peer),
-            Target::Address(address) => Whom::at(address.clone()),
+            Target::Address(address) => Destination::at(address.clone()),
         };
         let hello = self
             .call(whom.clone(), PrivateApi::Hello, b"", ASK_WITHIN)
@@ -183,7 +183,7 @@ impl Peers {
         named.insert(node, address.to_owned());
     }
 
-    fn link(&self, whom: Whom, api: PrivateApi) -> Arc<Link> {
+    fn link(&self, whom: Destination, api: PrivateApi) -> Arc<Link> {
         let mut links = self.0.links.lock();
         let link = links.entry((whom, api)).or_insert_with_key(|(whom, api)| {
             let limits = match api {
@@ -202,7 +202,7 @@ impl Peers {
     }
 
     /// Returns a destination with all known addresses of a member.
-    fn member(&self, peer: &Peer) -> Whom {
+    fn member(&self, peer: &Peer) -> Destination {
         let named = self.0.named.lock();
         let mut addresses: Vec<_> = named.get(&peer.id).cloned().into_iter().collect();
         drop(named);
@@ -215,7 +215,7 @@ impl Peers {
             node: peer.id,
             directory: peer.member.directory,
         });
-        Whom {
+        Destination {
             addresses,
             addressee,
         }
@@ -223,7 +223,7 @@ impl Peers {
 
     async fn call(
         &self,
-        whom: Whom,
+        whom: Destination,
         api: PrivateApi,
         body: &[u8],
         within: Duration,
@@ -235,7 +235,7 @@ impl Peers {
 
     /// Returns the `Hello` of the node at `address`, and the addresses that it has for itself and the voters.
     pub(super) async fn ask_where(&self, address: String) -> Result<(Hello, Addresses), AskError> {
-        let answer = self.call(Whom::at(address), PrivateApi::Hello, b"", ASK_WITHIN);
+        let answer = self.call(Destination::at(address), PrivateApi::Hello, b"", ASK_WITHIN);
         let (hello, expected) = Hello::decode_answer(&answer.await?)?;
         Ok((hello, expected.members.unwrap_or_default()))
     }
@@ -243,7 +243,7 @@ impl Peers {
     /// Sends `me` to the node at `address`, and returns that node's `Hello`.
     pub(super) async fn ask(&self, address: String, me: &Hello) -> Result<Hello, AskError> {
         let me = me.encode();
-        let answer = self.call(Whom::at(address), PrivateApi::Hello, &me, ASK_WITHIN);
+        let answer = self.call(Destination::at(address), PrivateApi::Hello, &me, ASK_WITHIN);
         Ok(Hello::decode(&answer.await?)?)
     }
 
@@ -251,7 +251,7 @@ impl Peers {
     pub(super) async fn has_member(&self, address: &str, node: BrokerId) -> bool {
         let ask = async |question: &[u8]| {
             let answer = self.call(
-                Whom::at(address.to_owned()),
+                Destination::at(address.to_owned()),
                 PrivateApi::Hello,
                 question,
                 ASK_WITHIN,
@@ -315,7 +315,7 @@ impl Carriers {
     }
 
     /// Sends a checkup to a member. It travels as a `Hello`, which every release answers.
-    pub(crate) async fn greet(
+    pub(crate) async fn send_checkup(
         &self,
         peer: &Peer,
         body: &[u8],
@@ -466,7 +466,7 @@ mod tests {
     /// Regression: a proxy that accepted connections for a dead node caused a busy loop. openraft retries at once after a broken
     /// connection, and backs off only if the peer is reported as unreachable.
     #[tokio::test]
-    async fn who_accepts_and_hangs_up_is_unreachable() {
+    async fn a_peer_that_accepts_and_closes_is_unreachable() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::Keeper;
+use super::MembershipManager;
 use super::registry::AlterError;
 use crate::controller::command::{AlterNodes, NodeError};
-use crate::quorum::application::{Applicant, Application, Outcome, Ruling};
+use crate::quorum::application::{Applicant, Application, ApplicationResponse, Outcome};
 use crate::quorum::{broker_id, member, node_id};
 
 impl From<AlterError> for Outcome {
@@ -19,7 +19,7 @@ impl From<AlterError> for Outcome {
     }
 }
 
-impl Keeper {
+impl MembershipManager {
     /// Answers an application that came over the network. The work runs on the quorum's runtime, which owns the connections.
     pub(in crate::quorum) async fn answer(self: Arc<Self>, application: &[u8]) -> Vec<u8> {
         let Some(application) = Application::decode(application) else {
@@ -30,10 +30,10 @@ impl Keeper {
         ruled.await.unwrap_or_default()
     }
 
-    pub(in crate::quorum) async fn rule(&self, application: Application) -> Ruling {
+    pub(in crate::quorum) async fn rule(&self, application: Application) -> ApplicationResponse {
         let (Ok(outcome) | Err(outcome)) = self.decide(application).await;
         let me = self.asking.doors.hello();
-        Ruling {
+        ApplicationResponse {
             cluster: me.cluster.unwrap_or_default(),
             incarnation: me.incarnation,
             voters: self.asking.connections.roster().members(None),

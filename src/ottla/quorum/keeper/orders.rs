@@ -10,7 +10,7 @@ use ottla_raft::Metrics;
 use ottla_raft::members::{Order, OrderError};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Keeper;
+use super::MembershipManager;
 use super::registry::AlterError;
 use crate::controller::QuorumView;
 use crate::controller::command::AlterNodes;
@@ -26,7 +26,7 @@ const HEARD_WITHIN: Duration = Duration::from_millis(600);
 
 /// The handle through which the rest of the node reads the quorum's status and submits orders.
 #[derive(Clone)]
-pub(crate) struct QuorumHandle(pub(in crate::quorum) Arc<Keeper>);
+pub(crate) struct QuorumHandle(pub(in crate::quorum) Arc<MembershipManager>);
 
 impl fmt::Debug for QuorumHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -76,7 +76,7 @@ impl QuorumHandle {
     }
 }
 
-impl Keeper {
+impl MembershipManager {
     async fn carry_out(&self, order: Order) -> Result<(), OrderError> {
         let only_order = self.ordering.lock().await;
         let check = async || {

@@ -6,7 +6,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_raft::members::Seating;
 use ottla_raft::{Metrics, NodeId};
 
-use super::Keeper;
+use super::MembershipManager;
 use crate::controller::command::{AlterNodes, NodeError};
 use crate::controller::{ControllerError, ControllerHandle};
 use crate::metadata::feature::Feature;
@@ -92,7 +92,7 @@ impl Registry {
     }
 }
 
-impl Keeper {
+impl MembershipManager {
     /// The record of a node in this node's copy of the metadata.
     pub(in crate::quorum) fn record(&self, node: BrokerId) -> NodeRecord {
         let registry = self.registry.as_ref();

@@ -32,7 +32,7 @@ const HELLO_WITHIN: Duration = Duration::from_secs(1);
 /// The result of a connection attempt, which all waiting callers share.
 type Opened = Result<Arc<PeerConnection>, Arc<OpenError>>;
 /// A connection attempt. The value is `None` while the attempt is in progress.
-type Opening = watch::Receiver<Option<Opened>>;
+type ConnectAttempt = watch::Receiver<Option<Opened>>;
 
 /// A node id and its directory id. A node with a wiped disk has a new identity, and refuses calls that are addressed to the old one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -56,7 +56,7 @@ pub(super) struct Link {
     /// Which of the addresses is tried next.
     next: AtomicUsize,
     /// The latest connection attempt, which may still be in progress.
-    last: Mutex<Option<Opening>>,
+    last: Mutex<Option<ConnectAttempt>>,
 }
 
 /// The reason why a connection could not be opened. The caller's request has not been sent.
@@ -132,7 +132,7 @@ impl Link {
     }
 
     /// Returns the latest connection attempt if it is still usable, and otherwise starts a new one.
-    fn opening(self: &Arc<Self>) -> Opening {
+    fn opening(self: &Arc<Self>) -> ConnectAttempt {
         let mut last = self.last.lock();
         if let Some(opening) = last.as_ref().filter(|opening| is_of_use(opening)) {
             return opening.clone();
@@ -172,7 +172,7 @@ impl Link {
         let Some(addressee) = self.addressee else {
             return Ok(connection);
         };
-        let (hello, expected) = introduced(&connection, address, self.roster.own).await?;
+        let (hello, expected) = request_hello(&connection, address, self.roster.own).await?;
         let found = Identity {
             node: node_id(hello.node),
             directory: DirectoryId(*hello.directory.as_bytes()),
@@ -195,7 +195,7 @@ impl Link {
         let Ok(connection) = self.connect(address).await else {
             return false;
         };
-        let answer = introduced(&connection, address, None).await;
+        let answer = request_hello(&connection, address, None).await;
         answer.is_ok_and(|(other, _)| self.roster.is_twin(&other, member.cluster))
     }
 
@@ -210,7 +210,7 @@ impl Link {
 }
 
 /// Requests the peer's `Hello`, and the addresses at which it expects the other nodes.
-async fn introduced(
+async fn request_hello(
     connection: &PeerConnection,
     address: &str,
     asker: Option<BrokerId>,
@@ -247,7 +247,7 @@ pub(super) async fn exchange(
 }
 
 /// Whether the attempt is still in progress, or has produced a connection that is still open.
-fn is_of_use(opening: &Opening) -> bool {
+fn is_of_use(opening: &ConnectAttempt) -> bool {
     match &*opening.borrow() {
         Some(Ok(connection)) => !connection.is_broken(),
         Some(Err(_)) => false,
@@ -280,7 +280,7 @@ mod tests {
     /// Regression: a DNS lookup that took 50 ms kept a leader from ever reaching its follower. Each append timed out after 40 ms, which
     /// also cancelled the connection attempt.
     #[tokio::test]
-    async fn a_caller_that_gives_up_stops_no_opening() {
+    async fn a_callers_timeout_does_not_cancel_the_connection_attempt() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let link = Arc::new(Link::new(
