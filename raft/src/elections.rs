@@ -28,16 +28,16 @@ use crate::engine::{Engine, EngineFatal};
 use crate::log::LogStore;
 use crate::types::{DirectoryId, NodeId};
 
-pub(crate) use silence::{Hearing, Silence};
+pub(crate) use silence::{ElectionTimer, LeaderCallGuard};
 pub(crate) use standing::Standing;
 use unfit_leader::UnfitLeader;
 pub(crate) use voting::ENGINE_LEASE;
 
 /// How often a leader checks whether it should step aside.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The extra time that an unfit voter waits before it stands for election. It is longer than the pause of an unfit leader, because
 /// replacing one unfit leader with another gains nothing.
-const UNFIT_WAIT: Duration = unfit_leader::ASIDE.saturating_mul(2);
+const UNFIT_WAIT: Duration = unfit_leader::HEARTBEAT_PAUSE.saturating_mul(2);
 
 /// A successful candidate makes three writes in sequence: its vote, its committed vote, and its first entry.
 const WRITES_PER_ELECTION: u32 = 3;
@@ -48,7 +48,7 @@ pub(crate) struct Elections {
     pub(crate) node: NodeId,
     pub(crate) directory: DirectoryId,
     pub(crate) timing: Timing,
-    pub(crate) silence: Silence,
+    pub(crate) silence: ElectionTimer,
     pub(crate) log: LogStore,
     /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
     pub(crate) is_aside: Arc<AtomicBool>,
@@ -58,7 +58,7 @@ pub(crate) struct Elections {
 
 impl Elections {
     /// Reads this node's Raft role and standing directly from the engine, because the engine's metrics lag slightly.
-    async fn look(&self, engine: &Engine) -> Result<(ServerState, Standing), EngineFatal> {
+    async fn read_state(&self, engine: &Engine) -> Result<(ServerState, Standing), EngineFatal> {
         let (node, directory) = (self.node, self.directory);
         let look = engine.with_raft_state(move |state| {
             let membership = state.membership_state.effective().membership();
@@ -72,7 +72,7 @@ impl Elections {
 
     /// Starts an election at once if this node is the only voter. Waiting for the timeout would only delay startup.
     pub(crate) async fn stand_if_alone(&self, engine: &Engine) -> Result<(), EngineFatal> {
-        let (_, standing) = self.look(engine).await?;
+        let (_, standing) = self.read_state(engine).await?;
         if standing == Standing::Alone {
             engine.trigger().elect(false).await?;
         }
@@ -89,12 +89,12 @@ impl Elections {
         let mut unfit = UnfitLeader::default();
         let mut was_busy = false;
         // This call fails only when the engine has stopped.
-        while let Ok((state, standing)) = self.look(&engine).await {
+        while let Ok((state, standing)) = self.read_state(&engine).await {
             if state == ServerState::Leader {
                 self.lead(&engine, &mut unfit, standing).await;
                 continue;
             }
-            self.set_aside(&engine, false);
+            self.pause_heartbeats(&engine, false);
             let longer = || {
                 if self.is_unfit() {
                     UNFIT_WAIT
@@ -103,13 +103,13 @@ impl Elections {
                 }
             };
             self.silence
-                .too_long(&self.timing, longer, || self.log.writes().last())
+                .wait_for_timeout(&self.timing, longer, || self.log.writes().last())
                 .await;
             let asked = Instant::now();
-            let Ok((state, standing)) = self.look(&engine).await else {
+            let Ok((state, standing)) = self.read_state(&engine).await else {
                 return;
             };
-            if self.silence.has_ended_since(asked) {
+            if self.silence.was_restarted_since(asked) {
                 was_busy = false;
                 continue;
             }
@@ -118,11 +118,11 @@ impl Elections {
             let is_busy = asked.elapsed() > self.timing.heartbeat;
             if !standing.may_stand() || (is_busy && !was_busy) {
                 was_busy = is_busy;
-                self.silence.begin_anew();
+                self.silence.restart();
             } else if state != ServerState::Leader {
                 was_busy = false;
-                self.silence.canvasses();
-                if voting::canvass(&engine).await.is_err() {
+                self.silence.note_pre_vote();
+                if voting::start_pre_vote(&engine).await.is_err() {
                     return;
                 }
             }
@@ -132,14 +132,14 @@ impl Elections {
     /// Pauses or resumes this leader's heartbeats as needed, then waits until the engine's state changes or the next check is due.
     async fn lead(&self, engine: &Engine, unfit: &mut UnfitLeader, standing: Standing) {
         let is_unfit = self.is_unfit() && standing != Standing::Alone;
-        self.set_aside(engine, unfit.steps_aside(Instant::now(), is_unfit));
-        self.silence.has_leader();
+        self.pause_heartbeats(engine, unfit.steps_aside(Instant::now(), is_unfit));
+        self.silence.note_leader();
         let mut metrics = engine.server_metrics();
         drop(metrics.borrow_and_update());
-        drop(timeout(LOOK_EVERY, metrics.changed()).await);
+        drop(timeout(LEADER_CHECK_INTERVAL, metrics.changed()).await);
     }
 
-    fn set_aside(&self, engine: &Engine, is_aside: bool) {
+    fn pause_heartbeats(&self, engine: &Engine, is_aside: bool) {
         if self.is_aside.swap(is_aside, Ordering::Relaxed) != is_aside {
             engine.runtime_config().heartbeat(!is_aside);
         }

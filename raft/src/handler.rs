@@ -17,7 +17,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 
 use crate::archive::VoteRecord;
-use crate::elections::{Hearing, Standing};
+use crate::elections::{LeaderCallGuard, Standing};
 use crate::engine::Types;
 use crate::node::{Inner, Raft};
 use crate::rpc::{self, Address, Answer, AppendAnswer, Call, Identity, Refusal, Response};
@@ -98,10 +98,10 @@ impl Inner {
                 let answer = self.engine.append_entries(rpc).await;
                 let answer = answer.map_err(|_| Refusal::Stopped)?;
                 if covers_committed && answer.is_ok() {
-                    self.fork.agreed();
+                    self.fork.clear();
                 }
                 let answer = Answer::Append(append_answer(&answer));
-                unless_of_a_namesake(answer, &vote, from)
+                reject_vote_for_same_id(answer, &vote, from)
             }
             Call::Vote { vote, last } => {
                 let answer = self.vote(vote.into(), last.map(Into::into)).await;
@@ -113,7 +113,7 @@ impl Inner {
                     is_granted,
                     last: answer.last_log_id.map(Into::into),
                 };
-                unless_of_a_namesake(answer, &vote, from)
+                reject_vote_for_same_id(answer, &vote, from)
             }
             Call::PreVote { last, .. } => {
                 let is_granted = self.would_vote(last.map(Into::into)).await;
@@ -133,7 +133,7 @@ impl Inner {
                 let _hearing = self.hear(&vote);
                 let taken = self.take_piece(vote.into(), meta, offset, &data, is_last);
                 let answer = taken.await?;
-                unless_of_a_namesake(answer, &vote, from)
+                reject_vote_for_same_id(answer, &vote, from)
             }
         }
     }
@@ -146,7 +146,7 @@ impl Inner {
     }
 
     /// Restarts the election timer if the caller is a leader whose term is not outdated.
-    fn hear(&self, vote: &VoteRecord) -> Option<Hearing> {
+    fn hear(&self, vote: &VoteRecord) -> Option<LeaderCallGuard> {
         let term = self
             .engine
             .server_metrics()
@@ -177,7 +177,7 @@ fn is_well_formed(call: &Call) -> bool {
 
 /// Replaces the answer with a refusal if it would show the caller a later vote for the caller's own node id. That vote belongs to another
 /// disk with the same id. The caller's openraft would adopt the vote, and lead in a term in which it was not elected.
-fn unless_of_a_namesake(
+fn reject_vote_for_same_id(
     answer: Answer,
     asked: &VoteRecord,
     from: Identity,

@@ -18,7 +18,7 @@ pub(crate) fn up_to(max: u64) -> u64 {
 }
 
 /// Returns a random number between 0 and 1.
-pub(crate) fn share() -> f64 {
+pub(crate) fn fraction() -> f64 {
     const STEPS: u32 = 1 << 16;
     let step = u32::try_from(up_to(STEPS.into())).unwrap_or_default();
     f64::from(step) / f64::from(STEPS)

@@ -25,9 +25,9 @@ pub use orders::{Order, OrderError};
 pub use seats::{Seating, Step, are_voters_chosen};
 
 /// A member that has not answered for this long does not count as healthy.
-const HEALTHY: Duration = Duration::from_secs(1);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 /// A learner can be promoted once it lags by at most this many entries. The next appends deliver the rest.
-const NEAR: u64 = 100;
+const PROMOTION_LAG_MAX: u64 = 100;
 
 /// A node that has answered, with its current directory id and address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,7 +139,7 @@ fn ready(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> BTreeSet<NodeId
     };
     let nodes = seen.iter().filter(has_same_disk).map(|seen| seen.node);
     nodes
-        .filter(|node| leaving.may_vote(*node) && is_near(metrics, *node))
+        .filter(|node| leaving.may_vote(*node) && is_caught_up(metrics, *node))
         .collect()
 }
 
@@ -187,7 +187,7 @@ fn change_for(metrics: &Metrics, seen: &Seen, all: &[Seen], leaving: &Leaving) -
 fn is_healthy(metrics: &Metrics, node: NodeId) -> bool {
     let replica = metrics.replicas.get(&node);
     let since = replica.and_then(|replica| replica.since_answer);
-    since.is_some_and(|since| since < HEALTHY)
+    since.is_some_and(|since| since < HEALTH_TIMEOUT)
 }
 
 /// Whether the healthy voters other than `node` are a majority of all voters.
@@ -198,13 +198,14 @@ fn can_do_without(metrics: &Metrics, node: NodeId) -> bool {
 }
 
 /// Whether a member has nearly the whole log, including the latest membership entry. A node does not vote until its membership lists it.
-fn is_near(metrics: &Metrics, node: NodeId) -> bool {
+fn is_caught_up(metrics: &Metrics, node: NodeId) -> bool {
     let end = metrics
         .replicas
         .get(&node)
         .and_then(|replica| replica.log_end);
     end.is_some_and(|end| {
-        Some(end) > metrics.membership_at && end.0.saturating_add(NEAR) >= metrics.log_end.0
+        Some(end) > metrics.membership_at
+            && end.0.saturating_add(PROMOTION_LAG_MAX) >= metrics.log_end.0
     })
 }
 
@@ -338,7 +339,7 @@ mod tests {
 
     pub(super) fn silence(metrics: &mut Metrics, node: u64) {
         let replica = metrics.replicas.get_mut(&NodeId(node)).unwrap();
-        replica.since_answer = Some(HEALTHY);
+        replica.since_answer = Some(HEALTH_TIMEOUT);
     }
 
     fn voters(nodes: &[u64]) -> Change {
@@ -346,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_changes_while_everybody_is_who_it_was() {
+    fn nothing_changes_while_all_directories_match() {
         let all = [seen(1, 1), seen(2, 2), seen(3, 3)];
         assert_eq!(due(&leader_of(3), &all), None);
         // Nodes that do not answer cause no change either.
@@ -366,13 +367,13 @@ mod tests {
         metrics.observers.insert(NodeId(3), disk(9));
         assert_eq!(due(&metrics, &wiped), None, "it has nothing yet");
         let behind = Replica {
-            log_end: Some(LogIndex(1000 - NEAR - 1)),
+            log_end: Some(LogIndex(1000 - PROMOTION_LAG_MAX - 1)),
             ..Replica::default()
         };
         metrics.replicas.insert(NodeId(3), behind);
         assert_eq!(due(&metrics, &wiped), None, "it is too far behind");
         let near = Replica {
-            log_end: Some(LogIndex(1000 - NEAR)),
+            log_end: Some(LogIndex(1000 - PROMOTION_LAG_MAX)),
             ..Replica::default()
         };
         metrics.replicas.insert(NodeId(3), near);
@@ -400,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_voters_are_named_with_what_they_lack() {
+    fn missing_voters_are_reported_with_the_reason() {
         let metrics = leader_of(3);
         assert_eq!(
             describe_missing(&metrics, &[seen(1, 1), seen(2, 2), seen(3, 9)]),
@@ -417,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_answers_elsewhere_is_known_there_whether_it_votes_or_not() {
+    fn the_address_of_a_moved_voter_or_learner_is_updated() {
         let moved = |number| {
             let mut seen = seen(u64::from(number), number);
             seen.member.address = "elsewhere:9093".to_owned();
@@ -474,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_are_taken_and_their_number_stays_odd() {
+    fn leaving_voters_are_demoted_and_the_count_stays_odd() {
         let after = |metrics: &Metrics, votes| next_change(metrics, &[], &leaving(votes, &[]));
         assert_eq!(after(&leader_of(5), &[4, 5]), Some(fewer(&[1, 2, 3])));
         assert_eq!(after(&leader_of(5), &[2]), Some(fewer(&[1, 3, 4])));

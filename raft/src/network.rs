@@ -25,13 +25,13 @@ use ottla_platform::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::elections::Silence;
+use crate::elections::ElectionTimer;
 use crate::engine::{NOBODY, ServerMetrics, Snapshot, SnapshotData, Types, Vote, Watch};
 use crate::log::LogStore;
 use crate::ports::{CallClass, Transport};
 use crate::rpc::{Answer, AppendAnswer, Call, Identity, Refusal};
 use crate::types::{ClusterId, Member, NodeId, Peer};
-use line::{CallError, Line};
+use line::{CallError, PeerClient};
 
 /// The backoff after a call that did not reach a voter.
 const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(20);
@@ -58,7 +58,7 @@ pub(crate) struct Network {
     pub(crate) contacts: Arc<Contacts>,
     /// The interval between a leader's heartbeats.
     pub(crate) heartbeat: Duration,
-    pub(crate) silence: Silence,
+    pub(crate) silence: ElectionTimer,
     /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
     pub(crate) is_aside: Arc<AtomicBool>,
     /// The engine's metrics, which show whether a peer is a voter. This is set once the engine has started.
@@ -132,7 +132,7 @@ impl Network {
     }
 
     fn connect(&self, target: NodeId, node: &Member) -> Connection {
-        let line = Line {
+        let line = PeerClient {
             network: self.clone(),
             peer: Peer {
                 id: target,
@@ -150,7 +150,7 @@ impl Network {
 
 /// openraft's calls to one peer.
 pub(crate) struct Connection {
-    line: Arc<Line>,
+    line: Arc<PeerClient>,
     is_for_heartbeats: bool,
     /// The additional heartbeats that are in flight.
     heartbeats: JoinSet<()>,
@@ -314,7 +314,7 @@ impl RaftNetworkV2<Types> for Connection {
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let silence = &self.line.network.silence;
-        silence.stands_in(rpc.vote.leader_id.term);
+        silence.note_candidacy(rpc.vote.leader_id.term);
         let call = Call::Vote {
             vote: (&rpc.vote).into(),
             last: rpc.last_log_id.map(Into::into),

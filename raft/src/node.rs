@@ -18,7 +18,7 @@ use ottla_platform::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::config::RaftConfig;
-use crate::elections::{ENGINE_LEASE, Elections, Silence};
+use crate::elections::{ENGINE_LEASE, ElectionTimer, Elections};
 use crate::engine::{self, Command, Engine, EngineFatal, EngineMetrics, ServerMetrics, Vote};
 use crate::error::{
     BarrierError, Fatal, InitializeError, MembershipError, ProposeError, StartError,
@@ -156,7 +156,7 @@ impl Raft {
                 source,
             })?;
         }
-        let silence = Silence::new();
+        let silence = ElectionTimer::new();
         let is_aside = Arc::default();
         let network = Network {
             transport,
@@ -280,7 +280,7 @@ impl Raft {
             });
         }
         let _proposing = inner.proposing.read().await;
-        let term = inner.term_in_office().await;
+        let term = inner.wait_for_first_commit().await;
         let term = term.map_err(|leader| ProposeError::NotLeader { leader })?;
         let Some(_claim) = inner.log.claim(command.len()).await else {
             return Err(ProposeError::DiskFull);
@@ -385,7 +385,7 @@ impl Raft {
 
     /// The shortest duration among the recent writes to the log.
     pub fn write_time(&self) -> Duration {
-        self.inner.log.writes().usual()
+        self.inner.log.writes().recent_min()
     }
 
     /// Waits until the index of the current membership entry differs from `at`. Returns `false` if the node has stopped.
@@ -529,7 +529,7 @@ impl Raft {
     ) -> Result<LogIndex, MembershipError> {
         let inner = &*self.inner;
         inner.check_running()?;
-        let term = inner.term_in_office().await;
+        let term = inner.wait_for_first_commit().await;
         let term = term.map_err(|leader| MembershipError::NotLeader { leader })?;
         let changed = tokio::select! {
             biased;
@@ -628,7 +628,7 @@ impl Inner {
 
     /// Waits until this leader has committed an entry of its own term, because openraft refuses changes until then. Returns the term. If
     /// this node is not the leader, the error holds the current leader, if known.
-    async fn term_in_office(&self) -> Result<Term, Option<NodeId>> {
+    async fn wait_for_first_commit(&self) -> Result<Term, Option<NodeId>> {
         let _turn = self.turn.lock().await;
         let (term, leader) = self.current_leader();
         if leader != Some(self.config.node) {

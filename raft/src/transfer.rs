@@ -75,7 +75,7 @@ impl Inner {
         if !is_current || !self.standing().may_stand() || self.elections.is_unfit() {
             return false;
         }
-        self.elections.silence.begin_anew();
+        self.elections.silence.restart();
         let (engine, timing) = (self.engine.clone(), self.config.timing);
         tokio::spawn(async move {
             // These calls fail only if the engine has stopped.

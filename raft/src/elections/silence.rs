@@ -24,7 +24,7 @@ const SLACK_MAX: Duration = Duration::from_secs(10);
 
 /// The event that last restarted the election timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Last {
+enum LastEvent {
     /// A leader's call, or this node's start.
     Leader,
     /// This node voted for another candidate. The timeout doubles, to give that candidate time to win and to send its first call.
@@ -38,16 +38,16 @@ enum Last {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Lasting {
+struct TimerState {
     since: Instant,
-    last: Last,
+    last: LastEvent,
 }
 
-impl Lasting {
+impl TimerState {
     /// Whether this node has yet to stand for election. An unfit node waits longer only before its first attempt. If it did so before every
     /// attempt, the other voters' terms would stay ahead of its own, even when it is the only node that can win.
     fn is_before_elections(self) -> bool {
-        !matches!(self.last, Last::Candidacy(_) | Last::ShorterLog)
+        !matches!(self.last, LastEvent::Candidacy(_) | LastEvent::ShorterLog)
     }
 
     /// Returns the election timeout. `draw` is a random number between 0 and 1.
@@ -55,15 +55,17 @@ impl Lasting {
         // The delay has a minimum, because other voters may have heard the leader slightly later, and their leases then expire later.
         let beyond = timing.spread.mul_f64(0.2 + 0.8 * draw);
         match self.last {
-            Last::Leader => timing.lease + beyond,
-            Last::Vote | Last::LongerLog => (timing.lease + beyond) * 2,
-            Last::ShorterLog => timing.spread.mul_f64(0.2 * draw),
-            Last::Candidacy(count) => beyond * (1 << count.saturating_sub(1).min(DOUBLINGS_MAX)),
+            LastEvent::Leader => timing.lease + beyond,
+            LastEvent::Vote | LastEvent::LongerLog => (timing.lease + beyond) * 2,
+            LastEvent::ShorterLog => timing.spread.mul_f64(0.2 * draw),
+            LastEvent::Candidacy(count) => {
+                beyond * (1 << count.saturating_sub(1).min(DOUBLINGS_MAX))
+            }
         }
     }
 }
 
-impl Last {
+impl LastEvent {
     /// Returns the extra timeout that allows for slow disks. `write` is the duration of this node's last write, and `elections` is the
     /// number of failed elections.
     fn slack(self, timing: &Timing, write: Duration, elections: u32) -> Duration {
@@ -80,11 +82,11 @@ impl Last {
 
 /// A node's election timer. Clones share the same state.
 #[derive(Clone, Debug)]
-pub(crate) struct Silence(Arc<Shared>);
+pub(crate) struct ElectionTimer(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    lasting: Mutex<Lasting>,
+    lasting: Mutex<TimerState>,
     /// The number of calls from a leader that the engine is processing. The timer cannot expire while there are any.
     calls: AtomicUsize,
     /// When a leader last called.
@@ -99,19 +101,19 @@ struct Shared {
 }
 
 /// A guard that keeps the election timer from expiring while this node handles a call from the leader.
-pub(crate) struct Hearing(Silence);
+pub(crate) struct LeaderCallGuard(ElectionTimer);
 
-impl Drop for Hearing {
+impl Drop for LeaderCallGuard {
     fn drop(&mut self) {
         self.0.0.calls.fetch_sub(1, Relaxed);
     }
 }
 
-impl Silence {
+impl ElectionTimer {
     pub(crate) fn new() -> Self {
-        let lasting = Lasting {
+        let lasting = TimerState {
             since: Instant::now(),
-            last: Last::Leader,
+            last: LastEvent::Leader,
         };
         Self(Arc::new(Shared {
             lasting: Mutex::new(lasting),
@@ -125,16 +127,16 @@ impl Silence {
     }
 
     /// Records a call from the leader of this node's term or of a later term.
-    pub(crate) fn hear_leader(&self) -> Hearing {
+    pub(crate) fn hear_leader(&self) -> LeaderCallGuard {
         self.0.calls.fetch_add(1, Relaxed);
-        self.has_leader();
+        self.note_leader();
         *self.heard() = Some(Instant::now());
-        Hearing(self.clone())
+        LeaderCallGuard(self.clone())
     }
 
     /// Resets the timer and the count of failed elections, because this node is the leader or has heard from the leader.
-    pub(super) fn has_leader(&self) {
-        self.begin_anew();
+    pub(super) fn note_leader(&self) {
+        self.restart();
         self.0.elections.store(0, Relaxed);
         self.0.is_leader_lost.send_if_modified(std::mem::take);
     }
@@ -158,27 +160,27 @@ impl Silence {
     }
 
     /// Restarts the timer, as if a leader had just called.
-    pub(crate) fn begin_anew(&self) {
-        self.note(Last::Leader);
+    pub(crate) fn restart(&self) {
+        self.note(LastEvent::Leader);
     }
 
     /// Records that this node has voted for another candidate, or will do so once its lease has expired.
     pub(crate) fn voted(&self) {
         self.0.elections.fetch_add(1, Relaxed);
-        self.note(Last::Vote);
+        self.note(LastEvent::Vote);
     }
 
     /// Records that a voter has rejected this node. `log` is `Greater` if the voter's log is ahead of this node's.
     pub(crate) fn refused(&self, log: Ordering) {
         match log {
-            Ordering::Greater => self.note(Last::LongerLog),
-            Ordering::Less => self.note(Last::ShorterLog),
+            Ordering::Greater => self.note(LastEvent::LongerLog),
+            Ordering::Less => self.note(LastEvent::ShorterLog),
             Ordering::Equal => {}
         }
     }
 
     /// Records that this node is requesting a vote in `term`. Only the first request of each term counts.
-    pub(crate) fn stands_in(&self, term: u64) {
+    pub(crate) fn note_candidacy(&self, term: u64) {
         if self.0.stood_in.fetch_max(term, Relaxed) < term {
             self.0.elections.fetch_add(1, Relaxed);
             self.lasting().since = Instant::now();
@@ -186,33 +188,33 @@ impl Silence {
     }
 
     /// Records that this node is starting a pre-vote.
-    pub(super) fn canvasses(&self) {
+    pub(super) fn note_pre_vote(&self) {
         self.0.is_leader_lost.send_replace(true);
         let count = match self.lasting().last {
-            Last::Candidacy(count) => count,
-            Last::Leader | Last::Vote | Last::LongerLog | Last::ShorterLog => 0,
+            LastEvent::Candidacy(count) => count,
+            LastEvent::Leader | LastEvent::Vote | LastEvent::LongerLog | LastEvent::ShorterLog => 0,
         };
-        self.note(Last::Candidacy(count.saturating_add(1)));
+        self.note(LastEvent::Candidacy(count.saturating_add(1)));
     }
 
     /// Whether the timer was restarted after `moment`, or a call from a leader is in progress.
-    pub(super) fn has_ended_since(&self, moment: Instant) -> bool {
+    pub(super) fn was_restarted_since(&self, moment: Instant) -> bool {
         self.lasting().since > moment || self.0.calls.load(Relaxed) > 0
     }
 
-    fn note(&self, last: Last) {
+    fn note(&self, last: LastEvent) {
         let since = Instant::now();
-        *self.lasting() = Lasting { since, last };
+        *self.lasting() = TimerState { since, last };
     }
 
-    fn lasting(&self) -> MutexGuard<'_, Lasting> {
+    fn lasting(&self) -> MutexGuard<'_, TimerState> {
         let lasting = &self.0.lasting;
         lasting.lock()
     }
 
     /// Waits until the election timeout expires. `more` returns an extra delay that applies only before this node's first attempt. `write`
     /// returns the duration of the last write to the log.
-    pub(super) async fn too_long(
+    pub(super) async fn wait_for_timeout(
         &self,
         timing: &Timing,
         more: impl Fn() -> Duration,
@@ -221,7 +223,7 @@ impl Silence {
         let mut was_late = false;
         loop {
             let lasting = *self.lasting();
-            let limit = lasting.limit(timing, jitter::share());
+            let limit = lasting.limit(timing, jitter::fraction());
             // If the timer was restarted while this task slept, the new deadline may already have passed. That must not count as a late
             // wake-up.
             let mut due = (lasting.since + limit).max(Instant::now());
@@ -241,12 +243,12 @@ impl Silence {
             if self.lasting().since != lasting.since {
                 was_late = false;
             } else if self.0.calls.load(Relaxed) > 0 {
-                self.begin_anew();
+                self.restart();
             } else if due.elapsed() > timing.heartbeat && !was_late {
                 // This process woke up late because it was suspended or starved, so calls from the leader may still be unread. Wait once
                 // more. If no call arrives during that wait either, the timeout counts.
                 was_late = true;
-                self.begin_anew();
+                self.restart();
             } else {
                 return;
             }
@@ -259,33 +261,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silence_is_longer_than_the_lease_and_elections_that_nobody_wins_grow_rare() {
+    fn the_timeout_exceeds_the_lease_and_backs_off_after_failed_elections() {
         let timing = Timing::default();
         let since = Instant::now();
-        let limit = |last, draw| Lasting { since, last }.limit(&timing, draw);
-        assert!(limit(Last::Leader, 0.0) > timing.lease);
-        assert!(limit(Last::Leader, 1.0) > limit(Last::Leader, 0.0));
-        assert!(limit(Last::Vote, 0.0) > limit(Last::Leader, 1.0));
+        let limit = |last, draw| TimerState { since, last }.limit(&timing, draw);
+        assert!(limit(LastEvent::Leader, 0.0) > timing.lease);
+        assert!(limit(LastEvent::Leader, 1.0) > limit(LastEvent::Leader, 0.0));
+        assert!(limit(LastEvent::Vote, 0.0) > limit(LastEvent::Leader, 1.0));
         for count in 1..=DOUBLINGS_MAX {
-            let (before, after) = (Last::Candidacy(count), Last::Candidacy(count + 1));
+            let (before, after) = (LastEvent::Candidacy(count), LastEvent::Candidacy(count + 1));
             assert_eq!(limit(before, 0.5) * 2, limit(after, 0.5));
         }
-        let longest = limit(Last::Candidacy(u32::MAX), 1.0);
+        let longest = limit(LastEvent::Candidacy(u32::MAX), 1.0);
         assert!(longest < Duration::from_secs(2), "{longest:?}");
     }
 
     /// When one voter is dead, the voter with the full disk may have the longest log, and then no other voter can win.
     #[tokio::test(start_paused = true)]
-    async fn who_waits_longer_does_so_once_and_not_between_elections() {
-        let (silence, timing) = (Silence::new(), Timing::default());
+    async fn an_unfit_node_waits_longer_only_before_its_first_attempt() {
+        let (silence, timing) = (ElectionTimer::new(), Timing::default());
         let more = Duration::from_secs(4);
         let wait = async || {
             let begin = Instant::now();
-            silence.too_long(&timing, || more, Duration::default).await;
+            silence
+                .wait_for_timeout(&timing, || more, Duration::default)
+                .await;
             begin.elapsed()
         };
         assert!(wait().await > more);
-        silence.canvasses();
+        silence.note_pre_vote();
         assert!(wait().await < more);
         silence.refused(Ordering::Less);
         assert!(wait().await < timing.lease);
@@ -294,13 +298,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn there_is_no_silence_while_a_leaders_call_is_worked_on() {
-        let (silence, timing) = (Silence::new(), Timing::default());
+    async fn the_timer_does_not_expire_during_a_leaders_call() {
+        let (silence, timing) = (ElectionTimer::new(), Timing::default());
         let call = silence.hear_leader();
         let waited = |within| {
             tokio::time::timeout(
                 within,
-                silence.too_long(&timing, Duration::default, Duration::default),
+                silence.wait_for_timeout(&timing, Duration::default, Duration::default),
             )
         };
         assert!(waited(Duration::from_mins(1)).await.is_err());

@@ -9,7 +9,7 @@ pub(crate) enum Standing {
     /// The node has no membership yet. It is one of a new cluster's first nodes, or an empty node that is waiting for a leader.
     Unknown,
     /// The membership does not list the node, or lists its id with another directory.
-    Stranger,
+    NotAMember,
     Learner,
     Voter,
     /// The only voter.
@@ -24,7 +24,7 @@ impl Standing {
         let named = membership.get_node(&node);
         let is_named = named.is_some_and(|member| member.directory == directory);
         if !is_named {
-            return Self::Stranger;
+            return Self::NotAMember;
         }
         let is_other = |voter: &NodeId| *voter != node;
         if membership.voter_ids().all(|voter| is_other(&voter)) {
@@ -38,7 +38,7 @@ impl Standing {
 
     /// Whether the node may grant votes. A learner may, because an entry that it has not received yet may have promoted it.
     pub(crate) fn may_vote(self) -> bool {
-        self != Self::Stranger
+        self != Self::NotAMember
     }
 
     /// Whether the node may stand for election.
@@ -75,8 +75,8 @@ mod tests {
         assert_eq!(standing(&membership(&[1], &all)), Standing::Alone);
         assert_eq!(standing(&membership(&[2, 3], &all)), Standing::Learner);
         let without = membership(&[2, 3], &all[1..]);
-        assert_eq!(standing(&without), Standing::Stranger);
+        assert_eq!(standing(&without), Standing::NotAMember);
         // The node's disk was replaced after this membership was written.
-        assert_eq!(standing(&membership(&[1], &[(1, 9)])), Standing::Stranger);
+        assert_eq!(standing(&membership(&[1], &[(1, 9)])), Standing::NotAMember);
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const WAIT: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_hours(1);
 /// How long the leader pauses its heartbeats so that the other voters can hold an election.
-pub(super) const ASIDE: Duration = Duration::from_secs(2);
+pub(super) const HEARTBEAT_PAUSE: Duration = Duration::from_secs(2);
 
 /// Tracks how long the leader has been unfit.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl UnfitLeader {
             return false;
         }
         let lasted = now - *self.since.get_or_insert(now);
-        let is_over = lasted >= self.wait + ASIDE;
+        let is_over = lasted >= self.wait + HEARTBEAT_PAUSE;
         if is_over {
             self.since = Some(now);
             self.wait = (self.wait * 2).min(WAIT_MAX);

@@ -24,7 +24,7 @@ use crate::types::NodeId;
 pub(crate) const ENGINE_LEASE: Duration = Duration::from_hours(24 * 365);
 
 /// Makes openraft start a pre-vote. It then stands for election if a majority grants the pre-vote before a leader calls.
-pub(super) async fn canvass(engine: &Engine) -> Result<(), EngineFatal> {
+pub(super) async fn start_pre_vote(engine: &Engine) -> Result<(), EngineFatal> {
     let vote = engine.with_raft_state(|state| *state.vote_ref()).await?;
     let end_of_lease = TransferLeaderRequest::new(vote, NOBODY, None);
     // Only the target of a transfer can refuse it, and this transfer has no target.
@@ -39,14 +39,14 @@ fn is_majority(membership: &Membership, counts: impl Fn(NodeId) -> bool) -> bool
 }
 
 /// This node's vote and last log entry, against which it judges a candidate.
-struct Position {
+struct VoterState {
     vote: Vote,
     /// The time since this node cast the vote, or since it last heard from the leader that the vote names.
     vote_age: Option<Duration>,
     last: Option<LogId>,
 }
 
-impl Position {
+impl VoterState {
     fn is_younger_than(&self, limit: Duration) -> bool {
         self.vote_age.is_some_and(|age| age <= limit)
     }
@@ -64,7 +64,7 @@ impl Inner {
         if !self.is_open_to_candidates() {
             return Ok(refusal);
         }
-        if self.keeps_to_leader(&own) {
+        if self.is_within_lease(&own) {
             // If the lease is the only reason for the rejection, as in a leadership transfer, the candidate will ask again. Delay this
             // node's own candidacy, which would split the vote.
             if own.vote.leader_id.term < vote.leader_id.term && own.last <= last {
@@ -90,23 +90,23 @@ impl Inner {
         let own = self.position().await?;
         // Do not let a new election interrupt one that is still waiting for slow disks.
         let awaits_election = own.is_younger_than(self.log.writes().last() * WRITES_PER_ELECTION);
-        let is_free = !awaits_election && !self.keeps_to_leader(&own);
+        let is_free = !awaits_election && !self.is_within_lease(&own);
         Ok(is_free && self.is_open_to_candidates() && last >= own.last)
     }
 
-    async fn position(&self) -> Result<Position, EngineFatal> {
+    async fn position(&self) -> Result<VoterState, EngineFatal> {
         let state = self
             .engine
             .with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified()));
         let (vote, voted) = state.await?;
-        Ok(Position {
+        Ok(VoterState {
             vote,
             vote_age: voted.map(|at| at.elapsed()),
             last: self.engine.data_metrics().borrow_watched().last_log,
         })
     }
 
-    fn keeps_to_leader(&self, own: &Position) -> bool {
+    fn is_within_lease(&self, own: &VoterState) -> bool {
         own.vote.committed && own.is_younger_than(self.config.timing.lease)
     }
 

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn holes_falling_terms_and_terms_to_come_are_refused() {
+    fn gaps_decreasing_terms_and_future_terms_are_refused() {
         for (previous, ids) in [
             (None, vec![id(1, 1)]),
             (Some(id(3, 7)), vec![id(3, 7)]),

@@ -53,7 +53,7 @@ impl Fork {
     }
 
     /// Clears the fork, because a leader has shown that its log holds every entry that is committed here.
-    pub(super) fn agreed(&self) {
+    pub(super) fn clear(&self) {
         self.is_found.send_if_modified(std::mem::take);
     }
 

@@ -22,7 +22,7 @@ impl Inner {
     ) -> Result<Answer, Refusal> {
         // On a full disk, installing the snapshot would block openraft, and with it the whole node.
         if self.is_disk_full() {
-            self.log.nudge();
+            self.log.wake_writer();
             return Err(Refusal::DiskFull);
         }
         let own = self.engine.server_metrics().borrow_watched().vote;

@@ -91,7 +91,7 @@ mod tests {
 
     /// Checks each byte against docs/formats/raft-log.md.
     #[test]
-    fn the_bytes_are_those_of_the_page_and_damaged_ones_are_ignored() {
+    fn the_encoding_matches_the_docs_and_a_damaged_file_is_ignored() {
         let durable = Durable::new(3, Some(LogIdRecord { term: 9, index: 1 }));
         let bytes = durable.encode();
         let fields = b"OTRD\x01\0\0\0\x03\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0";

@@ -14,7 +14,7 @@ const FRAME_SIZE: usize = 128;
 
 /// The state of the next segment's preallocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum SpareState {
     /// The preallocation has not finished yet.
     Unknown,
     Ready,
@@ -28,13 +28,13 @@ pub(super) struct Room {
     left: AtomicU32,
     /// The bytes reserved by proposals in progress, which may not have been subtracted from `left` yet.
     claimed: AtomicUsize,
-    next: watch::Sender<Next>,
+    next: watch::Sender<SpareState>,
     /// Whether a write is waiting for disk space. On a copy-on-write file system, this can happen even in a preallocated segment.
     is_blocked: watch::Sender<bool>,
 }
 
 impl Room {
-    pub(super) fn new(left: u32, next: Next) -> Self {
+    pub(super) fn new(left: u32, next: SpareState) -> Self {
         Self {
             left: AtomicU32::new(left),
             claimed: AtomicUsize::new(0),
@@ -48,7 +48,7 @@ impl Room {
     }
 
     /// Sets the state of the next segment, and returns the previous state.
-    pub(super) fn set_next(&self, next: Next) -> Next {
+    pub(super) fn set_next(&self, next: SpareState) -> SpareState {
         self.next.send_replace(next)
     }
 
@@ -65,12 +65,12 @@ impl Room {
         self.is_blocked.subscribe()
     }
 
-    pub(super) fn next(&self) -> watch::Receiver<Next> {
+    pub(super) fn next(&self) -> watch::Receiver<SpareState> {
         self.next.subscribe()
     }
 
     pub(super) fn is_full(&self) -> bool {
-        *self.next.borrow() == Next::Full || *self.is_blocked.borrow()
+        *self.next.borrow() == SpareState::Full || *self.is_blocked.borrow()
     }
 
     pub(super) fn claimed(&self) -> usize {
@@ -85,7 +85,7 @@ impl Room {
 
     /// Whether `size` more bytes fit, provided that the next segment is large enough for them.
     pub(super) fn has(&self, size: usize) -> bool {
-        let is_there = self.has_in_active(size) || *self.next.borrow() == Next::Ready;
+        let is_there = self.has_in_active(size) || *self.next.borrow() == SpareState::Ready;
         is_there && !*self.is_blocked.borrow()
     }
 
@@ -94,7 +94,7 @@ impl Room {
         let (mut next, mut blocked) = (self.next.subscribe(), self.is_blocked.subscribe());
         // Neither wait can fail, because `self` owns the senders.
         tokio::select! {
-            _ = next.wait_for(|next| *next != Next::Unknown) => {}
+            _ = next.wait_for(|next| *next != SpareState::Unknown) => {}
             _ = blocked.wait_for(|is_blocked| *is_blocked) => {}
         }
     }

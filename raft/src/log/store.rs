@@ -15,12 +15,12 @@ use ottla_platform::sync::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::entries::{Entries, Gap, Slot, Standing};
+use super::entries::{Entries, Gap, IndexState, Slot};
 use super::recovery;
-use super::room::{Claim, Next, Room};
+use super::room::{Claim, Room, SpareState};
 use super::segment;
 use super::writer::{Done, Job, Op, Writer};
-use super::writes::Writes;
+use super::writes::WriteTimer;
 use crate::archive::{self, EntryRecord, LogIdRecord, VoteRecord};
 use crate::config::RaftConfig;
 use crate::convert;
@@ -39,7 +39,7 @@ const COMMITTED_DELAY: Duration = Duration::from_millis(50);
 pub(super) const QUEUE_MAX: usize = 256;
 /// After a failure to allocate space for large entries, the log rejects such entries for this long without trying again. A leader retries
 /// at once, and each attempt would fill the disk.
-const REFUSAL_STANDS: Duration = Duration::from_secs(1);
+const ENLARGE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A handle to the log. Clones refer to the same log.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ pub(crate) struct LogStore {
 pub(super) struct Shared {
     state: Mutex<State>,
     pub(super) room: Room,
-    pub(super) writes: Writes,
+    pub(super) writes: WriteTimer,
     failure: watch::Sender<Option<Fatal>>,
     /// The index of the first entry that is not yet durable here. It changes only while the state is locked.
     durable_end: watch::Sender<u64>,
@@ -145,10 +145,10 @@ impl Shared {
         self.with_state(|state| {
             match state.entries.standing(id.index) {
                 // A snapshot already covers this entry, so it is committed and will never be read from the log.
-                Standing::Purged => return Ok(()),
+                IndexState::Purged => return Ok(()),
                 // openraft truncates before it replaces entries, but the log does not rely on that.
-                Standing::Held => ops.push(self.truncate(state, id.index)),
-                Standing::Free => {}
+                IndexState::Held => ops.push(self.truncate(state, id.index)),
+                IndexState::Free => {}
             }
             state.entries.append(id, archive.clone())?;
             ops.push(Op::Entry { id, archive });
@@ -160,13 +160,13 @@ impl Shared {
     pub(super) fn note_next(&self, made: &io::Result<()>) {
         match made {
             Ok(()) => {
-                if self.room.set_next(Next::Ready) == Next::Full {
+                if self.room.set_next(SpareState::Ready) == SpareState::Full {
                     tracing::info!("the quorum log has space again");
                 }
             }
             // A full disk is not fatal. The log rejects new commands, and the active segment still has room for elections.
             Err(error) if is_full(error) => {
-                if self.room.set_next(Next::Full) != Next::Full {
+                if self.room.set_next(SpareState::Full) != SpareState::Full {
                     tracing::warn!(
                         "disk full: there is no space for the quorum log, so metadata changes are rejected until you free some space"
                     );
@@ -200,7 +200,7 @@ impl Shared {
     }
 }
 
-fn nudge(queue: &mpsc::Sender<Job>) {
+fn wake_writer(queue: &mpsc::Sender<Job>) {
     // If the queue is full, the writer is already awake.
     let _ = queue.try_send(Job {
         ops: Vec::new(),
@@ -214,7 +214,7 @@ impl LogStore {
         Ok(!segment::numbers(&list_if_there(fs, dir)?).is_empty())
     }
 
-    pub(crate) fn writes(&self) -> &Writes {
+    pub(crate) fn writes(&self) -> &WriteTimer {
         &self.shared.writes
     }
 
@@ -229,14 +229,14 @@ impl LogStore {
         let active = &recovered.active;
         let left = active.size.saturating_sub(active.position);
         let next = if recovered.has_spare {
-            Next::Ready
+            SpareState::Ready
         } else {
-            Next::Unknown
+            SpareState::Unknown
         };
         let shared = Arc::new(Shared {
             state: Mutex::default(),
             room: Room::new(left, next),
-            writes: Writes::default(),
+            writes: WriteTimer::default(),
             failure: watch::Sender::new(None),
             durable_end: watch::Sender::new(recovered.entries.last().map_or(0, |id| id.index + 1)),
             is_closing: AtomicBool::new(false),
@@ -297,7 +297,7 @@ impl LogStore {
         }
         let has_room = room.has(size);
         if !has_room {
-            self.nudge();
+            self.wake_writer();
         }
         has_room
     }
@@ -309,7 +309,7 @@ impl LogStore {
         }
         let size = size.saturating_add(self.shared.room.claimed());
         let mut refused = self.refused.lock().await;
-        if refused.is_some_and(|(at, least)| size >= least && at.elapsed() < REFUSAL_STANDS) {
+        if refused.is_some_and(|(at, least)| size >= least && at.elapsed() < ENLARGE_BACKOFF) {
             return false;
         }
         let (reply, answer) = oneshot::channel();
@@ -334,7 +334,7 @@ impl LogStore {
         // A small command must not overtake a large one that is waiting for the disk.
         let _turn = self.turn.lock().await;
         if self.is_full() {
-            self.nudge();
+            self.wake_writer();
             return None;
         }
         if size > self.ordinary_size_max && !self.make_room(size).await {
@@ -345,8 +345,8 @@ impl LogStore {
     }
 
     /// Wakes the writer, which then retries the preallocation of the next segment.
-    pub(crate) fn nudge(&self) {
-        nudge(&self.queue);
+    pub(crate) fn wake_writer(&self) {
+        wake_writer(&self.queue);
     }
 
     /// Periodically retries the preallocation while the disk is full, so that an idle quorum recovers too. The future completes when the
@@ -354,10 +354,14 @@ impl LogStore {
     pub(crate) fn look_for_space(&self) -> impl Future<Output = ()> + use<> {
         let (mut next, queue) = (self.shared.room.next(), self.queue.downgrade());
         async move {
-            while next.wait_for(|next| *next == Next::Full).await.is_ok() {
+            while next
+                .wait_for(|next| *next == SpareState::Full)
+                .await
+                .is_ok()
+            {
                 tokio::time::sleep(SPACE_CHECK_EVERY).await;
                 let Some(queue) = queue.upgrade() else { return };
-                nudge(&queue);
+                wake_writer(&queue);
             }
         }
     }

@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::durable::{Durable, DurableFile};
 use super::frame::{self, Kind, Link, SegmentRecord};
 use super::recovery::Recovered;
-use super::room::Next;
+use super::room::SpareState;
 use super::segment;
 use super::store::{QUEUE_MAX, Shared, State};
 use crate::archive::{self, LogIdRecord, VoteRecord};
@@ -206,7 +206,7 @@ impl Writer {
     }
 
     fn run_on_thread(mut self, mut queue: mpsc::Receiver<Job>) {
-        self.keep_house();
+        self.maintain_segments();
         while let Some(first) = queue.blocking_recv() {
             let mut group = self.begin_group(first, &mut queue);
             while !self.run_group(&mut group) {
@@ -216,12 +216,12 @@ impl Writer {
                 )]
                 std::thread::sleep(SPACE_DELAY);
             }
-            self.keep_house();
+            self.maintain_segments();
         }
     }
 
     async fn run_on_runtime(mut self, mut queue: mpsc::Receiver<Job>, delay_us_max: u64) {
-        self.keep_house();
+        self.maintain_segments();
         while let Some(first) = queue.recv().await {
             let mut group = self.begin_group(first, &mut queue);
             let delay = Duration::from_micros(jitter::up_to(delay_us_max));
@@ -229,7 +229,7 @@ impl Writer {
             while !self.run_group(&mut group) {
                 tokio::time::sleep(SPACE_DELAY).await;
             }
-            self.keep_house();
+            self.maintain_segments();
         }
     }
 
@@ -275,7 +275,7 @@ impl Writer {
                 Done::Room(size, sender) => {
                     let shared = Arc::clone(&self.shared);
                     let enlarge = || result.and_then(|()| self.enlarge_spare(size));
-                    let made = shared.writes.beside(size, enlarge);
+                    let made = shared.writes.track_other_work(size, enlarge);
                     let is_refused = made.as_ref().is_err_and(is_full);
                     if !is_refused {
                         self.shared.note_next(&made);
@@ -299,8 +299,8 @@ impl Writer {
         // Finish all work on the files now. A shutdown waits only for this group, and the directory may be reopened right afterwards.
         if self.shared.is_closing() {
             self.durable.sync();
-            self.keep_house();
-            self.settle_spare()?;
+            self.maintain_segments();
+            self.wait_for_spare()?;
         }
         Ok(())
     }
@@ -414,7 +414,7 @@ impl Writer {
             let path = self.dir.join(&name);
             self.fs.rename(&self.dir.join(segment::SPARE), &path)?;
             self.spare = Spare::Missing;
-            self.shared.room.set_next(Next::Unknown);
+            self.shared.room.set_next(SpareState::Unknown);
             self.fs.sync_dir(&self.dir)?;
             self.fs.open(&path)?
         } else {
@@ -428,7 +428,7 @@ impl Writer {
 
     /// Whether there is a spare segment of at least `size` bytes. Waits for a preallocation that is in progress.
     fn has_spare_of(&mut self, size: u32) -> io::Result<bool> {
-        self.settle_spare()?;
+        self.wait_for_spare()?;
         let path = self.dir.join(segment::SPARE);
         Ok(matches!(self.spare, Spare::Ready)
             && (size <= self.segment_size || u64::from(size) <= self.fs.open(&path)?.size()?))
@@ -460,7 +460,7 @@ impl Writer {
     }
 
     /// Removes purged segments and prepares the next spare. This normally runs after a group is complete, so that it delays no waiter.
-    fn keep_house(&mut self) {
+    fn maintain_segments(&mut self) {
         if self.shared.failure().is_err() {
             return;
         }
@@ -483,7 +483,7 @@ impl Writer {
             && front.last_index <= Some(purged.index)
         {
             let path = self.dir.join(segment::name(front.number));
-            self.shared.writes.beside(0, || {
+            self.shared.writes.track_other_work(0, || {
                 segment::remove_if_there(&*self.fs, &path)?;
                 // Sync each removal, so that they become durable in order. Recovery discards all segments before a gap in the numbers.
                 self.fs.sync_dir(&self.dir)
@@ -497,7 +497,7 @@ impl Writer {
         if let Spare::Pending(thread) = &self.spare
             && thread.is_finished()
         {
-            self.settle_spare()?;
+            self.wait_for_spare()?;
         }
         if !matches!(self.spare, Spare::Missing) {
             return Ok(());
@@ -519,7 +519,7 @@ impl Writer {
     }
 
     /// Waits for the preallocation of the spare segment, if one is in progress.
-    fn settle_spare(&mut self) -> io::Result<()> {
+    fn wait_for_spare(&mut self) -> io::Result<()> {
         match std::mem::replace(&mut self.spare, Spare::Missing) {
             Spare::Pending(thread) => {
                 let panicked =

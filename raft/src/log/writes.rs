@@ -14,7 +14,7 @@ pub(crate) const SYNC_MAX: Duration = Duration::from_secs(1);
 const KIB_SYNC_MAX: Duration = Duration::from_micros(250);
 
 #[derive(Debug, Default)]
-pub(crate) struct Writes(Mutex<Times>);
+pub(crate) struct WriteTimer(Mutex<Times>);
 
 #[derive(Debug, Default)]
 struct Times {
@@ -26,7 +26,7 @@ struct Times {
     durations: [Duration; 3],
 }
 
-impl Writes {
+impl WriteTimer {
     pub(super) fn begin(&self, size: usize) {
         let mut times = self.times();
         times.begun = Some(Instant::now());
@@ -43,7 +43,7 @@ impl Writes {
     }
 
     /// Runs other disk work that blocks the writer. It counts as a write in progress, but its duration is not recorded.
-    pub(super) fn beside<T>(&self, size: usize, work: impl FnOnce() -> T) -> T {
+    pub(super) fn track_other_work<T>(&self, size: usize, work: impl FnOnce() -> T) -> T {
         self.begin(size);
         let result = work();
         self.times().begun = None;
@@ -67,7 +67,7 @@ impl Writes {
     }
 
     /// The shortest duration among the recent writes, so that a single slow sync does not affect the result.
-    pub(crate) fn usual(&self) -> Duration {
+    pub(crate) fn recent_min(&self) -> Duration {
         self.recent().into_iter().min().unwrap_or_default()
     }
 

@@ -1,7 +1,7 @@
 //! Validates *orders*, which are an operator's requests to add a voter, remove a voter or transfer the leadership. Pure.
 
 use super::seats::voters;
-use super::{Seating, is_healthy, is_near, is_possible};
+use super::{Seating, is_caught_up, is_healthy, is_possible};
 use crate::metrics::Metrics;
 use crate::types::{DirectoryId, NodeId};
 
@@ -107,7 +107,7 @@ impl Order {
             OrderError::OtherDirectory(node),
         )?;
         refuse_if(metrics.voter_sets.len() > 1, OrderError::InProgress)?;
-        let is_behind = !is_healthy(metrics, node) || !is_near(metrics, node);
+        let is_behind = !is_healthy(metrics, node) || !is_caught_up(metrics, node);
         let mut after = voters(metrics);
         match self {
             Self::Add { .. } => {

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Change, Leaving, Seen, is_healthy, is_near, is_possible, next_change};
+use super::{Change, Leaving, Seen, is_caught_up, is_healthy, is_possible, next_change};
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
@@ -96,7 +96,7 @@ impl Seating {
     }
 
     fn is_fit(&self, metrics: &Metrics, node: NodeId) -> bool {
-        self.may_vote(node) && is_healthy(metrics, node) && is_near(metrics, node)
+        self.may_vote(node) && is_healthy(metrics, node) && is_caught_up(metrics, node)
     }
 
     /// Chooses an observer to add to `voters`, preferring the rack that has the fewest voters.

@@ -56,12 +56,12 @@ impl From<CallError> for RPCError<Types> {
     }
 }
 
-pub(super) struct Line {
+pub(super) struct PeerClient {
     pub(super) network: Network,
     pub(super) peer: Peer,
 }
 
-impl Line {
+impl PeerClient {
     pub(super) async fn call(&self, class: CallClass, call: Call) -> Result<Answer, CallError> {
         let sent = call.vote();
         // openraft would keep leading with a hung disk. Send nothing, so that the other voters elect a new leader.

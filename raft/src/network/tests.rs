@@ -31,7 +31,7 @@ async fn connect(transport: Arc<dyn Transport>) -> (Connection, LogStore) {
         },
         contacts: Arc::default(),
         heartbeat: config.timing.heartbeat,
-        silence: Silence::new(),
+        silence: ElectionTimer::new(),
         is_aside: Arc::default(),
         server: Arc::default(),
         log: log.clone(),

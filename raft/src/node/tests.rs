@@ -64,7 +64,7 @@ fn open_log(fs: &Arc<dyn Fs>) -> LogStore {
 /// Regression: a received snapshot was durable, but the removal of the log that it replaced was not. The node then started with the voters
 /// from a conflicting entry beyond the snapshot's index.
 #[tokio::test]
-async fn a_log_older_than_the_snapshot_is_dropped_before_it_is_believed() {
+async fn a_log_older_than_the_snapshot_is_dropped_before_its_membership_is_read() {
     start_with_a_replaced_log(1).await;
 }
 

@@ -16,7 +16,7 @@ impl World {
         let mut target = NODES[client % NODES.len()];
         while !self.is_over.get() {
             sleep(Duration::from_micros(self.rng(|rng| rng.below(15_000)))).await;
-            let Some(running) = self.node_or_namesake(target) else {
+            let Some(running) = self.current_or_stale_process(target) else {
                 target = NODES[self.rng(|rng| rng.index(NODES.len()))];
                 continue;
             };

@@ -93,7 +93,7 @@ fn a_full_disk_and_a_dead_node_leave_a_leader() {
     for seed in (0..20).take_while(|_| count.get() < wanted) {
         play(seed, async |world| {
             world.begin().await;
-            let was_tried = world.leave_the_full_and_the_late().await;
+            let was_tried = world.check_election_with_full_and_lagging_voters().await;
             count.set(count.get() + u32::from(was_tried));
         });
     }

@@ -47,7 +47,7 @@ pub(crate) struct World {
     running: RefCell<BTreeMap<NodeId, Running>>,
     tasks: RefCell<Vec<JoinHandle<()>>>,
     /// Old processes that were left running when their node restarted with a new disk.
-    namesakes: RefCell<Vec<Running>>,
+    stale_processes: RefCell<Vec<Running>>,
     incarnations: Cell<u64>,
     rng: RefCell<Rng>,
     /// The number of entries between snapshots. It is either small, or so large that a new node receives the log from its first entry.
@@ -76,7 +76,7 @@ impl World {
             disks: RefCell::new(NODES.map(|node| (node, Disk::new(&mut rng))).into()),
             running: RefCell::default(),
             tasks: RefCell::default(),
-            namesakes: RefCell::default(),
+            stale_processes: RefCell::default(),
             incarnations: Cell::new(0),
             snapshot_every: if rng.chance(50) { 50 } else { 10_000 },
             rng: RefCell::new(rng),
@@ -174,7 +174,7 @@ impl World {
         )
         .await
         .unwrap();
-        self.namesakes.borrow_mut().push(Running {
+        self.stale_processes.borrow_mut().push(Running {
             incarnation,
             raft,
             state,
@@ -286,8 +286,8 @@ impl World {
     }
 
     /// Returns the node's current process, or occasionally an old process that has the same node id.
-    pub(crate) fn node_or_namesake(&self, node: NodeId) -> Option<Running> {
-        let namesakes = self.namesakes.borrow();
+    pub(crate) fn current_or_stale_process(&self, node: NodeId) -> Option<Running> {
+        let namesakes = self.stale_processes.borrow();
         let mut namesakes = namesakes.iter();
         let namesake = namesakes.find(|running| running.raft.metrics().node == node);
         let namesake = namesake.filter(|_| self.rng(|rng| rng.chance(20)));
@@ -400,7 +400,7 @@ impl World {
 
     /// Checks that a leader is elected when the old leader is dead, the node with the longest log has a full disk, and the third node lags.
     /// Returns `false` if this situation could not be set up.
-    pub(crate) async fn leave_the_full_and_the_late(self: &Rc<Self>) -> bool {
+    pub(crate) async fn check_election_with_full_and_lagging_voters(self: &Rc<Self>) -> bool {
         self.read_from_a_leader().await.expect("all is well");
         while !self.is_whole() {
             sleep(Duration::from_millis(50)).await;
@@ -493,7 +493,7 @@ impl World {
             sleep(silent).await;
             network.let_namesake_speak(incarnation);
         });
-        self.namesakes.borrow_mut().push(running);
+        self.stale_processes.borrow_mut().push(running);
     }
 
     /// Whether a committed membership lists every node as a voter with its current disk.
@@ -571,7 +571,7 @@ impl World {
             sleep(Duration::from_millis(10)).await;
         }
         // Stop the old processes, because one of them could otherwise remain the leader indefinitely.
-        for namesake in self.namesakes.take() {
+        for namesake in self.stale_processes.take() {
             namesake.raft.shutdown().await;
         }
         let healed = Instant::now();

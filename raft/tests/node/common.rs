@@ -163,9 +163,9 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// A state machine that rejects every snapshot.
-pub(crate) struct Picky;
+pub(crate) struct RejectsSnapshots;
 
-impl StateMachine for Picky {
+impl StateMachine for RejectsSnapshots {
     fn apply(&mut self, _: LogIndex, _: &[u8]) -> Vec<u8> {
         Vec::new()
     }

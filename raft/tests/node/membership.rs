@@ -195,7 +195,7 @@ fn a_learner_catches_up_becomes_a_voter_and_leaves() {
 /// A node with a wiped disk has a new directory id. Its votes and acknowledgements do not count until membership changes have added it
 /// again.
 #[test]
-fn a_wiped_disk_is_nobody_until_the_membership_names_it() {
+fn a_wiped_node_does_not_count_until_it_is_added_again() {
     runtime().block_on(async {
         let wire = Wire::default();
         let mut nodes = three(&wire).await;
@@ -267,7 +267,7 @@ fn a_node_of_another_cluster_is_refused() {
 }
 
 #[test]
-fn bytes_that_are_no_call_are_answered_and_change_nothing() {
+fn malformed_requests_are_answered_and_change_nothing() {
     runtime().block_on(async {
         let wire = Wire::default();
         let nodes = three(&wire).await;

@@ -264,7 +264,14 @@ fn a_state_machine_that_refuses_its_snapshot_stops_the_start() {
         let fs = Arc::new(disk.mount());
         let dir = PathBuf::from("/q");
         let transport = Arc::new(Nobody);
-        let started = Raft::start(config(), fs, dir, transport, crate::common::Picky).await;
+        let started = Raft::start(
+            config(),
+            fs,
+            dir,
+            transport,
+            crate::common::RejectsSnapshots,
+        )
+        .await;
         assert!(matches!(started, Err(StartError::Restore { .. })));
     });
 }
