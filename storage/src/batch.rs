@@ -29,7 +29,7 @@ mod walk;
 pub(crate) use builder::seal;
 pub use builder::{BatchBuilder, BuildError, EndTxnMarker, NewRecord, ProducerStamp};
 pub use check::{CheckError, LogOrder};
-pub(crate) use compression::Packer;
+pub(crate) use compression::Compressor;
 pub use compression::{
     CompressError, Compression, CompressionLevels, DecompressError, UnknownCompression,
 };

@@ -215,7 +215,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn checkpoints_survive(
+        fn checkpoints_round_trip(
             epochs in vec((0..50_i32, 0..=i64::MAX), 0..20),
             offsets in btree_map(("[a-zA-Z0-9._-]{1,20}", 0..=0x7fff_ffff_u32), 0..=i64::MAX, 0..20),
         ) {

@@ -63,7 +63,7 @@ impl Checksums {
     }
 
     /// Lets changes be appended whenever `cheap_rolls` allows it. Call [`Self::consolidate`] when you are done with the directory.
-    pub(crate) fn append_under(&self, cheap_rolls: &Arc<CheapRolls>) {
+    pub(crate) fn enable_appends(&self, cheap_rolls: &Arc<CheapRolls>) {
         self.cheap_rolls.get_or_init(|| Arc::clone(cheap_rolls));
     }
 

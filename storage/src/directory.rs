@@ -41,7 +41,7 @@ pub(crate) mod watched_fs;
 use events::{Clock, DirectoryEvent, LogEvents};
 pub use health::DirectoryFailure;
 use health::Health;
-use queue::{Later, Queue};
+use queue::{Queue, TimerAction};
 use watch::Watch;
 
 /// The delay before a job that failed with a temporary error is retried.
@@ -202,7 +202,7 @@ impl Directory {
     /// Schedules `job` to run on the I/O thread after `delay`. The job is dropped if the directory stops first.
     pub(crate) fn after(&self, delay: Duration, job: impl FnOnce(&Arc<Self>) + Send + 'static) {
         let due = self.now().saturating_add(delay);
-        self.queue.at(due, Later::Job(Box::new(job)));
+        self.queue.at(due, TimerAction::Job(Box::new(job)));
     }
 
     /// Takes the directory offline. Only the first failure is recorded.
@@ -229,18 +229,18 @@ impl Directory {
     }
 
     /// Marks the disk as full after a write failed for lack of space, and starts polling for free space.
-    pub(crate) fn met_full_disk(&self) {
+    pub(crate) fn mark_full(&self) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
             tracing::error!(path = %self.path.display(), "disk full: appends are refused until you \
                 free some space, enlarge the disk, or lower the retention of the largest topics");
             self.events.directory(self.id, DirectoryEvent::DiskFull);
-            self.queue.post(Box::new(ballast::heal));
+            self.queue.post(Box::new(ballast::poll_for_space));
             write_ahead::upkeep::wake(self);
         }
     }
 
     /// Marks the disk as no longer full, so that appends are accepted again.
-    pub(crate) fn has_space_again(&self) {
+    pub(crate) fn clear_full(&self) {
         if self.is_full.swap(false, Ordering::AcqRel) {
             tracing::info!(path = %self.path.display(), "there is room on the disk again, so the directory accepts writes");
             self.events.directory(self.id, DirectoryEvent::SpaceBack);
@@ -264,7 +264,7 @@ impl Directory {
     /// Reacts to a fault. A full disk suspends appends, a resource limit is only logged, and any other fault takes the directory offline.
     pub(crate) fn handle(&self, fault: Fault) {
         match fault {
-            Fault::Full => self.met_full_disk(),
+            Fault::Full => self.mark_full(),
             Fault::OutOfResources(source) => self.note_out_of_resources(&source),
             Fault::Sync(source) | Fault::Call(source) => self.fail(source),
         }

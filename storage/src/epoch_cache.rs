@@ -181,7 +181,7 @@ mod tests {
     /// Regression: consecutive elections without appends left entries at the log end offset. No truncation removed them, so the follower
     /// never converged with its leader.
     #[test]
-    fn an_entry_at_the_log_end_goes_with_a_cut_that_cuts_nothing() {
+    fn truncating_at_the_log_end_removes_an_empty_epoch() {
         let mut cache = cache(&[(1, 0), (2, 10)]);
         assert!(cache.truncate_from_end(offset(10)));
         assert_eq!(
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_that_reaches_into_the_log_stays() {
+    fn the_epoch_containing_the_log_start_is_kept() {
         let mut cut = cache(&[(1, 0), (3, 10), (4, 20)]);
         assert!(cut.truncate_from_start(offset(15)));
         assert_eq!(cut, cache(&[(3, 15), (4, 20)]));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contradicted_history_is_forgotten() {
+    fn assign_removes_conflicting_entries() {
         let mut known = cache(&[(1, 0), (3, 10), (4, 20)]);
         assert!(!known.assign(epoch(4), offset(25)));
         assert!(known.assign(epoch(5), offset(10)));

@@ -192,18 +192,18 @@ pub(crate) fn read_from_disk(file: &dyn File, buf: &mut [u8], position: u64) -> 
 
 /// Reads a file sequentially from its start.
 #[derive(Debug)]
-pub(crate) struct FromStart<'a> {
+pub(crate) struct SequentialReader<'a> {
     file: &'a dyn File,
     position: u64,
 }
 
-impl<'a> FromStart<'a> {
+impl<'a> SequentialReader<'a> {
     pub(crate) fn of(file: &'a dyn File) -> Self {
         Self { file, position: 0 }
     }
 }
 
-impl io::Read for FromStart<'_> {
+impl io::Read for SequentialReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let count = self.file.read_at(buf, self.position)?;
         self.position += count as u64;

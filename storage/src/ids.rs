@@ -253,7 +253,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn negatives_are_no_value() {
+    fn negative_numbers_decode_to_none() {
         assert_eq!(Offset::from_wire(-1), None);
         assert_eq!(LeaderEpoch::from_wire(i32::MIN), None);
         assert_eq!(Offset::to_wire(None), -1);
@@ -295,7 +295,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ids_survive_their_text(raw in any::<u128>()) {
+        fn ids_round_trip_through_text(raw in any::<u128>()) {
             let id = DirectoryId::new(Uuid::from_u128(raw));
             prop_assert_eq!(id.to_string().parse::<DirectoryId>(), Ok(id));
         }

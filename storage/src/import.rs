@@ -19,7 +19,7 @@ use crate::epoch_cache::EpochCache;
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::index::AbortedIndex;
 use crate::journal::LogState;
-use crate::log::{Growing, SegmentConfig, Transactions, observe};
+use crate::log::{ActiveSegmentState, SegmentConfig, Transactions, observe};
 use crate::producer_state::ProducerStates;
 use crate::segment::FileKind;
 use crate::time::WallMillis;
@@ -244,8 +244,8 @@ fn read_segment(
     (base, next): (Offset, Option<Offset>),
     replay: &mut Replay,
     each: &mut dyn FnMut(&BatchView<'_>),
-) -> Result<(Growing, FileEnd), ImportError> {
-    let mut segment = Growing::new(base, &SegmentConfig::default());
+) -> Result<(ActiveSegmentState, FileEnd), ImportError> {
+    let mut segment = ActiveSegmentState::new(base, &SegmentConfig::default());
     let limit = base
         .saturating_add(crate::batch::SPAN_MAX + 1)
         .min(next.unwrap_or(Offset::MAX));

@@ -125,7 +125,7 @@ pub struct Journal {
     inner: Mutex<Inner>,
     /// Whether a sync has failed. It is locked during a sync, because the kernel reports an error to only one of two callers.
     has_sync_failed: Mutex<bool>,
-    was_there: bool,
+    existed_at_start: bool,
     /// If the file was damaged, the logs whose last record may be lost.
     outdated: Option<BTreeSet<LogKey>>,
 }
@@ -138,7 +138,7 @@ struct Inner {
     /// The new file of a rewrite, until its rename is durable. Meanwhile every record is written to both files.
     successor: Option<Successor>,
     /// The records that arrive while a rewrite fills its new file. They are appended to that file afterwards.
-    tee: Option<Vec<u8>>,
+    records_during_rewrite: Option<Vec<u8>>,
     logs: BTreeMap<LogKey, LogState>,
     /// The approximate size of a journal with exactly one record for each entry of `logs`.
     live_bytes: u64,
@@ -228,7 +228,7 @@ impl Journal {
         } = replay(&*file, &path, stop)?;
         Ok(Self {
             outdated,
-            ..Self::over(fs, dir, file, format, end, logs, true)
+            ..Self::from_file(fs, dir, file, format, end, logs, true)
         })
     }
 
@@ -261,7 +261,7 @@ impl Journal {
         crate::fs::replace(&**fs, &path, &header())?;
         let file = fs.open(&path, OpenMode::Existing)?;
         let len = format::HEADER_BYTES as u64;
-        Ok(Self::over(
+        Ok(Self::from_file(
             fs,
             dir,
             file,
@@ -272,23 +272,23 @@ impl Journal {
         ))
     }
 
-    fn over(
+    fn from_file(
         fs: &Arc<dyn Fs>,
         dir: &Path,
         file: Arc<dyn File>,
         format: FileFormat,
         len: u64,
         logs: BTreeMap<LogKey, LogState>,
-        was_there: bool,
+        existed_at_start: bool,
     ) -> Self {
         // The records of a killed process may be only in the page cache, so an existing journal counts as unsynced.
-        let inherited = u64::from(was_there);
+        let inherited = u64::from(existed_at_start);
         let inner = Inner {
             format,
             file,
             len,
             successor: None,
-            tee: None,
+            records_during_rewrite: None,
             live_bytes: logs.values().map(format::record_size).sum(),
             logs,
             appended: inherited,
@@ -300,14 +300,14 @@ impl Journal {
             dir: dir.to_owned(),
             inner: Mutex::new(inner),
             has_sync_failed: Mutex::new(false),
-            was_there,
+            existed_at_start,
             outdated: None,
         }
     }
 
     /// Whether an intact journal existed at startup. If so, a log that the journal does not list has never had a flush acknowledged.
-    pub(crate) fn was_there(&self) -> bool {
-        self.was_there && self.outdated.is_none()
+    pub(crate) fn existed_at_start(&self) -> bool {
+        self.existed_at_start && self.outdated.is_none()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -364,7 +364,7 @@ impl Journal {
             write_all_at(&*successor.file, &record, successor.len)?;
             successor.len += record.len() as u64;
         }
-        if let Some(tee) = &mut inner.tee {
+        if let Some(tee) = &mut inner.records_during_rewrite {
             tee.extend_from_slice(&record);
         }
         inner.len += record.len() as u64;
@@ -484,7 +484,7 @@ impl Journal {
             });
             if written.is_err() {
                 let mut inner = self.lock();
-                (inner.tee, inner.successor) = (None, None);
+                (inner.records_during_rewrite, inner.successor) = (None, None);
                 return written;
             }
         }
@@ -508,7 +508,7 @@ impl Journal {
                 let record = Entry::Put(*key, state.clone()).encode();
                 bytes.extend_from_slice(&record.map_err(Fault::of_call)?);
             }
-            inner.tee = Some(Vec::new());
+            inner.records_during_rewrite = Some(Vec::new());
         }
         let file = self.fs.open(aside, OpenMode::Create);
         let file = file.map_err(Fault::of_call)?;
@@ -518,7 +518,7 @@ impl Journal {
         file.sync().map_err(Fault::Sync)?;
         let appended = {
             let mut inner = self.lock();
-            let late = inner.tee.take().unwrap_or_default();
+            let late = inner.records_during_rewrite.take().unwrap_or_default();
             write_all_at(&*file, &late, bytes.len() as u64).map_err(Fault::of_call)?;
             inner.successor = Some(Successor {
                 format,

@@ -55,15 +55,15 @@ mod truncate;
 mod tests;
 
 pub use append::{AppendGroup, Committed, LeaderAppend, PrepareError, Prepared, WriteError};
-pub(crate) use cleaning::growing_index;
+pub(crate) use cleaning::empty_index;
 pub use config::{
     CompactionConfig, FlushConfig, LogConfig, ProducerConfig, RetentionConfig, SegmentConfig,
 };
 pub use follower::{FollowerAppend, FollowerAppendError};
 pub use retention::Removed;
-pub(crate) use retention::{expires_at, postdated, removable, tell};
+pub(crate) use retention::{expires_at, log_deletion, postdated, removable};
 pub(crate) use shared::{Extension, LogShared, Opened};
-pub(crate) use transactions::{Doubt, Transactions, VisibleTransactions};
+pub(crate) use transactions::{CrossedHole, Transactions, VisibleTransactions};
 pub use truncate::TruncateError;
 pub(crate) use truncate::{TruncationSlot, observe};
 
@@ -74,7 +74,7 @@ pub struct PartitionLog {
     config: Arc<LogConfig>,
     bounds: Bounds,
     segments: Arc<[Arc<Segment>]>,
-    active: Growing,
+    active: ActiveSegmentState,
     epochs: Arc<EpochCache>,
     producers: ProducerStates,
     snapshots: Snapshots,
@@ -96,7 +96,7 @@ struct Bounds {
 
 /// The writer's private state of the active segment.
 #[derive(Debug)]
-pub(crate) struct Growing {
+pub(crate) struct ActiveSegmentState {
     pub(crate) size: u64,
     pub(crate) index: SegmentIndex,
     /// The highest timestamp of the segment's first batch.
@@ -127,11 +127,11 @@ struct Unflushed {
 
 /// The state of a log as read from its files, by recovery or by a clean open.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct LoadedLog {
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
     pub(crate) segments: Vec<Arc<Segment>>,
-    pub(crate) active: Growing,
+    pub(crate) active: ActiveSegmentState,
     pub(crate) epochs: EpochCache,
     /// The leader epochs that the checkpoint file holds.
     pub(crate) written_epochs: EpochCache,
@@ -143,7 +143,7 @@ pub(crate) struct Found {
     pub(crate) set_aside: Vec<String>,
 }
 
-impl Growing {
+impl ActiveSegmentState {
     /// Creates the state of an empty segment with the base offset `base`.
     pub(crate) fn new(base: Offset, config: &SegmentConfig) -> Self {
         Self {
@@ -174,7 +174,7 @@ pub(crate) fn index_limits(config: &SegmentConfig) -> IndexLimits {
     }
 }
 
-impl Found {
+impl LoadedLog {
     pub(crate) fn view(&self) -> LogView {
         LogView {
             log_start: self.log_start,
@@ -190,12 +190,12 @@ impl Found {
 }
 
 impl PartitionLog {
-    pub(crate) fn new(shared: Arc<LogShared>, config: Arc<LogConfig>, found: Found) -> Self {
+    pub(crate) fn new(shared: Arc<LogShared>, config: Arc<LogConfig>, found: LoadedLog) -> Self {
         let view = shared.view.load_full();
         shared.set_config(&config);
         shared.home.log.get_or_init(|| Arc::downgrade(&shared));
         let cheap_rolls = &shared.directory.cheap_rolls;
-        shared.home.checksums.append_under(cheap_rolls);
+        shared.home.checksums.enable_appends(cheap_rolls);
         Self {
             shared,
             config,

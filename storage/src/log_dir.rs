@@ -25,7 +25,7 @@ use uuid::Uuid;
 
 use crate::compact::CompactedLog;
 use crate::directory::events::{Clock, LogEvents};
-use crate::directory::queue::{Posted, QueueFull};
+use crate::directory::queue::{QueueFull, QueuedJob};
 use crate::directory::{Directory, DirectoryFailure};
 use crate::directory::{Fault, doubts::Doubts};
 use crate::fs::{File, Fs, OpenMode, Space};
@@ -187,9 +187,9 @@ struct Catalog {
     /// The closed logs that are being scanned or removed. Only one job at a time can hold the [`Claim`] to a log.
     claimed: Mutex<BTreeSet<LogKey>>,
     /// The logs whose removal is in progress.
-    leaving: Mutex<BTreeSet<LogKey>>,
+    being_removed: Mutex<BTreeSet<LogKey>>,
     /// The result of the last retention check of each closed log.
-    looked: Mutex<BTreeMap<LogKey, retain::Looked>>,
+    retention_check: Mutex<BTreeMap<LogKey, retain::RetentionCheck>>,
 
     /// The logs in which a segment was salvaged since startup.
     salvaged: Mutex<BTreeSet<LogKey>>,
@@ -217,7 +217,7 @@ impl Catalog {
     }
 
     fn set(&self, key: LogKey, status: LogStatus) {
-        self.looked.lock().remove(&key);
+        self.retention_check.lock().remove(&key);
         let mut logs = self.lock();
         if matches!(status, LogStatus::Unrecovered) {
             self.unrecovered().insert(key);
@@ -238,25 +238,25 @@ impl Catalog {
         self.claimed.lock()
     }
 
-    fn leaving(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
-        self.leaving.lock()
+    fn being_removed(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
+        self.being_removed.lock()
     }
 
     fn salvaged(&self) -> MutexGuard<'_, BTreeSet<LogKey>> {
         self.salvaged.lock()
     }
 
-    fn is_leaving(&self, key: LogKey) -> bool {
-        self.leaving().contains(&key)
+    fn is_being_removed(&self, key: LogKey) -> bool {
+        self.being_removed().contains(&key)
     }
 
-    fn looked(&self, key: LogKey) -> Option<retain::Looked> {
-        self.looked.lock().get(&key).cloned()
+    fn retention_check(&self, key: LogKey) -> Option<retain::RetentionCheck> {
+        self.retention_check.lock().get(&key).cloned()
     }
 
     /// Caches the result of a retention check until the log's status next changes.
-    fn set_looked(&self, key: LogKey, looked: retain::Looked) {
-        self.looked.lock().insert(key, looked);
+    fn set_retention_check(&self, key: LogKey, check: retain::RetentionCheck) {
+        self.retention_check.lock().insert(key, check);
     }
 
     /// Claims a closed log for a scan or its removal. `None` if another job has it.
@@ -480,7 +480,7 @@ impl LogDir {
         logs.into_iter().map(CompactedLog).collect()
     }
 
-    fn offer(&self, job: Posted) -> Result<(), QueueFull> {
+    fn offer(&self, job: QueuedJob) -> Result<(), QueueFull> {
         self.directory.queue.offer(job)
     }
 

@@ -195,7 +195,7 @@ impl ProducerStates {
         expiration: Duration,
     ) -> Result<Self, ReadSnapshotError> {
         let mut states = Self::new(end);
-        states.date_by(received);
+        states.set_received(received);
         snapshot::read(snapshot, size, |id, entry| {
             let seen = received.moment(entry.last_timestamp);
             if entry.txn_first_offset.is_some() || now < seen.saturating_add(expiration) {
@@ -247,7 +247,7 @@ impl ProducerStates {
     }
 
     /// Sets when the broker received the batches that are applied next. Before the first call, their own timestamps are used.
-    pub(crate) fn date_by(&mut self, received: Received) {
+    pub(crate) fn set_received(&mut self, received: Received) {
         self.entries.received = received;
     }
 

@@ -138,7 +138,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pairs_survive(pairs in proptest::collection::vec((".{1,10}", ".{0,10}"), 0..5)) {
+        fn pairs_round_trip(pairs in proptest::collection::vec((".{1,10}", ".{0,10}"), 0..5)) {
             let mut text = String::from("#\n");
             for (key, value) in &pairs {
                 write(&mut text, key, value);

@@ -18,10 +18,10 @@ use crate::directory::{Directory, Fault, replace_file};
 use crate::fs::Fs;
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::{LogKey, LogState};
-use crate::log::{Found, LogConfig};
+use crate::log::{LoadedLog, LogConfig};
 use crate::partition_metadata::{self, PartitionMetadataError};
 use crate::segment::scan::ScanError;
-use crate::segment::{FileKind, Home};
+use crate::segment::{FileKind, SegmentDir};
 use crate::time::WallMillis;
 use crate::view::ReadError;
 
@@ -47,7 +47,7 @@ pub(crate) struct Recovered {
 
 /// Scans a log that is not known to be clean. It first salvages the segments at `suspects`, and later any that fails a check.
 pub(crate) fn recover(
-    site: &Site,
+    site: &LogContext,
     state: &LogState,
     suspects: &[Offset],
 ) -> Result<Recovered, OpenError> {
@@ -92,7 +92,7 @@ pub(crate) fn recover(
 /// Prepares a closed log for moving its log start back to `start`. Returns whether the segment that would contain `start` is missing.
 ///
 /// The epochs and the producers' snapshots say nothing about the earlier records, so they are rebuilt from the batches.
-pub(crate) fn prepare_earlier_start(home: &Home, start: Offset) -> Result<bool, OpenError> {
+pub(crate) fn prepare_earlier_start(home: &SegmentDir, start: Offset) -> Result<bool, OpenError> {
     epochs::discard(home)?;
     crate::log::files::remove_snapshots_above(home, start)?;
     home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir)?;
@@ -223,9 +223,9 @@ impl From<Fault> for OpenError {
 
 /// The context for loading or recovering one log: its location, its settings and the current time.
 #[derive(Clone, Debug)]
-pub(crate) struct Site {
+pub(crate) struct LogContext {
     pub(crate) key: LogKey,
-    pub(crate) home: Arc<Home>,
+    pub(crate) home: Arc<SegmentDir>,
     pub(crate) config: Arc<LogConfig>,
     pub(crate) now: WallMillis,
     /// The current time for the purpose of expiring producers.
@@ -235,14 +235,14 @@ pub(crate) struct Site {
     doubts: Arc<Doubts>,
 }
 
-impl Site {
+impl LogContext {
     pub(crate) fn new(
         directory: &Arc<Directory>,
         key: LogKey,
         name: &str,
         config: Arc<LogConfig>,
     ) -> Self {
-        let home = Home::of(directory, key, name);
+        let home = SegmentDir::of(directory, key, name);
         Self {
             key,
             home: Arc::new(home),
@@ -277,7 +277,7 @@ pub(crate) fn read_metadata(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, Op
 
 /// Checks that `partition.metadata` names this log's topic. The journal has the topic id too, so this recreates a missing or damaged file,
 /// and even a missing directory.
-fn check_metadata(site: &Site) -> Result<(), OpenError> {
+fn check_metadata(site: &LogContext) -> Result<(), OpenError> {
     let (home, expected) = (&site.home, site.key.log);
     let problem = match read_metadata(&*home.fs, &home.dir) {
         Ok(Some(found)) if found == expected => return Ok(()),

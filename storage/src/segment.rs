@@ -35,7 +35,7 @@ pub(crate) mod stored_index;
 pub(crate) mod trust;
 pub(crate) mod visible;
 
-use file::{Name, SegmentFile};
+use file::{PathState, SegmentFile};
 use index_files::{Checked, IndexFiles};
 use open_files::OpenFiles;
 use stored_index::{Entries, StoredIndex};
@@ -93,7 +93,7 @@ impl FileKind {
 
 /// The directory of one log, and the state that its segments share.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(crate) struct SegmentDir {
     pub(crate) fs: Arc<dyn Fs>,
     pub(crate) dir: PathBuf,
     /// The number of unfinished jobs that have been posted to the I/O thread for this log's files.
@@ -116,7 +116,7 @@ struct Owner {
     key: LogKey,
 }
 
-impl Home {
+impl SegmentDir {
     pub(crate) fn new(fs: Arc<dyn Fs>, dir: PathBuf) -> Self {
         Self {
             checksums: Checksums::new(Arc::clone(&fs), &dir),
@@ -129,7 +129,7 @@ impl Home {
         }
     }
 
-    /// Creates the `Home` of the log `key`, which is in the subdirectory `name` of an open data directory.
+    /// Creates the `SegmentDir` of the log `key`, which is in the subdirectory `name` of an open data directory.
     pub(crate) fn of(directory: &Arc<Directory>, key: LogKey, name: &str) -> Self {
         let owner = Owner {
             directory: Arc::downgrade(directory),
@@ -177,7 +177,7 @@ impl Home {
 #[derive(Debug)]
 pub(crate) struct Segment {
     base: Offset,
-    home: Arc<Home>,
+    home: Arc<SegmentDir>,
     /// Opened or created when first needed.
     file: Arc<SegmentFile>,
     /// The in-memory index of a sealed segment, which is kept until its index files have been written.
@@ -199,7 +199,11 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// Creates a segment that is not sealed yet. `file` is its log file, if the caller has already opened it.
-    pub(crate) fn growing(base: Offset, home: Arc<Home>, file: Option<Arc<dyn File>>) -> Self {
+    pub(crate) fn growing(
+        base: Offset,
+        home: Arc<SegmentDir>,
+        file: Option<Arc<dyn File>>,
+    ) -> Self {
         let file = SegmentFile::new(base, Arc::clone(&home), file);
         Self::in_file(base, home, file)
     }
@@ -209,7 +213,7 @@ impl Segment {
         Self::in_file(self.base, Arc::clone(&self.home), Arc::clone(&self.file))
     }
 
-    fn in_file(base: Offset, home: Arc<Home>, file: Arc<SegmentFile>) -> Self {
+    fn in_file(base: Offset, home: Arc<SegmentDir>, file: Arc<SegmentFile>) -> Self {
         Self {
             base,
             home,
@@ -227,14 +231,14 @@ impl Segment {
     }
 
     /// Creates a sealed segment for an existing file of `size` bytes.
-    pub(crate) fn sealed(base: Offset, home: Arc<Home>, size: u64) -> Self {
+    pub(crate) fn sealed(base: Offset, home: Arc<SegmentDir>, size: u64) -> Self {
         let mut segment = Self::growing(base, home, None);
         segment.size = OnceLock::from(size);
         segment
     }
 
     /// Like [`Segment::sealed`], for a segment that is already being salvaged, so that further damage is not reported.
-    pub(crate) fn damaged(base: Offset, home: Arc<Home>, size: u64) -> Self {
+    pub(crate) fn damaged(base: Offset, home: Arc<SegmentDir>, size: u64) -> Self {
         Self {
             is_suspect: AtomicBool::new(true),
             ..Self::sealed(base, home, size)
@@ -242,7 +246,7 @@ impl Segment {
     }
 
     /// Like [`Segment::sealed`], but also detects whether the segment is a hole. Reads the file only if it has the size of a placeholder.
-    pub(crate) fn found(base: Offset, home: Arc<Home>, size: u64) -> io::Result<Self> {
+    pub(crate) fn found(base: Offset, home: Arc<SegmentDir>, size: u64) -> io::Result<Self> {
         let mut segment = Self::sealed(base, home, size);
         if size == HEADER_SIZE as u64 {
             let file = segment
@@ -293,7 +297,7 @@ impl Segment {
     }
 
     /// Marks the segment as suspect if the error means that its file is damaged or missing.
-    pub(crate) fn judge(&self, error: &scan::ScanError) {
+    pub(crate) fn mark_suspect_if_damaged(&self, error: &scan::ScanError) {
         if error.is_damage() {
             self.suspect(error);
         }
@@ -303,7 +307,7 @@ impl Segment {
         self.base
     }
 
-    pub(crate) fn home(&self) -> &Arc<Home> {
+    pub(crate) fn home(&self) -> &Arc<SegmentDir> {
         &self.home
     }
 
@@ -342,7 +346,7 @@ impl Segment {
     }
 
     /// Returns a handle to the log file for later use. The handle keeps a descriptor open only once the file may be renamed or removed.
-    pub(crate) fn lasting_file(&self) -> Arc<SegmentFile> {
+    pub(crate) fn file_handle(&self) -> Arc<SegmentFile> {
         Arc::clone(&self.file)
     }
 
@@ -362,10 +366,10 @@ impl Segment {
     }
 
     /// Prepares for the log file to be renamed or removed, by opening it for any ranges that still refer to it. Returns the file, so that
-    /// the caller can call [`SegmentFile::give_up_name`] again later.
-    pub(crate) fn give_up_name(&self, name: Name) -> Weak<SegmentFile> {
+    /// the caller can call [`SegmentFile::prepare_for_unlink`] again later.
+    pub(crate) fn prepare_for_unlink(&self, name: PathState) -> Weak<SegmentFile> {
         // If the file cannot be opened, reads of its ranges may fail later. They never return the bytes of another file.
-        let _ = Arc::clone(&self.file).give_up_name(name);
+        let _ = Arc::clone(&self.file).prepare_for_unlink(name);
         Arc::downgrade(&self.file)
     }
 
@@ -437,7 +441,7 @@ impl Segment {
 ///
 /// The caller must sync the directory.
 pub(crate) fn write_index_files(
-    home: &Home,
+    home: &SegmentDir,
     base: Offset,
     index: &SegmentIndex,
 ) -> Result<(), Fault> {
@@ -455,7 +459,7 @@ pub(crate) fn write_index_files(
 
 /// Replaces one small file of a segment, by writing, syncing and renaming a temporary file.
 pub(crate) fn write_file(
-    home: &Home,
+    home: &SegmentDir,
     base: Offset,
     kind: FileKind,
     bytes: &[u8],

@@ -19,10 +19,10 @@ use crate::meta_properties::guard::Stored;
 use crate::producer_state::ProducerStates;
 use crate::recovery::intact::{self, Outline};
 use crate::recovery::{epochs, read_metadata};
-use crate::segment::{FileKind, Home, Segment};
+use crate::segment::{FileKind, Segment, SegmentDir};
 use crate::time::WallMillis;
 use crate::view::LogView;
-use crate::write_ahead::replay::Leftovers;
+use crate::write_ahead::replay::WriteAheadFiles;
 use crate::{meta_properties, partition_metadata};
 
 /// Something that is wrong with a file.
@@ -199,7 +199,7 @@ impl Checker<'_> {
 
     fn write_ahead_log(&mut self, data: &Path, states: &States) -> Result<(), VerifyError> {
         let entries = self.fs.list(data).map_err(unreadable(data))?;
-        let leftovers = Leftovers::among(&**self.fs, data, &entries);
+        let leftovers = WriteAheadFiles::among(&**self.fs, data, &entries);
         let comparison = leftovers.compare(&states.values().cloned().collect())?;
         if comparison.needs_replay {
             return Err(VerifyError::NeedsReplay(data.to_owned()));
@@ -240,7 +240,7 @@ impl Checker<'_> {
 
     fn log(&mut self, dir: &Path, known: Option<&(LogKey, LogState)>) -> Result<(), VerifyError> {
         self.summary.logs += 1;
-        let home = Arc::new(Home::new(Arc::clone(self.fs), dir.to_owned()));
+        let home = Arc::new(SegmentDir::new(Arc::clone(self.fs), dir.to_owned()));
         let found: Option<LogId> = read_metadata(&**self.fs, dir).ok().flatten();
         if found.is_none() || known.is_some_and(|(key, _)| Some(key.log) != found) {
             self.report(
@@ -270,7 +270,7 @@ impl Checker<'_> {
         self.segments(&home, bases, known.map(|(_, state)| state))
     }
 
-    fn snapshot(&mut self, home: &Home, offset: Offset) -> Result<(), VerifyError> {
+    fn snapshot(&mut self, home: &SegmentDir, offset: Offset) -> Result<(), VerifyError> {
         let path = home.path(offset, FileKind::ProducerSnapshot);
         let bytes =
             crate::fs::read_all(&*home.fs, &path, INDEX_BYTES_MAX).map_err(unreadable(&path))?;
@@ -284,7 +284,7 @@ impl Checker<'_> {
 
     fn segments(
         &mut self,
-        home: &Arc<Home>,
+        home: &Arc<SegmentDir>,
         mut bases: Vec<Offset>,
         state: Option<&LogState>,
     ) -> Result<(), VerifyError> {
@@ -352,7 +352,7 @@ impl Checker<'_> {
     }
 }
 
-fn segment_files(home: &Home) -> io::Result<Vec<(Offset, FileKind)>> {
+fn segment_files(home: &SegmentDir) -> io::Result<Vec<(Offset, FileKind)>> {
     let entries = home.fs.list(&home.dir)?;
     Ok(entries
         .iter()
@@ -362,7 +362,7 @@ fn segment_files(home: &Home) -> io::Result<Vec<(Offset, FileKind)>> {
 
 /// A view of a closed log, in which every segment counts as sealed. `None` if the files do not begin where the journal says.
 pub(crate) fn stored_view(fs: &Arc<dyn Fs>, dir: PathBuf, state: &LogState) -> Option<LogView> {
-    let home = Arc::new(Home::new(Arc::clone(fs), dir));
+    let home = Arc::new(SegmentDir::new(Arc::clone(fs), dir));
     let mut segments = Vec::new();
     for (base, _) in segment_files(&home)
         .ok()?

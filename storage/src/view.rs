@@ -25,7 +25,7 @@ use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use crate::index::{AbortedTransaction, IndexLimits, SegmentIndex};
 use crate::log::VisibleTransactions;
 use crate::segment::checked::{CheckedReader, Expected};
-use crate::segment::file::Name;
+use crate::segment::file::PathState;
 use crate::segment::scan::{HeaderScan, ScanError};
 use crate::segment::stored_index::StoredIndex;
 use crate::segment::trust::Written;
@@ -441,11 +441,11 @@ impl LogView {
 
     /// Opens all segment files before they are renamed or removed, so that readers of this view can continue. Those readers no longer use
     /// the index files.
-    pub(crate) fn forgo_names(&self) {
+    pub(crate) fn pin_files_before_rename(&self) {
         for segment in self.segments.iter() {
             // If a file cannot be opened, its readers get a retriable error.
             let _ = segment.file();
-            segment.give_up_name(Name::Lost);
+            segment.prepare_for_unlink(PathState::Lost);
             segment.disown_index_files();
         }
     }

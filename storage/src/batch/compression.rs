@@ -12,7 +12,7 @@ use flate2::write::GzEncoder;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::snappy;
-use super::unpack::Unpacked;
+use super::unpack::Decompressor;
 
 /// The codec of a records section.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -155,7 +155,7 @@ impl Compression {
         levels: &CompressionLevels,
         out: &mut Vec<u8>,
     ) -> Result<(), CompressError> {
-        let done = Packer::new(self, levels, std::mem::take(out)).and_then(|mut packer| {
+        let done = Compressor::new(self, levels, std::mem::take(out)).and_then(|mut packer| {
             packer.write_all(body)?;
             packer.finish()
         });
@@ -183,7 +183,7 @@ impl Compression {
             .unwrap_or(u64::MAX)
             .saturating_add(1);
         let mut out = Vec::new();
-        let read = Unpacked::new(self, body, false)
+        let read = Decompressor::new(self, body, false)
             .take(limit)
             .read_to_end(&mut out);
         match read {
@@ -198,7 +198,7 @@ impl Compression {
 }
 
 /// A streaming compressor that appends its output to a buffer.
-pub(crate) enum Packer {
+pub(crate) enum Compressor {
     Plain(Vec<u8>),
     Gzip(GzEncoder<Vec<u8>>),
     Snappy(snappy::Writer),
@@ -206,7 +206,7 @@ pub(crate) enum Packer {
     Zstd(zstd::Encoder<'static, Vec<u8>>),
 }
 
-impl Packer {
+impl Compressor {
     pub(crate) fn new(
         codec: Compression,
         levels: &CompressionLevels,
@@ -256,7 +256,7 @@ impl Packer {
     }
 }
 
-impl Write for Packer {
+impl Write for Compressor {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(out) => out.write(bytes),

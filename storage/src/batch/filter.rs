@@ -31,7 +31,7 @@ pub(crate) fn retained(
         out.attributes = out.attributes.with_delete_horizon(true);
         out.base_timestamp = horizon.as_millis();
         for raw in kept {
-            write_counted_from(&mut body, raw, horizon).ok_or(BuildError::TooLarge)?;
+            write_with_base_timestamp(&mut body, raw, horizon).ok_or(BuildError::TooLarge)?;
         }
     } else {
         for raw in kept {
@@ -59,8 +59,12 @@ pub(crate) fn emptied(header: &BatchHeader) -> Result<Vec<u8>, BuildError> {
 }
 
 /// Writes a record with its timestamp delta relative to `base`. Returns `None` if the record has become too large.
-fn write_counted_from(out: &mut Vec<u8>, raw: &RawRecord<'_>, base: WallMillis) -> Option<()> {
-    let (attributes, rest) = raw.around_timestamp()?;
+fn write_with_base_timestamp(
+    out: &mut Vec<u8>,
+    raw: &RawRecord<'_>,
+    base: WallMillis,
+) -> Option<()> {
+    let (attributes, rest) = raw.split_around_timestamp()?;
     let at = raw.record.timestamp.as_millis();
     let delta = at.wrapping_sub(base.as_millis());
     let size = 1 + size_i64(delta) + rest.len();

@@ -77,7 +77,7 @@ impl<'a> Frames<'a> {
             self.frame_count += 1;
             return Ok(Some(0));
         };
-        let size = u32::from_le_bytes(self.input.array().ok_or_else(cut)?);
+        let size = u32::from_le_bytes(self.input.array().ok_or_else(unexpected_eof)?);
         if size == 0 {
             frame.end(&mut self.input)?;
             self.frame = None;
@@ -87,7 +87,7 @@ impl<'a> Frames<'a> {
         if length > frame.block_size_max {
             return Err(invalid("a block is larger than its frame allows"));
         }
-        let data = self.input.bytes(length).ok_or_else(cut)?;
+        let data = self.input.bytes(length).ok_or_else(unexpected_eof)?;
         if frame.has(BLOCK_CHECKSUMS) {
             check(XxHash32::oneshot(0, data), &mut self.input)?;
         }
@@ -106,7 +106,7 @@ impl<'a> Frames<'a> {
         } else {
             decompress_into_with_dict(data, room, &frame.window).map_err(io::Error::other)?
         };
-        frame.take_in(room.get(..written).unwrap_or_default());
+        frame.record_block(room.get(..written).unwrap_or_default());
         if is_direct {
             return Ok(Some(written));
         }
@@ -140,11 +140,11 @@ impl io::Read for Frames<'_> {
 
 impl Frame {
     fn begin(input: &mut Cursor<'_>, is_strict: bool) -> io::Result<Self> {
-        if input.array().ok_or_else(cut)? != MAGIC {
+        if input.array().ok_or_else(unexpected_eof)? != MAGIC {
             return Err(invalid("no frame begins here"));
         }
         let descriptor = input.rest();
-        let [flags, block] = input.array().ok_or_else(cut)?;
+        let [flags, block] = input.array().ok_or_else(unexpected_eof)?;
         if flags & (VERSION_MASK | RESERVED) != VERSION || block & 0b1000_1111 != 0 {
             return Err(invalid("the frame has an unknown version"));
         }
@@ -165,12 +165,14 @@ impl Frame {
         let content_size = if flags & CONTENT_SIZE == 0 {
             None
         } else {
-            Some(u64::from_le_bytes(input.array().ok_or_else(cut)?))
+            Some(u64::from_le_bytes(
+                input.array().ok_or_else(unexpected_eof)?,
+            ))
         };
         let length = descriptor.len() - input.remaining();
         let hash = XxHash32::oneshot(0, descriptor.get(..length).unwrap_or_default());
         let [_, expected, ..] = hash.to_le_bytes();
-        if input.array().ok_or_else(cut)? != [expected] {
+        if input.array().ok_or_else(unexpected_eof)? != [expected] {
             return Err(invalid("the checksum of a frame's header is wrong"));
         }
         Ok(Self {
@@ -188,7 +190,7 @@ impl Frame {
     }
 
     /// Adds a decompressed block to the frame's size, content checksum and back-reference window.
-    fn take_in(&mut self, block: &[u8]) {
+    fn record_block(&mut self, block: &[u8]) {
         self.size += block.len() as u64;
         if self.has(CONTENT_CHECKSUM) {
             std::hash::Hasher::write(&mut self.hasher, block);
@@ -214,7 +216,7 @@ impl Frame {
 }
 
 fn check(hash: u32, input: &mut Cursor<'_>) -> io::Result<()> {
-    let expected = input.array().ok_or_else(cut)?;
+    let expected = input.array().ok_or_else(unexpected_eof)?;
     if hash.to_le_bytes() == expected {
         Ok(())
     } else {
@@ -222,7 +224,7 @@ fn check(hash: u32, input: &mut Cursor<'_>) -> io::Result<()> {
     }
 }
 
-fn cut() -> io::Error {
+fn unexpected_eof() -> io::Error {
     io::ErrorKind::UnexpectedEof.into()
 }
 

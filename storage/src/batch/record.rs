@@ -233,7 +233,7 @@ pub(crate) struct RawRecord<'a> {
 
 impl<'a> RawRecord<'a> {
     /// Returns the attributes, which precede the timestamp delta, and all bytes that follow the delta.
-    pub(super) fn around_timestamp(&self) -> Option<(i8, &'a [u8])> {
+    pub(super) fn split_around_timestamp(&self) -> Option<(i8, &'a [u8])> {
         let mut c = Cursor::new(self.bytes);
         let attributes = c.i8()?;
         read_i64(&mut c)?;

@@ -176,7 +176,7 @@ impl<'a> LongBlock<'a> {
 
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.read == self.recent.len() {
-            self.go_on().ok_or(io::ErrorKind::InvalidData)?;
+            self.decompress_more().ok_or(io::ErrorKind::InvalidData)?;
         }
         let left = self.recent.get(self.read..).unwrap_or_default();
         let count = left.len().min(out.len());
@@ -189,7 +189,7 @@ impl<'a> LongBlock<'a> {
     }
 
     /// Decompresses up to `WINDOW` more bytes. All earlier output must have been read. Returns `None` if the block is invalid.
-    fn go_on(&mut self) -> Option<()> {
+    fn decompress_more(&mut self) -> Option<()> {
         let old = self.recent.len().saturating_sub(WINDOW);
         self.recent.drain(..old);
         self.read = self.recent.len();
@@ -321,7 +321,7 @@ mod tests {
     proptest! {
         /// The incremental decoder returns the same bytes as the `snap` library, and rejects the same blocks.
         #[test]
-        fn pieces_are_as_good_as_the_whole(
+        fn incremental_decoding_matches_the_library(
             body in proptest::collection::vec(0..3_u8, 100..3000),
             damage in proptest::option::of((any::<prop::sample::Index>(), any::<u8>())),
         ) {

@@ -113,7 +113,7 @@ fn log_append_time_is_every_records_time() {
 }
 
 #[test]
-fn a_torn_tail_is_told_from_a_corrupt_one() {
+fn truncation_and_corruption_give_different_errors() {
     let mut buffer = batch_of(2);
     let first = buffer.len();
     buffer.extend(batch_of(5));
@@ -137,7 +137,7 @@ fn a_torn_tail_is_told_from_a_corrupt_one() {
 }
 
 #[test]
-fn old_formats_are_named() {
+fn legacy_formats_report_their_magic() {
     let mut old = vec![0; 40];
     old[11] = 28;
     assert_eq!(
@@ -157,7 +157,7 @@ fn old_formats_are_named() {
 }
 
 #[test]
-fn markers_survive() {
+fn markers_round_trip() {
     let producer = ProducerStamp {
         id: ProducerId::from_wire(7).unwrap(),
         epoch: ProducerEpoch::from_wire(2).unwrap(),
@@ -184,7 +184,7 @@ fn markers_survive() {
 
 /// Each wrong length, offset delta or record count causes the matching error.
 #[test]
-fn a_lying_record_is_refused() {
+fn a_malformed_record_is_rejected() {
     let walk = |bytes: &[u8]| {
         let view = BatchView::parse(bytes).unwrap();
         view.records(LIMIT).unwrap().iter().find_map(Result::err)
@@ -232,7 +232,7 @@ fn a_lying_record_is_refused() {
 
 /// S2: offsets rise. S3: epochs never fall. S4: the CRC is checked.
 #[test]
-fn order_is_held_and_gaps_are_not() {
+fn log_order_is_enforced_but_gaps_are_allowed() {
     let batch = |base: u32, epoch: u16| {
         let mut builder = BatchBuilder::new()
             .base_offset(Offset::from(base))

@@ -17,7 +17,7 @@ use super::{lz4, snappy};
 const CONTEXT_SIZE_MAX: usize = 12 << 20;
 
 /// A reader that returns the decompressed bytes of a records section.
-pub(super) enum Unpacked<'a> {
+pub(super) enum Decompressor<'a> {
     Plain(&'a [u8]),
     Gzip(Box<MultiGzDecoder<&'a [u8]>>),
     Snappy(snappy::Blocks<'a>),
@@ -25,7 +25,7 @@ pub(super) enum Unpacked<'a> {
     Zstd(ZstdFrames<'a>),
 }
 
-impl<'a> Unpacked<'a> {
+impl<'a> Decompressor<'a> {
     /// With `is_strict`, the reader rejects LZ4 data that Kafka's Java clients cannot read.
     pub(super) fn new(codec: Compression, body: &'a [u8], is_strict: bool) -> Self {
         match codec {
@@ -38,7 +38,7 @@ impl<'a> Unpacked<'a> {
     }
 }
 
-impl Read for Unpacked<'_> {
+impl Read for Decompressor<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Plain(rest) => rest.read(out),

@@ -82,7 +82,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn varints_survive(value in any::<i64>(), short in any::<i32>()) {
+        fn varints_round_trip(value in any::<i64>(), short in any::<i32>()) {
             let mut out = Vec::new();
             write_i64(&mut out, value);
             prop_assert_eq!(out.len(), size_i64(value));

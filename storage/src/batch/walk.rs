@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use super::compression::{Compression, DecompressError};
 use super::header::{BatchHeader, TimestampType};
 use super::record::RecordError;
-use super::unpack::Unpacked;
+use super::unpack::Decompressor;
 use super::varint::{read_i32, read_i64};
 use super::view::BatchView;
 use crate::cursor::Cursor;
@@ -81,7 +81,7 @@ pub(crate) fn walk(
     }
     let mut section = Compressed {
         codec,
-        source: Unpacked::new(codec, batch.body(), limits.is_strict),
+        source: Decompressor::new(codec, batch.body(), limits.is_strict),
         buffer: BUFFER.take(),
         start: 0,
         end: 0,
@@ -123,7 +123,7 @@ impl Section for &[u8] {
 
 struct Compressed<'a, 'c> {
     codec: Compression,
-    source: Unpacked<'a>,
+    source: Decompressor<'a>,
     buffer: Vec<u8>,
     /// `buffer[start..end]` has been decompressed but not yet consumed.
     start: usize,
@@ -216,7 +216,7 @@ fn walk_section<S: Section>(
             fields
         } else {
             section.pass(front_size)?;
-            let mut record = Long {
+            let mut record = StreamedRecord {
                 section,
                 left: size,
                 failure: None,
@@ -241,7 +241,7 @@ fn walk_section<S: Section>(
 }
 
 /// Reads the fields of a record one after another.
-trait Steps {
+trait FieldReader {
     fn byte(&mut self) -> Option<u8>;
     fn int(&mut self) -> Option<i32>;
     fn long(&mut self) -> Option<i64>;
@@ -249,7 +249,7 @@ trait Steps {
 
     /// Skips a length-prefixed byte string. Returns `Some(false)` if the string is null.
     #[inline]
-    fn pass_nullable(&mut self) -> Option<bool> {
+    fn skip_nullable(&mut self) -> Option<bool> {
         match self.int()? {
             -1 => Some(false),
             length => self.pass(usize::try_from(length).ok()?).map(|()| true),
@@ -257,7 +257,7 @@ trait Steps {
     }
 }
 
-impl Steps for Cursor<'_> {
+impl FieldReader for Cursor<'_> {
     #[inline]
     fn byte(&mut self) -> Option<u8> {
         self.array().map(|[byte]| byte)
@@ -280,14 +280,14 @@ impl Steps for Cursor<'_> {
 }
 
 /// Reads a record that is only partly in the buffer.
-struct Long<'s, S> {
+struct StreamedRecord<'s, S> {
     section: &'s mut S,
     left: usize,
     /// The decompression or copy error that made a read return `None`. It stays unset if the record itself is malformed.
     failure: Option<WalkError>,
 }
 
-impl<S: Section> Long<'_, S> {
+impl<S: Section> StreamedRecord<'_, S> {
     fn read<T>(&mut self, read: impl FnOnce(&mut Cursor<'_>) -> Option<T>) -> Option<T> {
         let next = self.section.next(VARINT_SIZE_MAX);
         let next = next.map_err(|error| self.failure = Some(error)).ok()?;
@@ -299,7 +299,7 @@ impl<S: Section> Long<'_, S> {
     }
 }
 
-impl<S: Section> Steps for Long<'_, S> {
+impl<S: Section> FieldReader for StreamedRecord<'_, S> {
     fn byte(&mut self) -> Option<u8> {
         self.read(|next| next.byte())
     }
@@ -328,18 +328,18 @@ struct Fields {
 
 impl Fields {
     #[inline]
-    fn read(steps: &mut impl Steps) -> Option<Self> {
+    fn read(steps: &mut impl FieldReader) -> Option<Self> {
         let _attributes = steps.byte()?;
         let fields = Self {
             timestamp_delta: steps.long()?,
             offset_delta: steps.int()?,
-            has_key: steps.pass_nullable()?,
+            has_key: steps.skip_nullable()?,
         };
-        let _has_value = steps.pass_nullable()?;
+        let _has_value = steps.skip_nullable()?;
         for _ in 0..u32::try_from(steps.int()?).ok()? {
             // A header's key must not be null.
-            steps.pass_nullable()?.then_some(())?;
-            let _has_value = steps.pass_nullable()?;
+            steps.skip_nullable()?.then_some(())?;
+            let _has_value = steps.skip_nullable()?;
         }
         Some(fields)
     }

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_keeps_its_bytes() {
+    fn the_encoding_is_stable() {
         assert_eq!(encode(&[("a".to_owned(), 1)].into()), TABLE);
         let added = Change {
             name: "b".to_owned(),

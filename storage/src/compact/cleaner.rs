@@ -18,10 +18,10 @@ use uuid::Uuid;
 
 use super::compacted_log::CompactedLog;
 use super::counters::CleanerCounters;
-use super::course::Waiting;
 use super::error::CleanError;
 use super::range::Dirtiness;
 use super::round::{CleanReport, CleanTools};
+use super::round_control::Waiting;
 use crate::directory::events::Clock;
 use crate::ids::DirectoryId;
 use crate::journal::LogKey;
@@ -188,7 +188,7 @@ impl Shared {
                 let dirtiness = match log.dirtiness() {
                     Ok(dirtiness) => dirtiness,
                     Err(error) => {
-                        say_failed(&log, &error);
+                        log_failed_round(&log, &error);
                         continue;
                     }
                 };
@@ -236,9 +236,9 @@ impl Shared {
             Ok(report) if report.segments_before == 0 => {}
             Ok(report) => {
                 self.counters.count_round(report.records_dropped, took);
-                say_done(chosen, report, took);
+                log_completed_round(chosen, report, took);
             }
-            Err(error) => say_failed(&chosen.log, error),
+            Err(error) => log_failed_round(&chosen.log, error),
         }
         result.map(|_| ())
     }
@@ -250,7 +250,7 @@ impl Waiting for &Shared {
     }
 }
 
-fn say_done(chosen: &Chosen, report: &CleanReport, took: Duration) {
+fn log_completed_round(chosen: &Chosen, report: &CleanReport, took: Duration) {
     let millis = took.as_millis().max(1);
     // The throughput counts the dirty part twice, because the round reads it for the offset map and again for the copy.
     let bytes = u128::from(report.bytes_before) + u128::from(chosen.dirtiness.dirty_bytes);
@@ -269,7 +269,7 @@ fn say_done(chosen: &Chosen, report: &CleanReport, took: Duration) {
     );
 }
 
-fn say_failed(log: &CompactedLog, error: &CleanError) {
+fn log_failed_round(log: &CompactedLog, error: &CleanError) {
     let (topic, partition) = (log.topic(), log.key().partition);
     let reason = error as &dyn std::error::Error;
     match error {

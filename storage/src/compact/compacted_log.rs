@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::course::Waiting;
 use super::deletes::Deletes;
 use super::error::CleanError;
 use super::range::{self, CleaningRange, Dirtiness, LogFacts, SegmentFacts, choose};
 use super::round::{CleanReport, CleanTools, Round};
+use super::round_control::Waiting;
 use crate::directory::Fault;
 use crate::holdup::{Holdup, Kind, Postdated};
 use crate::ids::Offset;
@@ -38,22 +38,22 @@ impl CompactedLog {
 
     /// Whether the log may hold a removable tombstone or marker. Only then does the cleaning progress of other replicas matter.
     pub fn may_remove_deletes(&self) -> bool {
-        self.has_sealed_segments() && self.0.desk.deletes() != Deletes::Finished
+        self.has_sealed_segments() && self.0.mailbox.deletes() != Deletes::Finished
     }
 
     /// Lets rounds drop tombstones and markers below `offset`, which every other replica has cleaned past.
     pub fn allow_deletes_below(&self, offset: Offset) {
-        self.0.desk.set_deletable_end(offset);
+        self.0.mailbox.set_deletable_end(offset);
     }
 
     /// Whether the cleaner has given up on this log because of a permanent error.
     pub fn is_uncleanable(&self) -> bool {
-        self.0.desk.is_uncleanable()
+        self.0.mailbox.is_uncleanable()
     }
 
     /// The time at which the log's last round failed, or zero if that round did not fail.
     pub(super) fn failed_at(&self) -> MonoMillis {
-        self.0.desk.failed_at()
+        self.0.mailbox.failed_at()
     }
 
     /// Measures how much of the log needs compaction.
@@ -64,7 +64,7 @@ impl CompactedLog {
         let view = self.0.view.load_full();
         let config = self.0.config();
         let range = self.range(&view, &config.compaction);
-        let range = range.map_err(|error| self.judge(error.into()))?;
+        let range = range.map_err(|error| self.handle_error(error.into()))?;
         self.note_holdups(&range, &config.compaction);
         Ok(range.dirtiness)
     }
@@ -85,7 +85,10 @@ impl CompactedLog {
             Kind::CompactionTimestamp,
             postdated.map(Holdup::CompactionTimestamp),
         );
-        let held_since = log.desk.deletes().held_since(now, log.desk.deletable_end());
+        let held_since = log
+            .mailbox
+            .deletes()
+            .held_since(now, log.mailbox.deletable_end());
         let held = held_since.map(|horizon| Holdup::Deletes {
             horizon,
             delete_retention: config.delete_retention,
@@ -105,7 +108,7 @@ impl CompactedLog {
     /// Whether the clean part needs a round for its tombstones and markers.
     pub(super) fn has_due_deletes(&self, dirtiness: &Dirtiness) -> bool {
         let LogShared {
-            desk,
+            mailbox,
             directory,
             key,
             ..
@@ -113,9 +116,9 @@ impl CompactedLog {
         // After a restart, the high watermark may be below the end of the clean part for a while.
         let is_stable = || directory.cleaned.get(*key) <= Some(self.0.stable_end());
         dirtiness.clean_bytes > 0
-            && desk
+            && mailbox
                 .deletes()
-                .are_due(directory.clock.expiry(), desk.deletable_end())
+                .are_due(directory.clock.expiry(), mailbox.deletable_end())
             && is_stable()
     }
 
@@ -130,7 +133,7 @@ impl CompactedLog {
             log_end: view.log_end,
             checkpoint: directory.cleaned.get(self.0.key),
             stable_end: self.0.stable_end(),
-            idle_end: self.0.desk.idle_end(),
+            idle_end: self.0.mailbox.idle_end(),
             now: if config.lag_min.is_zero() {
                 directory.clock.wall()
             } else {
@@ -191,10 +194,10 @@ impl CompactedLog {
             // Zero is reserved for "did not fail".
             Err(_) => self.0.directory.now().max(MonoMillis::from_millis(1)),
         };
-        self.0.desk.set_failed_at(failed_at);
+        self.0.mailbox.set_failed_at(failed_at);
         let result = result.map_err(|error| {
             tools.counters.count_failed_round();
-            self.judge(error)
+            self.handle_error(error)
         });
         self.note_failure(result.as_ref().err());
         result
@@ -226,9 +229,9 @@ impl CompactedLog {
 
     /// Handles an error of the cleaner. Returns `Aborted` instead if the log was closed or the segment was removed. Otherwise, depending on
     /// the error, marks the segment as suspect, marks the log as uncleanable, or reports the fault to the directory.
-    fn judge(&self, error: CleanError) -> CleanError {
+    fn handle_error(&self, error: CleanError) -> CleanError {
         // Removing a log or a segment renames its files, so a missing file is expected in these cases.
-        if self.0.is_closed() || self.is_of_the_past(&error) {
+        if self.0.is_closed() || self.is_about_removed_segment(&error) {
             return CleanError::Aborted;
         }
         if let CleanError::Segment { base, source } = &error {
@@ -236,10 +239,10 @@ impl CompactedLog {
             view.segments
                 .iter()
                 .filter(|segment| segment.base() == *base)
-                .for_each(|segment| segment.judge(source));
+                .for_each(|segment| segment.mark_suspect_if_damaged(source));
         }
         if error.is_about_the_log() {
-            self.0.desk.set_uncleanable(true);
+            self.0.mailbox.set_uncleanable(true);
         }
         if let CleanError::Io { source, is_sync } = &error {
             let source = source.kind().into();
@@ -253,7 +256,7 @@ impl CompactedLog {
     }
 
     /// Whether the error concerns a segment that is no longer in the log, for example because retention has removed it.
-    fn is_of_the_past(&self, error: &CleanError) -> bool {
+    fn is_about_removed_segment(&self, error: &CleanError) -> bool {
         let CleanError::Segment { base, .. } = error else {
             return false;
         };

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use super::course::Course;
 use super::deletes::Expiring;
 use super::error::CleanError;
 use super::group::Member;
+use super::round_control::RoundControl;
 
 use super::rules::{Kept, Rules};
 use super::scan::batch_fault;
 use super::swap::{CLEANED, Cleaned};
-use super::transactions::TxnCourse;
+use super::transactions::TxnTracker;
 use crate::batch::BatchHeader;
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode, read_exact_at, write_all_at};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::index::SegmentIndex;
-use crate::log::{LogConfig, LogShared, growing_index, observe};
+use crate::log::{LogConfig, LogShared, empty_index, observe};
 use crate::segment::checked::{CheckedReader, Expected};
 use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
@@ -24,8 +24,8 @@ use crate::segment::{FileKind, Segment};
 
 /// The state that a round carries from one group of segments to the next.
 #[derive(Debug)]
-pub(super) struct Place {
-    pub(super) transactions: TxnCourse,
+pub(super) struct RoundProgress {
+    pub(super) transactions: TxnTracker,
     /// The leader epoch of the last batch that was read.
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) records_dropped: u64,
@@ -78,11 +78,11 @@ pub(super) fn copy(
     log: &LogShared,
     config: &LogConfig,
     group: &Group<'_>,
-    (rules, place, course): (&Rules<'_>, &mut Place, &mut Course<'_>),
+    (rules, place, control): (&Rules<'_>, &mut RoundProgress, &mut RoundControl<'_>),
 ) -> Result<Option<Cleaned>, CleanError> {
     let mut copy = Copy::new(config, group.base());
     if group.members.len() > 1 {
-        copy.create(log, group, course)?;
+        copy.create(log, group, control)?;
     }
     for (at, (original, member)) in group.originals.iter().zip(group.members).enumerate() {
         let is_last_member = at + 1 == group.members.len();
@@ -105,7 +105,7 @@ pub(super) fn copy(
             end: member.end,
             epochs: group.epochs,
         };
-        let mut reader = CheckedReader::new(expected, file, segment.start(), course.io_bytes);
+        let mut reader = CheckedReader::new(expected, file, segment.start(), control.io_bytes);
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = *batch.header();
             let is_first_of_epoch = header.leader_epoch() != place.epoch;
@@ -122,21 +122,21 @@ pub(super) fn copy(
             });
             place.first_expiring = place.first_expiring.into_iter().chain(expiring).min();
             if copy.file.is_none() && !matches!(judged.kept, Kept::Whole) {
-                copy.create(log, group, course)?;
-                copy.catch_up(file, course)?;
+                copy.create(log, group, control)?;
+                copy.copy_unchanged_prefix(file, control)?;
             }
             match judged.kept {
                 Kept::Whole => copy.add(batch.bytes(), &header)?,
                 Kept::Changed(bytes) => copy.add(&bytes, &header)?,
                 Kept::Nothing => {}
             }
-            if copy.pending.len() >= course.io_bytes {
-                copy.write(course)?;
+            if copy.pending.len() >= control.io_bytes {
+                copy.write(control)?;
             }
-            course.count_read(reader.batches().take_bytes_read())?;
+            control.count_read(reader.batches().take_bytes_read())?;
         }
     }
-    copy.finish(group, course)
+    copy.finish(group, control)
 }
 
 impl Copy {
@@ -148,7 +148,7 @@ impl Copy {
             pending: Vec::new(),
             unsynced: 0,
             unsynced_max: config.flush.dirty_bytes,
-            index: growing_index(base, &config.segment),
+            index: empty_index(base, &config.segment),
             end: base,
         }
     }
@@ -157,9 +157,9 @@ impl Copy {
         &mut self,
         log: &LogShared,
         group: &Group<'_>,
-        course: &mut Course<'_>,
+        control: &mut RoundControl<'_>,
     ) -> Result<(), CleanError> {
-        course.check_room(group.size())?;
+        control.check_room(group.size())?;
         let path = log.home.path(self.base, FileKind::Log);
         let path = path.with_added_extension(CLEANED);
         let file = log.home.fs.open(&path, OpenMode::Create);
@@ -167,7 +167,7 @@ impl Copy {
         file.set_len(0).map_err(CleanError::of_call)?;
         self.file = Some(file);
         // Check after opening the file, to be sure that it belongs to this log and not to a recreated topic with the same name.
-        course.check()
+        control.check()
     }
 
     /// Appends the batch in `bytes`, which replaces the batch whose header is `original`.
@@ -190,11 +190,15 @@ impl Copy {
     }
 
     /// Copies the unchanged prefix of the original into the newly created file. The batches in it have already been verified.
-    fn catch_up(&mut self, original: &dyn File, course: &mut Course<'_>) -> Result<(), CleanError> {
+    fn copy_unchanged_prefix(
+        &mut self,
+        original: &dyn File,
+        control: &mut RoundControl<'_>,
+    ) -> Result<(), CleanError> {
         let common = std::mem::take(&mut self.size);
         while self.size < common {
             let (position, left) = (self.size, common - self.size);
-            let count = course
+            let count = control
                 .io_bytes
                 .min(usize::try_from(left).unwrap_or(usize::MAX));
             self.pending.resize(count, 0);
@@ -204,13 +208,13 @@ impl Copy {
                 source: ScanError::Io { position, source },
             })?;
             self.size += count as u64;
-            course.count_read(count as u64)?;
-            self.write(course)?;
+            control.count_read(count as u64)?;
+            self.write(control)?;
         }
         Ok(())
     }
 
-    fn write(&mut self, course: &mut Course<'_>) -> Result<(), CleanError> {
+    fn write(&mut self, control: &mut RoundControl<'_>) -> Result<(), CleanError> {
         let Some(file) = &self.file else {
             return Ok(());
         };
@@ -224,13 +228,13 @@ impl Copy {
             file.sync().map_err(CleanError::of_sync)?;
             self.unsynced = 0;
         }
-        course.count_written(count)
+        control.count_written(count)
     }
 
     fn finish(
         mut self,
         group: &Group<'_>,
-        course: &mut Course<'_>,
+        control: &mut RoundControl<'_>,
     ) -> Result<Option<Cleaned>, CleanError> {
         let (base, end) = (self.base, group.end());
         let Some(file) = self.file.clone() else {
@@ -242,7 +246,7 @@ impl Copy {
             let source = ScanError::Corrupt { position };
             return Err(CleanError::Segment { base, source });
         }
-        self.write(course)?;
+        self.write(control)?;
         // Preserve the modification time, which retention uses if no record has a timestamp.
         if let Some(last) = group.originals.last() {
             let modified = last.modified().map_err(|source| CleanError::Segment {
@@ -261,7 +265,7 @@ impl Copy {
             originals: group.originals.clone(),
             base,
             end,
-            generation: course.generation,
+            generation: control.generation,
             file,
             size: self.size,
             index: self.index,

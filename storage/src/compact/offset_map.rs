@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn it_takes_no_more_memory_than_its_keys_or_its_bound() {
+    fn the_table_is_sized_by_key_count_and_memory_limit() {
         assert_eq!(OffsetMap::new(1 << 30, 90, 9, [0; 16]).slots.len(), 11);
         assert_eq!(OffsetMap::new(240, 90, u64::MAX, [0; 16]).slots.len(), 10);
         let mut none = OffsetMap::new(10, 90, 5, [0; 16]);
@@ -134,7 +134,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_answers_as_a_map_of_the_keys_does(puts in vec(vec(0..4_u8, 0..4), 0..300), key: HashKey) {
+        fn lookups_match_a_btree_map(puts in vec(vec(0..4_u8, 0..4), 0..300), key: HashKey) {
             let mut map = OffsetMap::new(1 << 20, 90, 400, key);
             let mut model = BTreeMap::new();
             for (offset, key) in (0_u32..).zip(&puts) {

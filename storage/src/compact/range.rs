@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_outside_of_the_log_begins_at_its_start() {
+    fn a_checkpoint_outside_the_log_is_ignored() {
         for checkpoint in [None, Some(offset(4)), Some(offset(56))] {
             let log_start = offset(5);
             let log = LogFacts {

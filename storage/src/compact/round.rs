@@ -8,20 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::compacted_log::CompactedLog;
-use super::copy::{Group, Place, copy};
+use super::copy::{Group, RoundProgress, copy};
 use super::counters::CleanerCounters;
-use super::course::{Course, Waiting};
 use super::deletes::Deletes;
-use super::desk::{Start, Turn};
 use super::error::CleanError;
 use super::group::{Member, groups};
+use super::mailbox::{MailboxState, Start};
 use super::offset_map::{HashKey, OffsetMap};
 use super::range::CleaningRange;
+use super::round_control::{RoundControl, Waiting};
 use super::rules::{Rules, last_of_each};
 use super::scan::{Survey, map_keys, survey};
 use super::swap::{self, Cleaned};
 use super::throttle::Throttle;
-use super::transactions::TxnCourse;
+use super::transactions::TxnTracker;
 use crate::directory::events::LogEvent;
 use crate::epoch_cache::EpochCache;
 use crate::ids::Offset;
@@ -30,10 +30,10 @@ use crate::segment::Segment;
 use crate::view::LogView;
 
 /// The interval at which the cleaner polls for the writer's answer.
-const ANSWER_PAUSE: Duration = Duration::from_millis(5);
+const ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the cleaner waits for the writer's answer, so that one log cannot block the others. A running writer drains its queue in
 /// milliseconds. A swap that takes this long either completes without the cleaner or is stuck on a hung disk.
-const ANSWER_WAIT: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of a completed round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Round<'_> {
         let compaction = &config.compaction;
         let directory = &shared.directory;
         let generation = view.generation;
-        let mut course = Course {
+        let mut control = RoundControl {
             log: shared,
             generation,
             throttle: Throttle::new(self.tools.bytes_per_second, directory.now()),
@@ -106,7 +106,7 @@ impl Round<'_> {
         } else {
             whole
         };
-        let found = survey(&view, &range, (stable_end, &mut producers), &mut course)?;
+        let found = survey(&view, &range, (stable_end, &mut producers), &mut control)?;
         let has_decided_work = if is_for_deletes {
             found.end == range.end && range.end <= stable_end
         } else {
@@ -123,14 +123,14 @@ impl Round<'_> {
                 CleanReport::default(),
             );
         }
-        let map = self.map(&view, &range, &found, &mut course)?;
+        let map = self.map(&view, &range, &found, &mut control)?;
         let rules = Rules {
             map: &map.0,
             end: map.1,
             now: directory.clock.wall(),
             expiry: directory.clock.expiry(),
             delete_retention: compaction.delete_retention,
-            deletable_end: shared.desk.deletable_end(),
+            deletable_end: shared.mailbox.deletable_end(),
             last_expired: found.last_expired,
             producers: &producers,
             records_bytes_max: compaction.records_bytes_max,
@@ -138,7 +138,7 @@ impl Round<'_> {
         let work = Work::new(&view, &range, rules.end);
         // Release the view, so that it does not keep replaced segments open. The disk may need their space.
         drop(view);
-        let (report, deletes) = self.copy_all(work, &config, (&rules, &found), &mut course)?;
+        let (report, deletes) = self.copy_all(work, &config, (&rules, &found), &mut control)?;
         self.finish(
             rules.end.max(whole.first_dirty),
             generation,
@@ -149,8 +149,8 @@ impl Round<'_> {
 
     /// Asks the log's writer for a snapshot of the log.
     fn begin(&self, waiting: &mut dyn Waiting) -> Result<Box<Start>, CleanError> {
-        match self.ask(Turn::Asked, waiting)? {
-            Turn::Begun(start) => Ok(start),
+        match self.ask(MailboxState::Asked, waiting)? {
+            MailboxState::Begun(start) => Ok(start),
             _ => Err(CleanError::Aborted),
         }
     }
@@ -160,7 +160,7 @@ impl Round<'_> {
         view: &LogView,
         range: &CleaningRange,
         found: &Survey,
-        course: &mut Course<'_>,
+        control: &mut RoundControl<'_>,
     ) -> Result<(OffsetMap, Offset), CleanError> {
         let tools = self.tools;
         let mut map = OffsetMap::new(
@@ -169,7 +169,7 @@ impl Round<'_> {
             found.dirty_records,
             tools.hash_key,
         );
-        let end = map_keys(view, range, found, &mut map, course)?;
+        let end = map_keys(view, range, found, &mut map, control)?;
         Ok((map, end))
     }
 
@@ -178,7 +178,7 @@ impl Round<'_> {
         work: Work,
         config: &LogConfig,
         (rules, found): (&Rules<'_>, &Survey),
-        course: &mut Course<'_>,
+        control: &mut RoundControl<'_>,
     ) -> Result<(CleanReport, Deletes), CleanError> {
         let Work {
             members,
@@ -186,8 +186,8 @@ impl Round<'_> {
             epochs,
         } = work;
         let mut originals = originals.into_iter();
-        let mut place = Place {
-            transactions: TxnCourse::new(&found.aborted, Offset::ZERO),
+        let mut place = RoundProgress {
+            transactions: TxnTracker::new(&found.aborted, Offset::ZERO),
             epoch: None,
             records_dropped: 0,
             first_expiring: None,
@@ -204,10 +204,10 @@ impl Round<'_> {
                 epochs: &epochs,
             };
             report.segments_after += 1;
-            match copy(&self.log.0, config, &own, (rules, &mut place, course)) {
+            match copy(&self.log.0, config, &own, (rules, &mut place, control)) {
                 Ok(Some(cleaned)) => {
                     report.bytes_after += cleaned.size;
-                    self.swap(cleaned, course)?;
+                    self.swap(cleaned, control)?;
                 }
                 Ok(None) => report.bytes_after += own.size(),
                 Err(error) => {
@@ -228,18 +228,22 @@ impl Round<'_> {
     }
 
     /// Asks the writer to install a copy, and waits until the copy's files have replaced the originals.
-    fn swap(&self, cleaned: Cleaned, course: &mut Course<'_>) -> Result<(), CleanError> {
-        course.check()?;
-        match self.ask(Turn::Offered(Box::new(cleaned)), course.waiting)? {
-            Turn::Swapped => Ok(()),
+    fn swap(&self, cleaned: Cleaned, control: &mut RoundControl<'_>) -> Result<(), CleanError> {
+        control.check()?;
+        match self.ask(MailboxState::Offered(Box::new(cleaned)), control.waiting)? {
+            MailboxState::Swapped => Ok(()),
             _ => Err(CleanError::Aborted),
         }
     }
 
-    fn ask(&self, wish: Turn, waiting: &mut dyn Waiting) -> Result<Turn, CleanError> {
+    fn ask(
+        &self,
+        wish: MailboxState,
+        waiting: &mut dyn Waiting,
+    ) -> Result<MailboxState, CleanError> {
         let shared = &*self.log.0;
         let directory = &*shared.directory;
-        if !shared.desk.ask(wish) {
+        if !shared.mailbox.ask(wish) {
             return Err(CleanError::Aborted);
         }
         directory
@@ -247,13 +251,13 @@ impl Round<'_> {
             .partition(shared.key, LogEvent::CleanerWaits);
         let since = directory.now();
         loop {
-            if let Some(answer) = shared.desk.take_answer() {
+            if let Some(answer) = shared.mailbox.take_answer() {
                 return Ok(answer);
             }
-            let is_late = directory.now().since(since) > ANSWER_WAIT;
+            let is_late = directory.now().since(since) > ANSWER_TIMEOUT;
             let is_over = shared.is_closed() || directory.is_offline();
-            if is_late || is_over || !waiting.pass(ANSWER_PAUSE) {
-                if let Some(cleaned) = shared.desk.take_back() {
+            if is_late || is_over || !waiting.pass(ANSWER_POLL_INTERVAL) {
+                if let Some(cleaned) = shared.mailbox.withdraw_request() {
                     cleaned.discard(shared);
                 }
                 return Err(CleanError::Aborted);
@@ -273,7 +277,7 @@ impl Round<'_> {
         if !shared.directory.cleaned.set(shared.key, end, is_same) {
             return Err(CleanError::Aborted);
         }
-        shared.desk.set_deletes(deletes);
+        shared.mailbox.set_deletes(deletes);
         shared.directory.cleaned.write(&shared.directory)?;
         Ok(CleanReport {
             first_dirty: end,

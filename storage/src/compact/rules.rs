@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::offset_map::OffsetMap;
-use super::transactions::TxnCourse;
+use super::transactions::TxnTracker;
 use crate::batch::{
     BatchHeader, BatchView, BuildError, EndTxnMarker, RawRecord, RecordError, RecordsError,
     emptied, retained,
@@ -119,7 +119,7 @@ impl Rules<'_> {
     pub(crate) fn judge(
         &self,
         batch: &BatchView<'_>,
-        course: &mut TxnCourse,
+        tracker: &mut TxnTracker,
         is_needed: bool,
     ) -> Result<Judgement, RuleError> {
         let header = batch.header();
@@ -127,11 +127,11 @@ impl Rules<'_> {
         let is_needed =
             is_needed || self.is_last_of_producer(header) || self.is_last_expired(header);
         if header.attributes().is_control() {
-            let is_unneeded = course.pass_control(header, marker_of(batch)?);
+            let is_unneeded = tracker.pass_control(header, marker_of(batch)?);
             if is_mapped {
                 return self.judge_control(batch, is_unneeded, is_needed);
             }
-        } else if course.pass_data(header) {
+        } else if tracker.pass_data(header) {
             return self.without_records(header, is_needed);
         } else if is_mapped {
             return self.judge_data(batch, is_needed);

@@ -1,12 +1,12 @@
 //! The two scans that a round makes before it copies. The first finds aborted transactions, and the second builds the offset map.
 
-use super::course::Course;
 use super::error::CleanError;
 use super::offset_map::OffsetMap;
 use super::range::CleaningRange;
+use super::round_control::RoundControl;
 
 use super::rules::{LastOfProducers, RuleError, marker_of};
-use super::transactions::{AbortedTxn, TxnCourse, TxnScan};
+use super::transactions::{AbortedTxn, TxnScan, TxnTracker};
 use crate::batch::{BatchHeader, BatchView};
 
 use crate::ids::Offset;
@@ -35,12 +35,12 @@ pub(super) fn survey(
     view: &LogView,
     range: &CleaningRange,
     (stable_end, producers): (Offset, &mut LastOfProducers),
-    course: &mut Course<'_>,
+    control: &mut RoundControl<'_>,
 ) -> Result<Survey, CleanError> {
     let mut transactions = TxnScan::default();
     let mut dirty_records: u64 = 0;
     let mut may_have_deletes = false;
-    let (now, mut last_expired) = (course.log.directory.clock.expiry(), None);
+    let (now, mut last_expired) = (control.log.directory.clock.expiry(), None);
     for at in 0..view.segments.len() {
         let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
             continue;
@@ -56,7 +56,7 @@ pub(super) fn survey(
             view.expected(at, visible),
             file,
             visible.start(),
-            course.io_bytes,
+            control.io_bytes,
         );
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = *batch.header();
@@ -87,10 +87,10 @@ pub(super) fn survey(
                     dirty_records = dirty_records.saturating_add(records);
                 }
             }
-            course.count_read(reader.batches().take_bytes_read())?;
+            control.count_read(reader.batches().take_bytes_read())?;
         }
         reader.finish().map_err(fault)?;
-        course.count_read(reader.batches().take_bytes_read())?;
+        control.count_read(reader.batches().take_bytes_read())?;
     }
     let end = transactions.first_open();
     let end = end.map_or(range.end, |open| open.min(range.end));
@@ -117,9 +117,9 @@ pub(super) fn map_keys(
     range: &CleaningRange,
     found: &Survey,
     map: &mut OffsetMap,
-    course: &mut Course<'_>,
+    control: &mut RoundControl<'_>,
 ) -> Result<Offset, CleanError> {
-    let mut transactions = TxnCourse::new(&found.aborted, range.first_dirty);
+    let mut transactions = TxnTracker::new(&found.aborted, range.first_dirty);
     for at in 0..range.segment_count {
         let Some(visible) = view.visible(at).filter(|visible| visible.size > 0) else {
             continue;
@@ -135,7 +135,7 @@ pub(super) fn map_keys(
             view.expected(at, visible),
             file,
             visible.start(),
-            course.io_bytes,
+            control.io_bytes,
         );
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = *batch.header();
@@ -148,20 +148,20 @@ pub(super) fn map_keys(
                     let marker = marker_of(&batch).map_err(batch_fault)?;
                     transactions.pass_control(&header, marker);
                 } else if !transactions.pass_data(&header) {
-                    let full_at = map_batch(&batch, range, map, course.records_bytes_max);
+                    let full_at = map_batch(&batch, range, map, control.records_bytes_max);
                     if let Some(end) = full_at.map_err(batch_fault)? {
-                        return ended_at(range, end);
+                        return require_progress(range, end);
                     }
                 }
             }
-            course.count_read(reader.batches().take_bytes_read())?;
+            control.count_read(reader.batches().take_bytes_read())?;
         }
     }
     Ok(found.end)
 }
 
 /// Returns `end`, the offset at which the map became full. Fails if no record was mapped, because no round could then make progress.
-fn ended_at(range: &CleaningRange, end: Offset) -> Result<Offset, CleanError> {
+fn require_progress(range: &CleaningRange, end: Offset) -> Result<Offset, CleanError> {
     if end > range.first_dirty {
         Ok(end)
     } else {

@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use super::desk::Turn;
+use super::mailbox::MailboxState;
 use crate::directory::events::LogEvent;
 use crate::directory::{Directory, Fault};
 use crate::fs::File;
@@ -87,7 +87,7 @@ impl Swap {
     pub(crate) fn run(mut self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
         // If the log was closed in the meantime, its next opening completes or discards the swap. A removed log needs neither.
         if directory.is_offline() || log.is_closed() {
-            log.desk.answer(Turn::Refused);
+            log.mailbox.answer(MailboxState::Refused);
             return;
         }
         match self.put_in_place(directory, log) {
@@ -95,7 +95,7 @@ impl Swap {
                 self.copy.drop_index();
                 let others = std::mem::take(&mut self.others);
                 files::remove_later(directory, &log.home, others, self.delete_after);
-                log.desk.answer(Turn::Swapped);
+                log.mailbox.answer(MailboxState::Swapped);
                 directory.events.partition(log.key, LogEvent::FilesReady);
             }
             Err(fault) => {
@@ -103,7 +103,7 @@ impl Swap {
                 if fault.is_passing() {
                     log.post_again(move |directory, log| self.run(directory, log));
                 } else {
-                    log.desk.answer(Turn::Refused);
+                    log.mailbox.answer(MailboxState::Refused);
                 }
                 directory.handle(fault);
             }
@@ -133,7 +133,9 @@ impl Swap {
             other.rename(home)?;
         }
         sync_names()?;
-        self.first.iter().try_for_each(RemovedSegment::lose_name)?;
+        self.first
+            .iter()
+            .try_for_each(RemovedSegment::pin_for_readers)?;
         ignore_missing(home.fs.rename(&swap, &path)).map_err(Fault::of_call)?;
         sync_names()?;
         write_index_files(home, self.copy.base(), &self.index)?;

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pace_is_kept_and_a_rest_saves_half_a_second() {
+    fn the_rate_is_enforced_with_a_burst_of_half_a_second() {
         let at = MonoMillis::from_millis;
         let mut throttle = Throttle::new(Some(1000), at(0));
         assert_eq!(throttle.note(100, at(0)), Duration::from_millis(100));

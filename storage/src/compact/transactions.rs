@@ -68,7 +68,7 @@ impl TxnScan {
 
 /// The transactions in progress at the current position of a scan.
 #[derive(Clone, Debug)]
-pub(crate) struct TxnCourse {
+pub(crate) struct TxnTracker {
     /// Aborted transactions that begin after the current position.
     coming: VecDeque<AbortedTxn>,
     /// The producers whose current transaction will abort. The value says whether the scan has seen a batch of that transaction.
@@ -77,7 +77,7 @@ pub(crate) struct TxnCourse {
     committed: BTreeSet<ProducerId>,
 }
 
-impl TxnCourse {
+impl TxnTracker {
     /// Prepares a scan that begins at `from`. Leaves out transactions that ended earlier, because the scan would never see their markers
     /// and would treat them as still in progress.
     pub(crate) fn new(aborted: &[AbortedTxn], from: Offset) -> Self {

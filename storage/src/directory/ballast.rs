@@ -14,12 +14,12 @@ const FILE_NAME: &str = ".ballast";
 /// The minimum free space with which a full disk accepts appends again, however small the ballast is.
 const ROOM_BYTES_MIN: u64 = 1 << 20;
 /// How often a full disk is checked for free space.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Creates the ballast at startup, and returns whether there was room for it. A directory that has been used before (`is_used`) may start
 /// without the ballast, so that an operator can read and delete the data that filled the disk.
-pub(crate) fn take_at_start(
+pub(crate) fn create_at_start(
     fs: &dyn Fs,
     dir: &std::path::Path,
     bytes: u64,
@@ -32,7 +32,7 @@ pub(crate) fn take_at_start(
     if is_used && size < bytes && !has_room(fs, dir, bytes) {
         return Ok(false);
     }
-    take(fs, dir, bytes).map(|()| true).inspect_err(|_| {
+    create(fs, dir, bytes).map(|()| true).inspect_err(|_| {
         // A start that fails must not leave the disk full.
         let _ = fs.remove(&dir.join(FILE_NAME));
     })
@@ -49,7 +49,7 @@ fn has_room(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> bool {
 }
 
 /// Creates the ballast file or extends it to `bytes`. Writes zeros if the file system cannot preallocate the space.
-fn take(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
+fn create(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     if bytes == 0 {
         return Ok(());
     }
@@ -75,20 +75,20 @@ fn take(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
 }
 
 /// Deletes the ballast, then polls until there is room to recreate it and to accept appends again.
-pub(super) fn heal(directory: &Arc<Directory>) {
+pub(super) fn poll_for_space(directory: &Arc<Directory>) {
     if directory.is_offline() || !directory.is_full() {
         return;
     }
-    give_up(directory);
+    delete(directory);
     let (fs, bytes) = (&*directory.fs, directory.ballast_bytes);
-    if has_room(fs, &directory.path, bytes) && take(fs, &directory.path, bytes).is_ok() {
-        directory.has_space_again();
+    if has_room(fs, &directory.path, bytes) && create(fs, &directory.path, bytes).is_ok() {
+        directory.clear_full();
         return;
     }
-    directory.after(LOOK_EVERY, heal);
+    directory.after(POLL_INTERVAL, poll_for_space);
 }
 
-pub(crate) fn give_up(directory: &Directory) {
+pub(crate) fn delete(directory: &Directory) {
     match directory.fs.remove(&directory.path.join(FILE_NAME)) {
         Ok(()) => {
             tracing::warn!(path = %directory.path.display(), "deleted the reserve file .ballast, \

@@ -16,8 +16,8 @@
 use std::sync::{Arc, Weak};
 
 use super::events::LogEvent;
-use super::group::{Load, Threads};
-use super::queue::Later;
+use super::group::{GroupSize, Threads};
+use super::queue::TimerAction;
 use super::{Directory, Fault, RETRY_AFTER};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
@@ -31,7 +31,7 @@ pub(crate) const LOGS_PER_THREAD: usize = 8;
 pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threads: Threads) {
     let mut logs = flush_small(directory, logs).into_iter().peekable();
     while logs.peek().is_some() {
-        let mut load = Load::default();
+        let mut load = GroupSize::default();
         let group = std::iter::from_fn(|| logs.next_if(|log| load.admit(log.unsynced_bytes())));
         run(directory, group.collect(), false, threads);
     }
@@ -75,7 +75,7 @@ fn flush_extensions(directory: &Directory, group: Vec<Waiting>) -> Vec<Arc<LogSh
 
 /// Flushes a log whose settle timer has fired, together with other logs that are due. Marks a log clean if it gets no write meanwhile.
 pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads: Threads) {
-    let (mut group, mut load, now) = (Vec::new(), Load::default(), directory.now());
+    let (mut group, mut load, now) = (Vec::new(), GroupSize::default(), directory.now());
     let due = std::iter::from_fn(|| directory.queue.take_settle(now));
     let timers = std::iter::once(first).chain(due);
     for log in timers.filter_map(|log| log.upgrade()) {
@@ -83,7 +83,7 @@ pub(crate) fn settle(directory: &Arc<Directory>, first: Weak<LogShared>, threads
             // This log does not fit. It starts the next group, after other work has had its turn.
             directory
                 .queue
-                .at(MonoMillis::ZERO, Later::Settle(Arc::downgrade(&log)));
+                .at(MonoMillis::ZERO, TimerAction::Settle(Arc::downgrade(&log)));
             break;
         }
         group.push(log);
@@ -142,7 +142,9 @@ fn run(
             // A temporary failure loses no data, so the flush is retried.
             Err(Failed::ForNow) if is_settling => {
                 let due = directory.now().saturating_add(RETRY_AFTER);
-                directory.queue.at(due, Later::Settle(Arc::downgrade(&log)));
+                directory
+                    .queue
+                    .at(due, TimerAction::Settle(Arc::downgrade(&log)));
             }
             Err(Failed::ForNow) => log.request_flush_later(),
             Err(Failed::Finally) => directory.events.partition(log.key, LogEvent::FlushFailed),

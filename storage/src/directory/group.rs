@@ -26,12 +26,12 @@ pub(crate) const JOBS_PER_THREAD: usize = 2;
 
 /// The number of logs and unsynced bytes in a group.
 #[derive(Debug, Default)]
-pub(crate) struct Load {
+pub(crate) struct GroupSize {
     logs: usize,
     bytes: u64,
 }
 
-impl Load {
+impl GroupSize {
     /// Adds a log to the group, or returns false if the log would exceed the group's limits. The first log always fits.
     pub(crate) fn admit(&mut self, unsynced_bytes: u64) -> bool {
         let bytes = self.bytes.saturating_add(unsynced_bytes);
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn a_group_is_limited_in_logs_and_in_bytes() {
         let admitted = |sizes: &[u64]| {
-            let mut load = Load::default();
+            let mut load = GroupSize::default();
             sizes.iter().take_while(|size| load.admit(**size)).count()
         };
         assert_eq!(admitted(&[1; 1000]), LOGS_MAX);

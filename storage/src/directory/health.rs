@@ -68,7 +68,7 @@ impl Health {
     }
 
     /// Takes the directory offline if `error` indicates a broken disk.
-    pub(crate) fn judge(&self, error: &io::Error) {
+    pub(crate) fn fail_if_disk_error(&self, error: &io::Error) {
         let errno = error.raw_os_error().map(Errno::from_raw_os_error);
         if let Some(errno) = errno.filter(|errno| is_disk_failure(*errno)) {
             self.fail(errno.into());

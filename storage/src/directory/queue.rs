@@ -15,7 +15,7 @@ use std::time::Duration;
 use ottla_platform::sync::{Condvar, Mutex};
 
 use super::Directory;
-use super::group::{Load, LogJob};
+use super::group::{GroupSize, LogJob};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
 
@@ -38,7 +38,7 @@ pub(crate) enum Work {
 }
 
 /// A job in the queue.
-pub(crate) enum Posted {
+pub(crate) enum QueuedJob {
     /// A job that runs while no other job does.
     Alone(Job),
     /// A job that may run in parallel with its neighbours in the queue.
@@ -46,7 +46,7 @@ pub(crate) enum Posted {
 }
 
 /// The action of a timer.
-pub(crate) enum Later {
+pub(crate) enum TimerAction {
     Job(Job),
     /// Flushes a dirty log. The reference is weak, so that the timer does not keep the files of a closed log open.
     Settle(Weak<LogShared>),
@@ -67,8 +67,8 @@ pub(crate) struct Queue {
 struct State {
     flushes: Vec<Arc<LogShared>>,
     unhurried: VecDeque<Arc<LogShared>>,
-    jobs: VecDeque<Posted>,
-    timers: BTreeMap<(MonoMillis, u64), Later>,
+    jobs: VecDeque<QueuedJob>,
+    timers: BTreeMap<(MonoMillis, u64), TimerAction>,
     timers_set: u64,
     /// When the latest unit of work began, if it was a flush.
     flush_began: Option<MonoMillis>,
@@ -115,7 +115,7 @@ impl Queue {
     }
 
     /// Posts a job for an outside caller. Fails if the queue is full or closed.
-    pub(crate) fn offer(&self, job: Posted) -> Result<(), QueueFull> {
+    pub(crate) fn offer(&self, job: QueuedJob) -> Result<(), QueueFull> {
         let mut state = self.lock();
         if state.jobs.len() >= self.capacity || state.is_closed {
             return Err(QueueFull);
@@ -127,11 +127,11 @@ impl Queue {
 
     /// Posts a job that runs alone, regardless of the queue's capacity.
     pub(crate) fn post(&self, job: Job) {
-        self.push(Posted::Alone(job));
+        self.push(QueuedJob::Alone(job));
     }
 
     /// Like [`Queue::post`], for either kind of job.
-    pub(crate) fn push(&self, job: Posted) {
+    pub(crate) fn push(&self, job: QueuedJob) {
         let mut state = self.lock();
         state.jobs.push_back(job);
         self.wake_by(state, MonoMillis::ZERO);
@@ -151,7 +151,7 @@ impl Queue {
         self.wake_by(state, MonoMillis::ZERO);
     }
 
-    pub(crate) fn at(&self, due: MonoMillis, later: Later) {
+    pub(crate) fn at(&self, due: MonoMillis, later: TimerAction) {
         let mut state = self.lock();
         state.timers_set += 1;
         let number = state.timers_set;
@@ -164,7 +164,7 @@ impl Queue {
         let mut state = self.lock();
         let timer = state.timers.first_entry()?;
         let log = match timer.get() {
-            Later::Settle(log) if timer.key().0 <= now => Weak::clone(log),
+            TimerAction::Settle(log) if timer.key().0 <= now => Weak::clone(log),
             _ => return None,
         };
         timer.remove();
@@ -250,11 +250,11 @@ impl State {
     }
 
     fn take_jobs(&mut self) -> Option<Work> {
-        let (mut group, mut load) = (Vec::<LogJob>::new(), Load::default());
+        let (mut group, mut load) = (Vec::<LogJob>::new(), GroupSize::default());
         while let Some(posted) = self.jobs.pop_front() {
             match posted {
-                Posted::Alone(job) if group.is_empty() => return Some(Work::Job(job)),
-                Posted::OfLog(job)
+                QueuedJob::Alone(job) if group.is_empty() => return Some(Work::Job(job)),
+                QueuedJob::OfLog(job)
                     if !group.iter().any(|other| other.overlaps(&job))
                         && load.admit(job.unsynced_bytes) =>
                 {
@@ -273,8 +273,8 @@ impl State {
         let first = self.timers.first_entry();
         let timer = first.filter(|timer| timer.key().0 <= now)?;
         Some(match timer.remove() {
-            Later::Job(job) => Work::Job(job),
-            Later::Settle(log) => Work::Settle(log),
+            TimerAction::Job(job) => Work::Job(job),
+            TimerAction::Settle(log) => Work::Settle(log),
         })
     }
 }
@@ -292,7 +292,7 @@ mod tests {
         let queue = Queue::new(8);
         let post = |id, topic: &str, partition, unsynced_bytes| {
             let log = LogId::new(Uuid::from_u128(id));
-            queue.push(Posted::OfLog(LogJob {
+            queue.push(QueuedJob::OfLog(LogJob {
                 key: LogKey { log, partition },
                 topic: Arc::from(topic),
                 unsynced_bytes,
@@ -321,11 +321,11 @@ mod tests {
     /// Regression: retention checks closed logs in a chain of jobs, each of which posts the next. A long chain starved the timers for
     /// minutes, which delayed timed flushes and the recovery from a full disk.
     #[test]
-    fn jobs_that_never_end_leave_timers_their_turn() {
+    fn a_stream_of_jobs_does_not_starve_timers() {
         let queue = Queue::new(8);
         let at = MonoMillis::from_millis;
         for due in [1, 2, 9] {
-            queue.at(at(due), Later::Job(Box::new(|_| ())));
+            queue.at(at(due), TimerAction::Job(Box::new(|_| ())));
         }
         let mut order = String::new();
         for _ in 0..6 {

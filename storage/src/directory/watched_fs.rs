@@ -51,18 +51,22 @@ struct Watcher {
 
 impl Watcher {
     fn during<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        self.while_moving(0, call)
+        self.with_grace_period(0, call)
     }
 
     /// Times a call, with a grace period in which a slow disk can transfer `bytes` bytes.
-    fn while_moving<T>(&self, bytes: u64, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    fn with_grace_period<T>(
+        &self,
+        bytes: u64,
+        call: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
         let allowance = Duration::from_millis(bytes / BYTES_PER_MILLISECOND).min(ALLOWANCE_MAX);
         let due = self.clock.mono().saturating_add(allowance);
-        self.judged(self.watch.during(due, call))
+        self.check_disk_error(self.watch.during(due, call))
     }
 
-    fn judged<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        result.inspect_err(|error| self.health.judge(error))
+    fn check_disk_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        result.inspect_err(|error| self.health.fail_if_disk_error(error))
     }
 }
 
@@ -101,26 +105,30 @@ impl File for WatchedFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         if ARE_READS_WATCHED.get() {
             let read = || self.inner.read_at(buf, position);
-            return self.watcher.while_moving(BYTES_AHEAD_OF_READ, read);
+            return self.watcher.with_grace_period(BYTES_AHEAD_OF_READ, read);
         }
-        self.watcher.judged(self.inner.read_at(buf, position))
+        self.watcher
+            .check_disk_error(self.inner.read_at(buf, position))
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        let written = self.watcher.judged(self.inner.write_at(bufs, position))?;
+        let written = self
+            .watcher
+            .check_disk_error(self.inner.write_at(bufs, position))?;
         self.unsynced.fetch_add(written as u64, Ordering::Relaxed);
         Ok(written)
     }
 
     fn sync(&self) -> io::Result<()> {
         let bytes = self.unsynced.swap(0, Ordering::Relaxed);
-        self.watcher.while_moving(bytes, || self.inner.sync())
+        self.watcher.with_grace_period(bytes, || self.inner.sync())
     }
 
     fn start_sync(&self) -> io::Result<()> {
         // The call waits while the disk's queue is full.
         let bytes = self.unsynced.load(Ordering::Relaxed);
-        self.watcher.while_moving(bytes, || self.inner.start_sync())
+        self.watcher
+            .with_grace_period(bytes, || self.inner.start_sync())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -132,7 +140,7 @@ impl File for WatchedFile {
     }
 
     fn stat(&self) -> io::Result<FileStat> {
-        self.watcher.judged(self.inner.stat())
+        self.watcher.check_disk_error(self.inner.stat())
     }
 
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {

@@ -126,7 +126,7 @@ impl Fs for StdFs {
                 self.create_dir(parent)?;
                 fs::create_dir(dir)?;
             }
-            Err(_) if dir.is_dir() => return sync_name_that_was_there(dir),
+            Err(_) if dir.is_dir() => return sync_existing_dir_entry(dir),
             made => made?,
         }
         sync_name(dir)
@@ -155,7 +155,7 @@ impl Fs for StdFs {
             .create(true)
             .truncate(false)
             .open(path)?;
-        lock_for_all(&file)?;
+        lock_with_fcntl_and_flock(&file)?;
         Ok(Arc::new(StdFile(file)))
     }
 
@@ -175,7 +175,7 @@ impl Fs for StdFs {
 }
 
 /// Locks a file with both `flock` and `fcntl`. The two kinds of lock usually do not exclude each other, and Java uses `fcntl`.
-fn lock_for_all(file: &fs::File) -> io::Result<()> {
+fn lock_with_fcntl_and_flock(file: &fs::File) -> io::Result<()> {
     let locked = rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
     // Any other error means that the file system has no `fcntl` locks, so no other process can hold one either.
     if let Err(Errno::AGAIN | Errno::ACCESS) = locked {
@@ -207,7 +207,7 @@ fn sync_opened(dir: &fs::File) -> io::Result<()> {
     ottla_platform::file::sync_all(dir).map_err(io::Error::other)
 }
 
-fn sync_name_that_was_there(dir: &Path) -> io::Result<()> {
+fn sync_existing_dir_entry(dir: &Path) -> io::Result<()> {
     match sync_name(dir) {
         // The parent is unreadable, so assume that another user created the directory long ago and that it is already durable.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),

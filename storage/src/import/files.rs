@@ -13,11 +13,11 @@ use crate::directory::{Fault, replace_file};
 use crate::fs::StdFs;
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::LogState;
-use crate::log::{Found, Growing, SegmentConfig, Transactions, files};
+use crate::log::{ActiveSegmentState, LoadedLog, SegmentConfig, Transactions, files};
 use crate::partition_metadata;
 use crate::producer_state::ProducerStates;
 use crate::recovery::epochs;
-use crate::segment::{FileKind, Home, Segment, write_file, write_index_files};
+use crate::segment::{FileKind, Segment, SegmentDir, write_file, write_index_files};
 
 /// The largest accepted offset gap. A larger gap indicates a wrong file name, and would need too many fillers.
 pub(super) const GAP_MAX: u64 = SPAN_MAX << 12;
@@ -32,7 +32,7 @@ pub(super) fn may_link(path: &Path, device: u64) -> bool {
 }
 
 pub(super) struct NewLog {
-    home: Arc<Home>,
+    home: Arc<SegmentDir>,
     /// The base offsets and sizes of the segments.
     segments: Vec<(Offset, u64)>,
 }
@@ -46,7 +46,7 @@ impl NewLog {
     /// Starts a new log in an existing directory.
     pub(super) fn open(dir: &Path, id: LogId) -> Result<Self, ImportError> {
         let new = Self {
-            home: Arc::new(Home::new(Arc::new(StdFs), dir.to_owned())),
+            home: Arc::new(SegmentDir::new(Arc::new(StdFs), dir.to_owned())),
             segments: Vec::new(),
         };
         let text = partition_metadata::encode(id);
@@ -78,7 +78,7 @@ impl NewLog {
         &mut self,
         from: &Path,
         base: Offset,
-        segment: Growing,
+        segment: ActiveSegmentState,
         tries_link: bool,
     ) -> Result<bool, ImportError> {
         let to = self.home.path(base, FileKind::Log);
@@ -107,7 +107,7 @@ impl NewLog {
         &mut self,
         file: &File,
         base: Offset,
-        mut segment: Growing,
+        mut segment: ActiveSegmentState,
     ) -> Result<(), Fault> {
         // The batches were indexed in order, so closing the index cannot fail.
         let _ = segment.index.close();
@@ -144,7 +144,7 @@ impl NewLog {
             file.write_all(&filler(&(start..end), epoch_before(end)))?;
             file.set_modified(modified)?;
             ottla_platform::file::sync_all(&file)?;
-            let index = Growing::new(start, &SegmentConfig::default()).index;
+            let index = ActiveSegmentState::new(start, &SegmentConfig::default()).index;
             write_index_files(&self.home, start, &index).map_err(Fault::into_source)?;
             self.segments.push((start, HEADER_SIZE as u64));
             start = end;
@@ -176,7 +176,7 @@ impl NewLog {
             for (base, _) in self.segments.drain(..) {
                 crate::recovery::leftovers::remove_segment(&home, base)?;
             }
-            files::keep_end(&home, 1, log_end)?;
+            files::ensure_active_file(&home, 1, log_end)?;
         }
         let mut epochs = replay.listed_epochs.unwrap_or(replay.seen_epochs);
         for (gap, before) in &replay.gaps {
@@ -197,9 +197,9 @@ impl NewLog {
             .map(|(base, size)| Segment::sealed(*base, Arc::clone(&home), *size));
         let segments = sealed.chain([Segment::growing(active_base, Arc::clone(&home), None)]);
         replay.producers.advance_to(log_end);
-        let mut active = Growing::new(active_base, &SegmentConfig::default());
+        let mut active = ActiveSegmentState::new(active_base, &SegmentConfig::default());
         active.size = active_size;
-        let found = Found {
+        let found = LoadedLog {
             log_start,
             log_end,
             segments: segments.map(Arc::new).collect(),

@@ -19,7 +19,7 @@ use crate::batch::{
 use crate::directory::Fault;
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::LogState;
-use crate::log::{Growing, SegmentConfig, observe};
+use crate::log::{ActiveSegmentState, SegmentConfig, observe};
 use crate::producer_state::ProducerEntry;
 use crate::time::WallMillis;
 
@@ -60,7 +60,7 @@ struct Active {
     base: Offset,
     first_timestamp: WallMillis,
     file: Option<BufWriter<File>>,
-    segment: Growing,
+    segment: ActiveSegmentState,
 }
 
 impl RestoredLog {
@@ -127,8 +127,10 @@ impl RestoredLog {
             }
             _ => return Ok(false),
         }
-        let (mut segment, mut first_timestamp) =
-            (Growing::new(base, &SegmentConfig::default()), None);
+        let (mut segment, mut first_timestamp) = (
+            ActiveSegmentState::new(base, &SegmentConfig::default()),
+            None,
+        );
         let end = read_batches(path, &mut |batch| {
             let header = batch.header();
             // Discard the earlier attempt's abort markers, which lie beyond the backup's end. `finish` writes them again.
@@ -265,7 +267,7 @@ impl RestoredLog {
             base,
             first_timestamp: header.max_timestamp(),
             file: file.map(|file| BufWriter::with_capacity(BUFFER_BYTES, file)),
-            segment: Growing::new(base, &SegmentConfig::default()),
+            segment: ActiveSegmentState::new(base, &SegmentConfig::default()),
         })
     }
 

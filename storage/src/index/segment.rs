@@ -118,7 +118,7 @@ impl SegmentIndex {
     /// [`IndexError::Full`] or [`IndexError::OutOfRange`] if the caller did not roll the segment after [`Self::has_room_for`] returned
     /// false. [`IndexError::NotRising`] if the batches are out of order.
     pub fn observe(&mut self, batch: &BatchHeader, position: u32) -> Result<(), IndexError> {
-        self.raise(batch);
+        self.update_max_timestamp(batch);
         let entry = OffsetEntry {
             offset: batch.last_offset(),
             position,
@@ -162,7 +162,7 @@ impl SegmentIndex {
     /// Restores the state after [`Self::from_bytes`] or [`Self::truncate_to`], without adding entries. Call it for each batch from the
     /// position of the last offset entry on, or for all batches if there is no entry.
     pub fn observe_tail(&mut self, batch: &BatchHeader) {
-        self.raise(batch);
+        self.update_max_timestamp(batch);
         self.count(batch);
     }
 
@@ -195,7 +195,7 @@ impl SegmentIndex {
         &self.times
     }
 
-    fn raise(&mut self, batch: &BatchHeader) {
+    fn update_max_timestamp(&mut self, batch: &BatchHeader) {
         // Ignore the empty batches that compaction leaves, because a timestamp lookup would find no record in them.
         if batch.record_count() == 0 {
             return;

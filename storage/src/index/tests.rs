@@ -121,7 +121,7 @@ fn the_last_time_slot_is_for_closing() {
 proptest! {
     /// S8: a scan from the position that the index returns finds the same batch as a scan from the start of the segment.
     #[test]
-    fn lookups_are_never_too_late(
+    fn lookups_never_skip_the_target(
         batches in vec((0..5_i32, 0..300_usize, -1..60_i64), 1..60),
         interval in 0..700_u64,
         target in 0..400_u32,
@@ -181,7 +181,7 @@ proptest! {
 
     /// An index that is closed cleanly and reopened gets the same offset entries as an index that stayed open.
     #[test]
-    fn a_reopened_index_goes_on(
+    fn a_reopened_index_matches_one_that_stayed_open(
         batches in vec((0..5_i32, 0..300_usize, -1..60_i64), 2..60),
         at in any::<prop::sample::Index>(),
     ) {

@@ -99,7 +99,7 @@ fn a_record_is_synced_when_the_journal_says_so() {
 /// Regression: a process removed a log and was killed, and the next process created the log again. A power failure then undid the unsynced
 /// removal, so the old log end came back and the new log seemed to have lost records.
 #[test]
-fn what_a_killed_process_wrote_is_synced_like_the_rest() {
+fn records_of_a_killed_process_count_as_unsynced() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     journal.put(key(0), state(20, false)).unwrap();
@@ -132,7 +132,7 @@ fn the_size_of_the_state_follows_new_renamed_and_removed_logs() {
 }
 
 #[test]
-fn a_rewritten_journal_says_the_same_in_less_room_and_goes_on() {
+fn a_rewrite_shrinks_the_journal_and_keeps_its_state() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let size = || {
@@ -184,7 +184,7 @@ fn nothing_put_during_a_rewrite_is_lost() {
 }
 
 #[test]
-fn what_is_not_a_journal_or_a_later_one_is_refused() {
+fn a_foreign_file_or_newer_format_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let fs: Arc<dyn Fs> = Arc::new(StdFs);
     let path = dir.path().join(FILE_NAME);
@@ -225,7 +225,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_decode_to_something_or_nothing(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let _ = decode_header(&bytes);
         let _ = Records::new(&bytes).count();
     }

@@ -14,7 +14,7 @@ use crate::directory::{Fault, replace_file};
 use crate::fs::OpenMode;
 use crate::ids::Offset;
 use crate::index::{AbortedIndex, AbortedTransaction};
-use crate::segment::{FileKind, Home, write_file};
+use crate::segment::{FileKind, SegmentDir, write_file};
 use crate::view::LogView;
 
 pub(crate) const FLAG: &str = "has-aborted-transactions";
@@ -28,7 +28,7 @@ pub(crate) struct Saved {
     end: Offset,
 }
 
-fn is_flagged(home: &Home) -> io::Result<bool> {
+fn is_flagged(home: &SegmentDir) -> io::Result<bool> {
     match home.fs.open(&home.dir.join(FLAG), OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         opened => opened.map(|_| true),
@@ -36,7 +36,7 @@ fn is_flagged(home: &Home) -> io::Result<bool> {
 }
 
 /// The index of a segment, or `None` if it is missing or does not match its checksum.
-pub(crate) fn read(home: &Home, base: Offset) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read(home: &SegmentDir, base: Offset) -> io::Result<Option<Vec<u8>>> {
     match home
         .checksums
         .read(&FileKind::TransactionIndex.name(base), FILE_BYTES_MAX)
@@ -49,7 +49,7 @@ pub(crate) fn read(home: &Home, base: Offset) -> io::Result<Option<Vec<u8>>> {
 /// Merges the indexes of all segments that held `offsets`, even if some of those segments are missing. Returns `None` unless the checksum
 /// file lists the indexes and all of them are intact.
 pub(crate) fn collect(
-    home: &Home,
+    home: &SegmentDir,
     offsets: std::ops::Range<Offset>,
 ) -> io::Result<Option<Vec<u8>>> {
     let names = home.checksums.names()?;
@@ -90,18 +90,18 @@ fn segments_in(
 }
 
 /// Whether `view` or the files know of an aborted transaction.
-pub(super) fn are_in_use(home: &Home, view: &LogView) -> Result<bool, Fault> {
+pub(super) fn are_in_use(home: &SegmentDir, view: &LogView) -> Result<bool, Fault> {
     Ok(!view.transactions.aborted.is_empty() || is_flagged(home).map_err(Fault::of_call)?)
 }
 
 /// Durably writes the aborted transactions of `view` to the index files in `home`.
-pub(crate) fn save(home: &Home, view: &LogView) -> Result<(), Fault> {
+pub(crate) fn save(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
     save_from(home, view, Offset::ZERO)
 }
 
 /// Like [`save`], but skips the segments that an earlier call has saved. Only a truncation outdates their files, because the cleaner
 /// writes the indexes of its copies itself.
-pub(super) fn save_new(home: &Home, view: &LogView) -> Result<(), Fault> {
+pub(super) fn save_new(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
     let saved = home.aborted_saved.lock().take();
     let from = match saved.filter(|saved| saved.generation == view.generation) {
         Some(saved) if is_flagged(home).map_err(Fault::of_call)? => saved.end,
@@ -115,7 +115,7 @@ pub(super) fn save_new(home: &Home, view: &LogView) -> Result<(), Fault> {
     Ok(())
 }
 
-fn save_from(home: &Home, view: &LogView, from: Offset) -> Result<(), Fault> {
+fn save_from(home: &SegmentDir, view: &LogView, from: Offset) -> Result<(), Fault> {
     let aborted = &view.transactions.aborted;
     let flag = home.dir.join(FLAG);
     if aborted.is_empty() {
@@ -146,7 +146,7 @@ fn save_from(home: &Home, view: &LogView, from: Offset) -> Result<(), Fault> {
 }
 
 /// Gives a cleaned segment its index, which is empty: the cleaner leaves no records of aborted transactions.
-pub(crate) fn save_cleaned(home: &Home, base: Offset) -> Result<(), Fault> {
+pub(crate) fn save_cleaned(home: &SegmentDir, base: Offset) -> Result<(), Fault> {
     if is_flagged(home).map_err(Fault::of_call)? {
         write_file(home, base, FileKind::TransactionIndex, &[])?;
     }
@@ -154,7 +154,11 @@ pub(crate) fn save_cleaned(home: &Home, base: Offset) -> Result<(), Fault> {
 }
 
 /// The aborted transactions whose markers are below a snapshot at `end`; `None` if a file is missing or damaged.
-pub(super) fn load(home: &Home, view: &LogView, end: Offset) -> io::Result<Option<AbortedIndex>> {
+pub(super) fn load(
+    home: &SegmentDir,
+    view: &LogView,
+    end: Offset,
+) -> io::Result<Option<AbortedIndex>> {
     let mut aborted = AbortedIndex::default();
     if !is_flagged(home)? {
         return Ok(home.checksums.of(FLAG)?.is_none().then_some(aborted));

@@ -435,7 +435,7 @@ impl PartitionLog {
             };
         }
         for entry in &group.entries {
-            self.take_in(&entry.header);
+            self.register_batch(&entry.header);
         }
         self.active.tail = group.entries.last().map(|entry| {
             (
@@ -443,7 +443,7 @@ impl PartitionLog {
                 self.active.size - entry.header.size() as u64,
             )
         });
-        self.producers.date_by(group.received);
+        self.producers.set_received(group.received);
         let headers = || group.entries.iter().map(|entry| &entry.header);
         if headers().any(|header| header.attributes().is_control()) {
             // Replay the batches one by one. Their order decides which transaction a marker ends, and which others are open then.
@@ -459,7 +459,7 @@ impl PartitionLog {
     }
 
     /// Updates the index, the leader epochs and the log end for a batch that was just written to the active segment.
-    pub(super) fn take_in(&mut self, header: &BatchHeader) {
+    pub(super) fn register_batch(&mut self, header: &BatchHeader) {
         let position = u32::try_from(self.active.size).unwrap_or(u32::MAX);
         if let Err(error) = self.active.index.observe(header, position) {
             // A roll should have prevented this, so it is a bug. The index is only a cache, so the log continues (S8).

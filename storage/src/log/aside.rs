@@ -10,7 +10,7 @@ use super::files::ignore_missing;
 use crate::directory::{Directory, Fault};
 use crate::fs::{File, OpenMode, write_all_at};
 use crate::ids::Offset;
-use crate::segment::{FileKind, Home};
+use crate::segment::{FileKind, SegmentDir};
 use crate::time::WallMillis;
 
 pub(crate) const SUFFIX: &str = "aside";
@@ -23,12 +23,12 @@ pub(crate) fn name(base: Offset, now: WallMillis) -> String {
     format!("{}.{}.{SUFFIX}", FileKind::Log.name(base), now.as_millis())
 }
 
-fn path(home: &Home, base: Offset, now: WallMillis) -> PathBuf {
+fn path(home: &SegmentDir, base: Offset, now: WallMillis) -> PathBuf {
     home.dir.join(name(base, now))
 }
 
 /// Sets a segment's log file aside, if it exists. The caller syncs the directory.
-pub(crate) fn rename(home: &Home, base: Offset, now: WallMillis) -> Result<(), Fault> {
+pub(crate) fn rename(home: &SegmentDir, base: Offset, now: WallMillis) -> Result<(), Fault> {
     let renamed = home
         .fs
         .rename(&home.path(base, FileKind::Log), &path(home, base, now));
@@ -37,7 +37,7 @@ pub(crate) fn rename(home: &Home, base: Offset, now: WallMillis) -> Result<(), F
 
 /// Copies the bytes of `file` from `position` on into an `.aside` file. `base` is the offset at which the copied records start.
 pub(crate) fn copy_tail(
-    home: &Home,
+    home: &SegmentDir,
     file: &dyn File,
     (position, base): (u64, Offset),
     now: WallMillis,
@@ -80,7 +80,7 @@ pub(crate) fn copy_bytes(
 }
 
 /// Schedules the deletion of each named file for one day after it was set aside.
-pub(crate) fn expire(directory: &Directory, home: &Arc<Home>, names: Vec<String>) {
+pub(crate) fn expire(directory: &Directory, home: &Arc<SegmentDir>, names: Vec<String>) {
     for name in names {
         let Some(since) = name
             .rsplit('.')

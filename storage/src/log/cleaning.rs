@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use super::{Growing, PartitionLog, SegmentConfig};
+use super::{ActiveSegmentState, PartitionLog, SegmentConfig};
 use crate::compact::deletes::Deletes;
-use crate::compact::desk::{Start, Turn};
+use crate::compact::mailbox::{MailboxState, Start};
 use crate::compact::swap::{Cleaned, Swap};
 use crate::ids::Offset;
 use crate::index::SegmentIndex;
@@ -19,16 +19,18 @@ use crate::time::WallMillis;
 impl PartitionLog {
     /// Handles the cleaner's pending request, after [`LogEvent::CleanerWaits`](crate::LogEvent). Returns true if the view has changed.
     pub fn serve_cleaner(&mut self) -> bool {
-        match self.shared.desk.take_wish() {
-            Some(Turn::Asked) => {
-                let answer = self.begin_round().map_or(Turn::Refused, Turn::Begun);
-                self.shared.desk.answer(answer);
+        match self.shared.mailbox.take_request() {
+            Some(MailboxState::Asked) => {
+                let answer = self
+                    .begin_round()
+                    .map_or(MailboxState::Refused, MailboxState::Begun);
+                self.shared.mailbox.answer(answer);
                 false
             }
-            Some(Turn::Offered(cleaned)) => {
+            Some(MailboxState::Offered(cleaned)) => {
                 let is_taken = self.swap_in(*cleaned);
                 if !is_taken {
-                    self.shared.desk.answer(Turn::Refused);
+                    self.shared.mailbox.answer(MailboxState::Refused);
                 }
                 is_taken
             }
@@ -39,7 +41,7 @@ impl PartitionLog {
     /// Makes the cleaner keep all tombstones and markers until [`allow_deletes_below`](crate::compact::CompactedLog::allow_deletes_below)
     /// is called.
     pub fn hold_deletes(&self) {
-        self.shared.desk.set_deletable_end(Offset::ZERO);
+        self.shared.mailbox.set_deletable_end(Offset::ZERO);
     }
 
     fn begin_round(&mut self) -> Option<Box<Start>> {
@@ -131,7 +133,7 @@ impl PartitionLog {
         let lag_max = compaction
             .lag_max
             .filter(|_| compaction.is_enabled && self.active.size > 0)?;
-        let Growing {
+        let ActiveSegmentState {
             first_timestamp,
             created,
             ..
@@ -146,22 +148,22 @@ impl PartitionLog {
     /// Resets the cleaner's state after the log was truncated or restarted at `end`. Offsets from `end` on must be cleaned again, and a
     /// batch that made the log uncleanable may be gone.
     pub(super) fn forget_cleaned_above(&self, end: Offset) {
-        self.shared.desk.set_uncleanable(false);
-        self.shared.desk.set_idle_end(Offset::ZERO);
+        self.shared.mailbox.set_uncleanable(false);
+        self.shared.mailbox.set_idle_end(Offset::ZERO);
         let directory = &self.shared.directory;
         if directory.cleaned.get(self.shared.key) > Some(end) {
-            self.shared.desk.set_deletes(Deletes::Unknown);
+            self.shared.mailbox.set_deletes(Deletes::Unknown);
         }
         directory.cleaned.lower(self.shared.key, end);
     }
 
     /// Whether the files of a cleaned segment are being swapped in. Retention and truncation must not remove files meanwhile.
     pub(super) fn is_swapping(&self) -> bool {
-        self.shared.desk.is_swapping()
+        self.shared.mailbox.is_swapping()
     }
 }
 
 /// Creates an empty index for a segment with the base offset `base`.
-pub(crate) fn growing_index(base: Offset, config: &SegmentConfig) -> SegmentIndex {
-    Growing::new(base, config).index
+pub(crate) fn empty_index(base: Offset, config: &SegmentConfig) -> SegmentIndex {
+    ActiveSegmentState::new(base, config).index
 }

@@ -8,17 +8,17 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use super::{Doubt, PartitionLog, Transactions, aborted_files};
+use super::{CrossedHole, PartitionLog, Transactions, aborted_files};
 
 use crate::directory::{Directory, Fault, RETRY_AFTER};
-use crate::fs::{FromStart, OpenMode};
+use crate::fs::{OpenMode, SequentialReader};
 use crate::ids::Offset;
 use crate::index::AbortedIndex;
 use crate::producer_state::{ProducerStates, ReadSnapshotError, Received};
 use crate::segment::checked::CheckedReader;
-use crate::segment::file::{Name, SegmentFile};
+use crate::segment::file::{PathState, SegmentFile};
 use crate::segment::scan::ScanError;
-use crate::segment::{FileKind, Home, Segment, write_file, write_index_files};
+use crate::segment::{FileKind, Segment, SegmentDir, write_file, write_index_files};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 use crate::write_ahead;
@@ -52,7 +52,7 @@ impl RemovedSegment {
     pub(crate) fn of(segment: &Segment) -> Self {
         Self {
             base: segment.base(),
-            file: segment.give_up_name(Name::Unguarded),
+            file: segment.prepare_for_unlink(PathState::Unguarded),
         }
     }
 
@@ -61,15 +61,15 @@ impl RemovedSegment {
     }
 
     /// Keeps the log file open for readers that still hold ranges of it (S5). This must succeed before the file is renamed or replaced.
-    pub(crate) fn lose_name(&self) -> Result<(), Fault> {
+    pub(crate) fn pin_for_readers(&self) -> Result<(), Fault> {
         let file = self.file.upgrade();
-        file.map_or(Ok(()), |file| file.give_up_name(Name::Lost))
+        file.map_or(Ok(()), |file| file.prepare_for_unlink(PathState::Lost))
             .map_err(Fault::of_call)
     }
 
     /// Renames the segment's files to `.deleted`.
-    pub(crate) fn rename(&self, home: &Home) -> Result<(), Fault> {
-        self.lose_name()?;
+    pub(crate) fn rename(&self, home: &SegmentDir) -> Result<(), Fault> {
+        self.pin_for_readers()?;
         for kind in FileKind::ALL {
             let path = home.path(self.base, kind);
             ignore_missing(home.fs.rename(&path, &path.with_added_extension(DELETED)))
@@ -79,7 +79,7 @@ impl RemovedSegment {
         home.checksums.forget(names).map_err(Fault::of_call)
     }
 
-    fn remove(&self, home: &Home) -> io::Result<()> {
+    fn remove(&self, home: &SegmentDir) -> io::Result<()> {
         for kind in FileKind::ALL {
             let path = home.path(self.base, kind).with_added_extension(DELETED);
             ignore_missing(home.fs.remove(&path))?;
@@ -97,8 +97,8 @@ pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 
 /// Durably creates the active segment's file if the log has no other segment. Even an empty file records the log end in its name, in case
 /// the journal is lost.
-pub(crate) fn keep_end(
-    home: &Home,
+pub(crate) fn ensure_active_file(
+    home: &SegmentDir,
     segment_count: usize,
     active_base: Offset,
 ) -> Result<(), Fault> {
@@ -112,7 +112,7 @@ pub(crate) fn keep_end(
 }
 
 /// Durably renames the files of the segments to `.deleted`.
-pub(crate) fn rename_all(home: &Home, removed: &[RemovedSegment]) -> Result<(), Fault> {
+pub(crate) fn rename_all(home: &SegmentDir, removed: &[RemovedSegment]) -> Result<(), Fault> {
     for segment in removed {
         segment.rename(home)?;
     }
@@ -122,7 +122,7 @@ pub(crate) fn rename_all(home: &Home, removed: &[RemovedSegment]) -> Result<(), 
 /// Removes renamed segments when `delay` has passed.
 pub(crate) fn remove_later(
     directory: &Arc<Directory>,
-    home: &Arc<Home>,
+    home: &Arc<SegmentDir>,
     removed: Vec<RemovedSegment>,
     delay: Duration,
 ) {
@@ -147,7 +147,7 @@ pub(crate) fn remove_later(
 }
 
 /// The offsets of the producer snapshots in a log's directory, in ascending order.
-fn snapshots(home: &Home) -> io::Result<Vec<Offset>> {
+fn snapshots(home: &SegmentDir) -> io::Result<Vec<Offset>> {
     let mut found: Vec<_> = home
         .fs
         .list(&home.dir)?
@@ -160,7 +160,7 @@ fn snapshots(home: &Home) -> io::Result<Vec<Offset>> {
 }
 
 /// Deletes the producer snapshots whose offset is above `end`.
-pub(crate) fn remove_snapshots_above(home: &Home, end: Offset) -> Result<(), Fault> {
+pub(crate) fn remove_snapshots_above(home: &SegmentDir, end: Offset) -> Result<(), Fault> {
     for offset in snapshots(home)
         .map_err(Fault::of_call)?
         .into_iter()
@@ -186,7 +186,11 @@ pub(crate) struct Rebuilt {
 
 /// Writes the producer snapshot for the end of `view`. Saves the aborted transactions first, because a replay from the snapshot would not
 /// find them.
-pub(crate) fn write_snapshot(home: &Home, view: &LogView, snapshot: &[u8]) -> Result<(), Fault> {
+pub(crate) fn write_snapshot(
+    home: &SegmentDir,
+    view: &LogView,
+    snapshot: &[u8],
+) -> Result<(), Fault> {
     if view.transactions.is_partial {
         return Ok(());
     }
@@ -197,7 +201,7 @@ pub(crate) fn write_snapshot(home: &Home, view: &LogView, snapshot: &[u8]) -> Re
 /// Rebuilds the producer state of `view` by loading the newest usable snapshot and replaying the batches after it.
 pub(crate) fn rebuild_producers(
     view: &LogView,
-    home: &Home,
+    home: &SegmentDir,
     now: WallMillis,
     expiry: Duration,
 ) -> Result<Rebuilt, ReadError> {
@@ -253,7 +257,7 @@ pub(crate) fn rebuild_producers(
 }
 
 fn read_snapshot(
-    home: &Home,
+    home: &SegmentDir,
     offset: Offset,
     now: WallMillis,
     expiry: Duration,
@@ -262,12 +266,12 @@ fn read_snapshot(
     let file = home.fs.open(&path, OpenMode::Read)?;
     let stat = file.stat()?;
     let received = received_in(home, stat.modified, expiry);
-    let source = FromStart::of(&*file);
+    let source = SequentialReader::of(&*file);
     ProducerStates::read((source, stat.len), offset, received, now, expiry)
 }
 
 /// The bounds for the last-seen time of producers that are read from a file with the modification time `modified`.
-fn received_in(home: &Home, modified: WallMillis, expiry: Duration) -> Received {
+fn received_in(home: &SegmentDir, modified: WallMillis, expiry: Duration) -> Received {
     Received {
         earliest: modified.saturating_sub(expiry.saturating_sub(RETRY_TIME)),
         // Either time may come from a clock that was behind.
@@ -277,7 +281,7 @@ fn received_in(home: &Home, modified: WallMillis, expiry: Duration) -> Received 
 
 /// Deletes obsolete snapshots, which pile up because every close writes one at the log end. Keeps the snapshot at `used`, and those at a
 /// segment's base offset, which are deleted with their segment.
-fn remove_stray_snapshots(home: &Home, view: &LogView, snapshots: &[Offset], used: Offset) {
+fn remove_stray_snapshots(home: &SegmentDir, view: &LogView, snapshots: &[Offset], used: Offset) {
     for offset in snapshots.iter().copied() {
         if offset != used && !view.begins_a_segment(offset) {
             remove_snapshot(home, offset);
@@ -285,7 +289,7 @@ fn remove_stray_snapshots(home: &Home, view: &LogView, snapshots: &[Offset], use
     }
 }
 
-pub(super) fn remove_snapshot(home: &Home, offset: Offset) {
+pub(super) fn remove_snapshot(home: &SegmentDir, offset: Offset) {
     let path = home.path(offset, FileKind::ProducerSnapshot);
     if let Err(error) = ignore_missing(home.fs.remove(&path)) {
         tracing::warn!(path = %path.display(), %error, "could not delete a producer snapshot");
@@ -298,7 +302,7 @@ fn replay(
     aborted: &mut AbortedIndex,
     from: Offset,
     expiry: Duration,
-) -> Result<Vec<Doubt>, ReadError> {
+) -> Result<Vec<CrossedHole>, ReadError> {
     let mut doubts = Vec::new();
     let mut recent = VecDeque::new();
     for at in view.segment_at(from)..view.segments.len() {
@@ -309,7 +313,7 @@ fn replay(
             continue;
         };
         if visible.segment.is_hole() {
-            doubts.push(Doubt::new(view.end_of(at), producers));
+            doubts.push(CrossedHole::new(view.end_of(at), producers));
             continue;
         }
         let fault = |source| visible.fault(source);
@@ -321,7 +325,7 @@ fn replay(
             })
         })?;
         let received = received_in(visible.segment.home(), stat.modified, expiry);
-        producers.date_by(Received::by(received.latest));
+        producers.set_received(Received::by(received.latest));
         let mut reader = CheckedReader::new(
             view.expected(at, visible),
             file,
@@ -358,7 +362,7 @@ impl PartitionLog {
     pub(crate) fn close(mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let result = write_ahead::release(&shared.directory, shared.key)
-            .and_then(|()| shared.in_directory(|| self.write_last_state()));
+            .and_then(|()| shared.recreating_missing_dir(|| self.write_last_state()));
         // Even after a failure, pending jobs must not touch the files any more, because the log may be reopened.
         self.abandon();
         result
@@ -372,7 +376,7 @@ impl PartitionLog {
         }
         for segment in self.segments.iter() {
             segment.forgo_sync();
-            segment.give_up_name(Name::Lost);
+            segment.prepare_for_unlink(PathState::Lost);
         }
         self.abandon();
     }
@@ -381,7 +385,7 @@ impl PartitionLog {
     fn abandon(self) {
         self.shared.close();
         for segment in self.segments.iter() {
-            segment.give_up_name(Name::Unguarded);
+            segment.prepare_for_unlink(PathState::Unguarded);
         }
     }
 
@@ -389,7 +393,7 @@ impl PartitionLog {
         let shared = Arc::clone(&self.shared);
         let is_ready = self.is_ready();
         // The log has no more readers, so the files of truncated segments can be shortened at once.
-        shared.take_tails_off(true)?;
+        shared.shorten_cut_files(true)?;
         let view = shared.view.load_full();
         let snapshot = shared.home.path(view.log_end, FileKind::ProducerSnapshot);
         let is_quick_to_open = || shared.home.fs.open(&snapshot, OpenMode::Read).is_ok();

@@ -111,7 +111,7 @@ impl PartitionLog {
         received: Received,
     ) -> Result<FollowerAppend, FollowerAppendError> {
         self.check_writable(AppendOrigin::Client)?;
-        self.producers.date_by(received);
+        self.producers.set_received(received);
         if let Ok(first) = BatchView::parse(records)
             && let Some(rest) = rest_of_filler(&first, self.bounds.log_end)
         {
@@ -205,7 +205,7 @@ impl PartitionLog {
         let tail = self.active.size;
         self.write_slices(&mut [IoSlice::new(bytes)])?;
         for header in &run.headers {
-            self.take_in(header);
+            self.register_batch(header);
         }
         self.active.tail = run
             .headers
@@ -235,7 +235,7 @@ impl PartitionLog {
     #[expect(clippy::needless_pass_by_value, reason = "the signature is public")]
     pub fn inherit_producers(&mut self, earlier: ProducerStates) {
         let now = self.shared.directory.clock.wall();
-        self.producers.date_by(Received::at(now));
+        self.producers.set_received(Received::at(now));
         self.producers.inherit(&earlier);
     }
 
@@ -268,7 +268,7 @@ impl PartitionLog {
         }
         let active = self.segments.last().map(|active| active.base());
         if self.active.size > 0 || active != Some(base) {
-            self.begin_anew(base, end, now, false)?;
+            self.restart_empty(base, end, now, false)?;
             self.check_writable(AppendOrigin::Client)?;
         }
         Ok(base)

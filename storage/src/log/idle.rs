@@ -27,7 +27,7 @@ impl PartitionLog {
         if self.active.size > 0 {
             self.roll(now);
         }
-        self.shared.desk.set_idle_end(self.bounds.log_end);
+        self.shared.mailbox.set_idle_end(self.bounds.log_end);
     }
 
     /// When the log becomes idle. Returns `None` if the log is not compacted, or if the cleaner has already been given all its records.
@@ -36,7 +36,7 @@ impl PartitionLog {
             return Ok(None);
         }
         let cleaned = self.shared.directory.cleaned.get(self.shared.key);
-        let handed_over = self.shared.desk.idle_end().max(self.bounds.log_start);
+        let handed_over = self.shared.mailbox.idle_end().max(self.bounds.log_start);
         if cleaned.max(Some(handed_over)) >= Some(self.bounds.log_end) {
             return Ok(None);
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{LogShared, PartitionLog, growing_index, observe};
+use super::{LogShared, PartitionLog, empty_index, observe};
 use crate::directory::{Directory, Fault};
 use crate::index::SegmentIndex;
 use crate::segment::checked::{CheckedReader, Expected};
@@ -29,14 +29,16 @@ fn rebuild(directory: &Arc<Directory>, log: &Arc<LogShared>) {
         {
             continue;
         }
-        let index = growing_index(segment.base(), &log.config().segment);
+        let index = empty_index(segment.base(), &log.config().segment);
         let written = match scan(view.expected(at, visible), index) {
-            Ok(index) => log.in_directory(|| write_index_files(&log.home, segment.base(), &index)),
+            Ok(index) => {
+                log.recreating_missing_dir(|| write_index_files(&log.home, segment.base(), &index))
+            }
             Err(ScanError::Io { source, .. }) if crate::directory::is_shortage(&source) => {
                 Err(Fault::of_call(source))
             }
             Err(error) => {
-                segment.judge(&error);
+                segment.mark_suspect_if_damaged(&error);
                 continue;
             }
         };

@@ -15,7 +15,7 @@ use crate::directory::{Directory, Fault};
 use crate::holdup::{Holdup, Kind, Postdated};
 use crate::ids::Offset;
 use crate::segment::scan::ScanError;
-use crate::segment::{Home, Segment};
+use crate::segment::{Segment, SegmentDir};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 
@@ -168,7 +168,7 @@ impl PartitionLog {
             self.publish();
         }
         self.post_removal(removed);
-        tell(&self.shared.home, &view, &due);
+        log_deletion(&self.shared.home, &view, &due);
         Removed {
             segments: count,
             bytes: (0..count).map(|at| view.size_of(at)).sum(),
@@ -202,7 +202,7 @@ impl PartitionLog {
             .collect();
         let delay = self.config.retention.file_delete_delay;
         self.shared
-            .post(move |directory, log| take_away(directory, log, removed, delay));
+            .post(move |directory, log| remove_segment_files(directory, log, removed, delay));
     }
 }
 
@@ -239,7 +239,7 @@ pub(crate) fn removable(
 }
 
 /// Logs the deletion of segments, with one line for each reason.
-pub(crate) fn tell(home: &Home, view: &LogView, due: &[Reason]) {
+pub(crate) fn log_deletion(home: &SegmentDir, view: &LogView, due: &[Reason]) {
     for (reason, why) in Reason::ALL {
         let of_it = || (0..due.len()).filter(|at| due.get(*at) == Some(&reason));
         let Some(last) = of_it().next_back() else {
@@ -316,7 +316,7 @@ pub(crate) fn postdated(
     segment.is_far_ahead(now).then_some(segment)
 }
 
-fn take_away(
+fn remove_segment_files(
     directory: &Arc<Directory>,
     log: &Arc<LogShared>,
     removed: Vec<RemovedSegment>,
@@ -326,11 +326,13 @@ fn take_away(
     if directory.is_offline() || log.is_closed() {
         return;
     }
-    match log.in_directory(|| rename_all(directory, log, &removed)) {
+    match log.recreating_missing_dir(|| rename_all(directory, log, &removed)) {
         Ok(()) => files::remove_later(directory, &log.home, removed, delay),
         Err(fault) => {
             if fault.is_passing() {
-                log.post_again(move |directory, log| take_away(directory, log, removed, delay));
+                log.post_again(move |directory, log| {
+                    remove_segment_files(directory, log, removed, delay)
+                });
             }
             directory.handle(fault);
         }
@@ -352,6 +354,6 @@ fn rename_all(
     let view = log.view.load();
     // If the journal is damaged later, the start of the first epoch still shows that these segments were removed on purpose.
     log.write_epochs(&view)?;
-    files::keep_end(&log.home, view.segments.len(), view.active_base())?;
+    files::ensure_active_file(&log.home, view.segments.len(), view.active_base())?;
     files::rename_all(&log.home, removed)
 }

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use super::snapshots::Saving;
-use super::{Growing, PartitionLog};
+use super::snapshots::SnapshotJob;
+use super::{ActiveSegmentState, PartitionLog};
 use crate::batch::BatchHeader;
 use crate::directory::{Directory, Fault};
 use crate::ids::Offset;
@@ -81,9 +81,9 @@ impl PartitionLog {
 
     /// Creates an active segment at the log end, and returns it with the writer's state of the previous one. The caller must add the new
     /// segment to `segments`.
-    pub(super) fn next_segment(&mut self, now: WallMillis) -> (Arc<Segment>, Growing) {
+    pub(super) fn next_segment(&mut self, now: WallMillis) -> (Arc<Segment>, ActiveSegmentState) {
         let base = self.bounds.log_end;
-        let mut growing = Growing::new(base, &self.config.segment);
+        let mut growing = ActiveSegmentState::new(base, &self.config.segment);
         growing.created = Some(now);
         let old = std::mem::replace(&mut self.active, growing);
         let home = Arc::clone(&self.shared.home);
@@ -103,7 +103,12 @@ impl PartitionLog {
     }
 
     /// Seals `segment` at its current size, and posts the job that writes its indexes and the producer snapshot.
-    pub(super) fn seal(&self, segment: &Arc<Segment>, mut growing: Growing, saving: Saving) {
+    pub(super) fn seal(
+        &self,
+        segment: &Arc<Segment>,
+        mut growing: ActiveSegmentState,
+        saving: SnapshotJob,
+    ) {
         if let Err(error) = growing.index.close() {
             // This can fail only if batches were indexed out of order. The index is only a cache, so the log continues.
             tracing::error!(log = %self.shared.key, %error, "could not finish the index of a \
@@ -125,7 +130,7 @@ impl PartitionLog {
 struct Sealed {
     segment: Arc<Segment>,
     index: SegmentIndex,
-    saving: Saving,
+    saving: SnapshotJob,
     /// Whether this is a retry, in which case later jobs may already have run.
     is_retry: bool,
 }
@@ -137,7 +142,7 @@ impl Sealed {
         if directory.is_offline() || log.is_closed() || self.segment.is_disowned() {
             return;
         }
-        match log.in_directory(|| self.write_files(log)) {
+        match log.recreating_missing_dir(|| self.write_files(log)) {
             Ok(()) => {
                 self.segment.drop_index();
                 // The sync lets the recovery point advance to the next segment's base offset.

@@ -16,15 +16,15 @@ use ottla_platform::sync::Mutex;
 
 use super::LogConfig;
 use crate::checkpoint::{LEADER_EPOCH_FILE, encode_epochs};
-use crate::compact::desk::Desk;
-use crate::directory::queue::Later;
+use crate::compact::mailbox::CleanerMailbox;
+use crate::directory::queue::TimerAction;
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File as _, OpenMode};
 use crate::ids::Offset;
 use crate::journal::{self, LogKey, LogState};
 use crate::segment::file::SegmentFile;
-use crate::segment::{Home, Segment};
+use crate::segment::{Segment, SegmentDir};
 use crate::view::LogView;
 
 mod extension;
@@ -35,11 +35,11 @@ pub(crate) use extension::Extension;
 pub(crate) struct LogShared {
     pub(crate) key: LogKey,
     pub(crate) topic: Arc<str>,
-    pub(crate) home: Arc<Home>,
+    pub(crate) home: Arc<SegmentDir>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) view: Arc<ArcSwap<LogView>>,
     /// The state through which the cleaner and the writer exchange requests and answers.
-    pub(crate) desk: Desk,
+    pub(crate) mailbox: CleanerMailbox,
     config: ArcSwap<LogConfig>,
     durable: Mutex<Durable>,
     is_flush_queued: AtomicBool,
@@ -54,7 +54,7 @@ pub(crate) struct LogShared {
     /// The files that still have to be shortened after a truncation.
     tails: Mutex<Vec<Tail>>,
     /// Segments that retention has removed while they still had unsynced writes.
-    leaving: Mutex<Vec<Arc<Segment>>>,
+    removed_unsynced: Mutex<Vec<Arc<Segment>>>,
     is_closed: AtomicBool,
 }
 
@@ -71,7 +71,7 @@ pub(crate) struct Tail {
 
 impl Tail {
     /// Shortens the file. A file that was deleted from outside counts as success, so that it does not block the log's flushes.
-    fn take_off(&self) -> Result<(), Fault> {
+    fn shorten_file(&self) -> Result<(), Fault> {
         match self.file.cut(self.size) {
             Err(Fault::Call(error) | Fault::OutOfResources(error))
                 if self.segment.is_gone(&error) =>
@@ -87,9 +87,9 @@ impl Tail {
 #[derive(Debug)]
 struct Durable {
     /// How far the log is durable, in its own files or in the write-ahead log. Acknowledgements wait for this.
-    flushed: Reach,
+    flushed: FlushPosition,
     /// How far the log is durable in its own files. The recovery point never exceeds this.
-    synced: Reach,
+    synced: FlushPosition,
     generation: u64,
     /// Writes begun since the log was opened.
     writes: u64,
@@ -120,13 +120,13 @@ pub(crate) struct Opened {
 
 /// How far a flush has reached: the log end, and the base offset and size of the active segment.
 #[derive(Clone, Copy, Debug)]
-struct Reach {
+struct FlushPosition {
     end: Offset,
     base: Offset,
     size: u64,
 }
 
-impl Reach {
+impl FlushPosition {
     fn of(view: &LogView) -> Self {
         Self {
             end: view.log_end,
@@ -158,13 +158,13 @@ impl LogShared {
     pub(crate) fn new(
         key: LogKey,
         topic: Arc<str>,
-        home: Arc<Home>,
+        home: Arc<SegmentDir>,
         directory: Arc<Directory>,
         opened: Opened,
     ) -> Self {
-        let synced = Reach {
+        let synced = FlushPosition {
             end: opened.flushed,
-            ..Reach::of(&opened.view)
+            ..FlushPosition::of(&opened.view)
         };
         let durable = Durable {
             flushed: synced,
@@ -188,7 +188,7 @@ impl LogShared {
             home,
             directory,
             view: Arc::new(ArcSwap::from_pointee(opened.view)),
-            desk: Desk::default(),
+            mailbox: CleanerMailbox::default(),
             config: ArcSwap::new(opened.config),
             durable: Mutex::new(durable),
             is_flush_queued: AtomicBool::new(false),
@@ -198,7 +198,7 @@ impl LogShared {
             are_names_unsynced: AtomicBool::new(false),
             retries: AtomicUsize::new(0),
             tails: Mutex::default(),
-            leaving: Mutex::default(),
+            removed_unsynced: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -215,7 +215,7 @@ impl LogShared {
         self.directory.holdups.forget_log(self.key);
         // A queued job may keep `self` alive for a while. Clear these lists now, so that their file descriptors are closed.
         self.tails.lock().clear();
-        self.leaving.lock().clear();
+        self.removed_unsynced.lock().clear();
     }
 
     pub(crate) fn add_tail(&self, tail: Tail) {
@@ -225,11 +225,11 @@ impl LogShared {
     /// Registers segments that retention removes, so that the next sync still covers them. Call this before publishing the new view.
     pub(crate) fn add_leaving(&self, segments: &[Arc<Segment>]) {
         let unsynced = segments.iter().filter(|segment| segment.is_unsynced());
-        self.leaving.lock().extend(unsynced.cloned());
+        self.removed_unsynced.lock().extend(unsynced.cloned());
     }
 
     /// Shortens the truncated files whose tails no reader uses any more. With `is_closing`, shortens all of them.
-    pub(crate) fn take_tails_off(&self, is_closing: bool) -> Result<(), Fault> {
+    pub(crate) fn shorten_cut_files(&self, is_closing: bool) -> Result<(), Fault> {
         let mut tails = self.tails.lock();
         while let Some(at) = tails
             .iter()
@@ -237,7 +237,7 @@ impl LogShared {
         {
             // Apply the cuts oldest first. An older cut has a larger size, so applying it last would extend the file again.
             if let Some(tail) = tails.get(at) {
-                tail.take_off()?;
+                tail.shorten_file()?;
             }
             // Remove the entry only after success, so that the cut is retried after a temporary error.
             tails.remove(at);
@@ -307,19 +307,19 @@ impl LogShared {
             durable.dirty_mark = self.directory.journal.put(self.key, state)?;
             durable.is_dirty = true;
         }
-        self.arm(&mut durable);
+        self.start_settle_timer(&mut durable);
         durable.writes += 1;
         Ok(durable.writes)
     }
 
     /// Starts the timer that flushes a dirty log, unless it is already running.
-    fn arm(self: &Arc<Self>, durable: &mut Durable) {
+    fn start_settle_timer(self: &Arc<Self>, durable: &mut Durable) {
         if !durable.is_settling {
             durable.is_settling = true;
             let due = self.directory.now().saturating_add(durable.settle_after);
             self.directory
                 .queue
-                .at(due, Later::Settle(Arc::downgrade(self)));
+                .at(due, TimerAction::Settle(Arc::downgrade(self)));
         }
     }
 
@@ -344,7 +344,7 @@ impl LogShared {
         durable.generation = view.generation;
         durable.journaled = durable.synced.end;
         durable.is_dirty = true;
-        self.arm(&mut durable);
+        self.start_settle_timer(&mut durable);
         // Count the job before the view is published, so that a timer cannot mark the log clean before the job is posted.
         self.home.jobs.fetch_add(1, Ordering::AcqRel);
         Ok(())
@@ -421,17 +421,17 @@ impl LogShared {
     pub(crate) fn start_sync(&self) -> io::Result<()> {
         let view = self.view.load_full();
         let active = view.active_segment();
-        active.map_or(Ok(()), |segment| segment.lasting_file().start_sync())
+        active.map_or(Ok(()), |segment| segment.file_handle().start_sync())
     }
 
     /// Syncs the segments, leader epochs and directory entries of `view`. On the I/O thread, or a thread of its group.
     pub(crate) fn sync(&self, view: &LogView) -> Result<(), Fault> {
-        self.in_directory(|| self.sync_files(view))
+        self.recreating_missing_dir(|| self.sync_files(view))
     }
 
     /// Runs `work` on the log's files. If the log's directory was deleted from outside, this recreates it, marks every segment as suspect
     /// and runs `work` again, so that the other logs on the disk stay online. On the I/O thread, or a thread of its group.
-    pub(crate) fn in_directory(
+    pub(crate) fn recreating_missing_dir(
         &self,
         mut work: impl FnMut() -> Result<(), Fault>,
     ) -> Result<(), Fault> {
@@ -454,11 +454,11 @@ impl LogShared {
     }
 
     fn sync_files(&self, view: &LogView) -> Result<(), Fault> {
-        self.take_tails_off(false)?;
+        self.shorten_cut_files(false)?;
         // Also sync the segments that retention has removed, because a power failure may bring them back. If one came back incomplete,
         // recovery would discard all later segments.
-        let leaving = std::mem::take(&mut *self.leaving.lock());
-        for segment in leaving.iter().chain(view.segments.iter()) {
+        let removed = std::mem::take(&mut *self.removed_unsynced.lock());
+        for segment in removed.iter().chain(view.segments.iter()) {
             segment.sync().map_err(Fault::Sync)?;
         }
         self.write_epochs(view)?;
@@ -509,7 +509,7 @@ impl LogShared {
         let mut durable = self.lock();
         let is_first_of_segment = !durable.synced.is_inside_active(view);
         if durable.generation == view.generation {
-            durable.synced = Reach::of(view);
+            durable.synced = FlushPosition::of(view);
             durable.flushed = durable.synced;
         }
         let now = self.view.load();
@@ -536,7 +536,7 @@ impl LogShared {
         if is_settling {
             durable.is_settling = false;
             if durable.is_dirty {
-                self.arm(&mut durable);
+                self.start_settle_timer(&mut durable);
             }
         }
         noted
@@ -568,7 +568,7 @@ impl LogShared {
     /// Writes the log's final journal record, after everything was synced. The log stays dirty if file work is unfinished.
     pub(crate) fn finish_close(&self, view: &LogView, is_ready: bool) -> io::Result<()> {
         let mut durable = self.lock();
-        durable.synced = Reach::of(view);
+        durable.synced = FlushPosition::of(view);
         durable.flushed = durable.synced;
         durable.is_dirty = !is_ready || !self.has_no_file_work();
         let state = self.state(&durable, view, durable.is_dirty);

@@ -72,14 +72,14 @@ impl Snapshots {
 
 /// The file work that saves the aborted transactions of a view, and maybe a snapshot at or below its end.
 #[derive(Debug)]
-pub(super) struct Saving {
+pub(super) struct SnapshotJob {
     view: LogView,
     snapshot: Option<Box<Snapshot>>,
     /// A superseded snapshot. Dropping it may be slow, so the I/O thread does that.
     _outdated: Option<Box<Snapshot>>,
 }
 
-impl Saving {
+impl SnapshotJob {
     /// Writes the files. `is_retry` means that later jobs may already have run. The caller must sync the directory.
     pub(super) fn write(&self, log: &LogShared, is_retry: bool) -> Result<(), Fault> {
         let view = &self.view;
@@ -104,7 +104,7 @@ impl Saving {
 
 impl PartitionLog {
     /// Decides whether to write or skip the snapshot at the end of `view`, whose active segment is being sealed.
-    pub(super) fn snapshot_at_roll(&mut self, view: LogView) -> Saving {
+    pub(super) fn snapshot_at_roll(&mut self, view: LogView) -> SnapshotJob {
         let size = self.producers.snapshot_size();
         let cheap_rolls = &self.shared.directory.cheap_rolls;
         let has_usable_snapshot = self.snapshots.written >= self.bounds.log_start;
@@ -122,7 +122,7 @@ impl PartitionLog {
             snapshots.written = view.log_end;
             snapshots.bytes_since = Some(0);
         }
-        Saving {
+        SnapshotJob {
             view,
             snapshot,
             _outdated: outdated,
@@ -147,7 +147,7 @@ impl PartitionLog {
         };
         self.snapshots.written = owed.offset;
         self.snapshots.bytes_since = Some(0);
-        let saving = Saving {
+        let saving = SnapshotJob {
             view: self.next_view(),
             snapshot: Some(owed),
             _outdated: None,
@@ -162,7 +162,7 @@ impl PartitionLog {
                 let synced = log.home.fs.sync_dir(&log.home.dir);
                 synced.map_err(Fault::of_sync_dir)
             };
-            if let Err(fault) = log.in_directory(write_durably) {
+            if let Err(fault) = log.recreating_missing_dir(write_durably) {
                 directory.handle(fault);
             }
         });

@@ -34,13 +34,13 @@ impl VisibleTransactions {
 
 /// A hole that a replay has crossed. It may have held the markers of the transactions that were open before it.
 #[derive(Clone, Debug)]
-pub(crate) struct Doubt {
+pub(crate) struct CrossedHole {
     hole_end: Offset,
     open: Vec<ProducerId>,
     first_open: Option<Offset>,
 }
 
-impl Doubt {
+impl CrossedHole {
     pub(crate) fn new(hole_end: Offset, producers: &ProducerStates) -> Self {
         Self {
             hole_end,
@@ -60,7 +60,7 @@ pub(crate) struct Transactions {
     open: Open,
     /// The log end when the producer state was last rebuilt. A transaction verification that began earlier cannot be trusted.
     known_from: Offset,
-    doubts: Vec<Doubt>,
+    doubts: Vec<CrossedHole>,
 }
 
 impl Transactions {
@@ -68,7 +68,7 @@ impl Transactions {
     pub(crate) fn new(
         aborted: AbortedIndex,
         producers: &ProducerStates,
-        doubts: Vec<Doubt>,
+        doubts: Vec<CrossedHole>,
     ) -> Self {
         let mut transactions = Self {
             aborted,

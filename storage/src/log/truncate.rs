@@ -16,7 +16,7 @@ use ottla_platform::sync::Mutex;
 use super::files::{self, Rebuilt, RemovedSegment};
 use super::shared::Tail;
 use super::snapshots::Snapshots;
-use super::{Growing, LogShared, PartitionLog, Phase, aside, index_limits};
+use super::{ActiveSegmentState, LogShared, PartitionLog, Phase, aside, index_limits};
 use crate::directory::events::LogEvent;
 use crate::directory::{Directory, Fault, is_shortage};
 use crate::ids::Offset;
@@ -24,7 +24,7 @@ use crate::index::{OffsetEntry, SegmentIndex};
 use crate::producer_state::ProducerStates;
 use crate::segment::checked::{CheckedReader, Expected};
 use crate::segment::scan::{HeaderScan, ScanError};
-use crate::segment::{Home, Segment, write_index_files};
+use crate::segment::{Segment, SegmentDir, write_index_files};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 use crate::write_ahead;
@@ -116,7 +116,7 @@ impl PartitionLog {
         now: WallMillis,
     ) -> Result<Offset, TruncateError> {
         self.cut_to(target, now, false)
-            .map_err(|error| self.judged(error))
+            .map_err(|error| self.report_shortage(error))
     }
 
     /// Like [`PartitionLog::truncate_to`], but keeps the records that are cut off for a day, in files that end with `.aside`.
@@ -129,7 +129,7 @@ impl PartitionLog {
         now: WallMillis,
     ) -> Result<Offset, TruncateError> {
         self.cut_to(target, now, true)
-            .map_err(|error| self.judged(error))
+            .map_err(|error| self.report_shortage(error))
     }
 
     fn cut_to(
@@ -146,7 +146,7 @@ impl PartitionLog {
             return Ok(self.bounds.log_end);
         }
         if target < self.bounds.log_start {
-            self.begin_anew(target, target, now, sets_aside)?;
+            self.restart_empty(target, target, now, sets_aside)?;
             return Ok(target);
         }
         let view = self.shared.view.load_full();
@@ -155,7 +155,7 @@ impl PartitionLog {
             return Ok(self.bounds.log_end);
         };
         let fault = |source| {
-            visible.segment.judge(&source);
+            visible.segment.mark_suspect_if_damaged(&source);
             TruncateError::Segment {
                 base: visible.base(),
                 source,
@@ -165,7 +165,7 @@ impl PartitionLog {
         if new_end <= self.bounds.log_start {
             // No batch at or above the log start remains, so the log restarts empty.
             let start = self.bounds.log_start;
-            self.begin_anew(start, start, now, sets_aside)?;
+            self.restart_empty(start, start, now, sets_aside)?;
             return Ok(start);
         }
         let cut = if position > 0 {
@@ -184,7 +184,7 @@ impl PartitionLog {
             .segments
             .get(if cut.is_some() { at + 1 } else { at }..)
             .unwrap_or_default();
-        self.go_on_behind((new_end, new_end), kept, removed, cut, (now, sets_aside))?;
+        self.publish_truncation((new_end, new_end), kept, removed, cut, (now, sets_aside))?;
         Ok(new_end)
     }
 
@@ -193,7 +193,7 @@ impl PartitionLog {
     /// # Errors
     /// [`TruncateError`]; the log is then unchanged.
     pub fn restart_at(&mut self, start: Offset, now: WallMillis) -> Result<(), TruncateError> {
-        self.begin_anew(start, start, now, false)
+        self.restart_empty(start, start, now, false)
     }
 
     /// Like [`PartitionLog::restart_at`], but keeps the records for a day, in files that end with `.aside`.
@@ -205,11 +205,11 @@ impl PartitionLog {
         start: Offset,
         now: WallMillis,
     ) -> Result<(), TruncateError> {
-        self.begin_anew(start, start, now, true)
+        self.restart_empty(start, start, now, true)
     }
 
     /// Removes all records, and restarts the empty log at `start`. The new segment has the base offset `base`, which may be lower.
-    pub(super) fn begin_anew(
+    pub(super) fn restart_empty(
         &mut self,
         base: Offset,
         start: Offset,
@@ -220,16 +220,16 @@ impl PartitionLog {
         let removed = Arc::clone(&self.segments);
         let epochs = std::mem::take(&mut self.epochs);
         let log_start = std::mem::replace(&mut self.bounds.log_start, start);
-        self.go_on_behind((base, start), Vec::new(), &removed, None, (now, sets_aside))
+        self.publish_truncation((base, start), Vec::new(), &removed, None, (now, sets_aside))
             .map_err(|error| {
                 self.epochs = epochs;
                 self.bounds.log_start = log_start;
-                self.judged(error)
+                self.report_shortage(error)
             })
     }
 
     /// If `error` was caused by a shortage, reports it to the directory and returns `Shortage`. Returns any other error unchanged.
-    fn judged(&self, error: TruncateError) -> TruncateError {
+    fn report_shortage(&self, error: TruncateError) -> TruncateError {
         match error {
             TruncateError::Segment {
                 source: ScanError::Io { source, .. },
@@ -290,7 +290,7 @@ impl PartitionLog {
 
     /// Publishes the truncated log, which ends at `end` and consists of `kept` and a new active segment at `base`. Posts the job that
     /// deletes `removed`.
-    fn go_on_behind(
+    fn publish_truncation(
         &mut self,
         (base, end): (Offset, Offset),
         kept: Vec<Arc<Segment>>,
@@ -305,7 +305,7 @@ impl PartitionLog {
         }
         let mut epochs = Arc::clone(&self.epochs);
         Arc::make_mut(&mut epochs).truncate_from_end(end);
-        let mut active = Growing::new(base, &self.config.segment);
+        let mut active = ActiveSegmentState::new(base, &self.config.segment);
         active.created = Some(now);
         let next = Arc::new(Segment::growing(base, Arc::clone(&self.shared.home), None));
         // A restarted log keeps no transactions, not even those below its new start.
@@ -429,7 +429,7 @@ impl Truncation {
         );
         if let Some(cut) = cut {
             log.add_tail(Tail {
-                file: cut.segment.lasting_file(),
+                file: cut.segment.file_handle(),
                 segment: cut.segment,
                 size: cut.size,
                 before: cut.before,
@@ -472,7 +472,7 @@ impl Truncation {
     fn set_aside(
         &self,
         directory: &Directory,
-        home: &Arc<Home>,
+        home: &Arc<SegmentDir>,
         cut: Option<&CutSegment>,
     ) -> Result<(), Fault> {
         let mut bases: Vec<_> = self.removed.iter().map(RemovedSegment::base).collect();
@@ -487,7 +487,7 @@ impl Truncation {
             }
         }
         for segment in &self.removed {
-            segment.lose_name()?;
+            segment.pin_for_readers()?;
             aside::rename(home, segment.base(), self.now)?;
         }
         aside::expire(
@@ -528,7 +528,7 @@ impl Truncation {
             cut.segment.drop_index();
         }
         let view = &self.view;
-        files::keep_end(&log.home, view.segments.len(), view.active_base())?;
+        files::ensure_active_file(&log.home, view.segments.len(), view.active_base())?;
         log.write_epochs(view)?;
         directory.cleaned.write(directory)?;
         log.home

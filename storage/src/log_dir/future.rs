@@ -23,7 +23,7 @@ use crate::journal::{LogKey, LogState};
 use crate::log::aborted_files;
 use crate::log::files::ignore_missing;
 use crate::partition_metadata;
-use crate::segment::{FileKind, Home, Segment, write_file};
+use crate::segment::{FileKind, Segment, SegmentDir, write_file};
 use crate::view::LogView;
 
 /// Bytes that are read and written at once.
@@ -66,7 +66,7 @@ pub struct FutureLog {
     key: LogKey,
     from: Arc<Directory>,
     to: Arc<Directory>,
-    home: Home,
+    home: SegmentDir,
     copied: BTreeMap<Offset, Copied>,
 }
 
@@ -104,11 +104,11 @@ impl LogDir {
             }
         }));
         let dir = self.note_future(key, &state.topic)?;
-        let home = Home::new(Arc::clone(&to.fs), dir);
-        home.checksums.append_under(&to.cheap_rolls);
+        let home = SegmentDir::new(Arc::clone(&to.fs), dir);
+        home.checksums.enable_appends(&to.cheap_rolls);
         let text = partition_metadata::encode(key.log);
         let path = home.dir.join(partition_metadata::FILE);
-        replace_file(&*to.fs, &path, text.as_bytes()).map_err(|fault| judged(to, fault))?;
+        replace_file(&*to.fs, &path, text.as_bytes()).map_err(|fault| report_fault(to, fault))?;
         Ok(Some(FutureLog {
             key,
             from: Arc::clone(&from.directory),
@@ -130,7 +130,7 @@ impl LogDir {
         let dir = to.path.join(names::renamed(topic, key, names::FUTURE));
         to.fs
             .create_dir(&dir)
-            .map_err(|error| judged(to, Fault::of_call(error)))?;
+            .map_err(|error| report_fault(to, Fault::of_call(error)))?;
         Ok(dir)
     }
 
@@ -161,7 +161,7 @@ impl LogDir {
 }
 
 /// Reports a fault to the directory, and converts it to a `MoveError`.
-fn judged(directory: &Directory, fault: Fault) -> MoveError {
+fn report_fault(directory: &Directory, fault: Fault) -> MoveError {
     let is_passing = fault.is_passing();
     directory.handle(fault);
     if is_passing {
@@ -223,7 +223,7 @@ impl FutureLog {
         };
         let result = result.and_then(|()| {
             if is_sealed && !copied.is_indexed && !segment.awaits_index_files() {
-                self.copy_files_beside(segment)?;
+                self.copy_indexes_and_snapshot(segment)?;
                 copied.is_indexed = true;
             }
             Ok(())
@@ -245,7 +245,7 @@ impl FutureLog {
         });
         Ok(Copied {
             of: Arc::downgrade(segment),
-            file: opened.map_err(|error| judged(&self.to, Fault::of_call(error)))?,
+            file: opened.map_err(|error| report_fault(&self.to, Fault::of_call(error)))?,
             size: 0,
             is_indexed: false,
         })
@@ -259,8 +259,8 @@ impl FutureLog {
         size: u64,
         pace: Pace<'_>,
     ) -> Result<(), MoveError> {
-        let reading = |error| judged(&self.from, Fault::of_call(error));
-        let writing = |error| judged(&self.to, Fault::of_call(error));
+        let reading = |error| report_fault(&self.from, Fault::of_call(error));
+        let writing = |error| report_fault(&self.to, Fault::of_call(error));
         // Prefer the segment's open file, because the path of a freshly cleaned segment may still lead to the original. Otherwise open the
         // file only for this call.
         let source = if let Some(file) = segment.opened_file() {
@@ -299,7 +299,7 @@ impl FutureLog {
             copied.size += bytes;
             if copied.size == size || copied.size % SYNC_BYTES < bytes {
                 let synced = copied.file.sync();
-                synced.map_err(|error| judged(&self.to, Fault::Sync(error)))?;
+                synced.map_err(|error| report_fault(&self.to, Fault::Sync(error)))?;
             }
             if !pace(bytes, segment.base()) {
                 return Err(MoveError::Stopped);
@@ -321,7 +321,7 @@ impl FutureLog {
     }
 
     /// Copies a segment's indexes and the producer snapshot at its base offset. Missing files are rebuilt when the log is opened.
-    fn copy_files_beside(&self, segment: &Segment) -> Result<(), MoveError> {
+    fn copy_indexes_and_snapshot(&self, segment: &Segment) -> Result<(), MoveError> {
         for kind in FileKind::ALL {
             if kind != FileKind::Log {
                 self.copy_file(segment.home(), segment.base(), kind)?;
@@ -330,7 +330,7 @@ impl FutureLog {
         Ok(())
     }
 
-    fn copy_file(&self, from: &Home, base: Offset, kind: FileKind) -> Result<(), MoveError> {
+    fn copy_file(&self, from: &SegmentDir, base: Offset, kind: FileKind) -> Result<(), MoveError> {
         let read = from.checksums.read(&kind.name(base), SMALL_FILE_BYTES_MAX);
         let copied = match read {
             Ok(bytes) => write_file(&self.home, base, kind, &bytes),
@@ -339,9 +339,9 @@ impl FutureLog {
                 let removed = self.home.fs.remove(&self.home.path(base, kind));
                 ignore_missing(removed).map_err(Fault::of_call)
             }
-            Err(error) => return Err(judged(&self.from, Fault::of_call(error))),
+            Err(error) => return Err(report_fault(&self.from, Fault::of_call(error))),
         };
-        copied.map_err(|fault| judged(&self.to, fault))
+        copied.map_err(|fault| report_fault(&self.to, fault))
     }
 
     /// Copies the rest of the closed log, and gives the copy the log's name. `view` must be the log's final view. The copy is durable when
@@ -362,7 +362,7 @@ impl FutureLog {
         let last = view.segments.last();
         let last = last.filter(|_| (0..view.segments.len()).all(has_all_of));
         let last = last.ok_or(MoveError::NotAsShown)?;
-        self.copy_files_beside(last)?;
+        self.copy_indexes_and_snapshot(last)?;
         // Closing the log has written a producer snapshot at the log end.
         self.copy_file(last.home(), view.log_end, FileKind::ProducerSnapshot)?;
         let state = self.from.journal.state(self.key);
@@ -379,7 +379,7 @@ impl FutureLog {
             let synced = self.home.fs.sync_dir(&self.home.dir);
             synced.map_err(Fault::of_sync_dir)
         });
-        result.map_err(|fault| judged(&self.to, fault))?;
+        result.map_err(|fault| report_fault(&self.to, fault))?;
         self.take_name(state, view)
     }
 
@@ -406,13 +406,13 @@ impl FutureLog {
         }
         // This directory may have held the same log before. If a crash undid that removal, the old log end would apply to the copy.
         let synced = to.journal.sync_removals();
-        synced.map_err(|error| judged(to, Fault::Sync(error)))?;
+        synced.map_err(|error| report_fault(to, Fault::Sync(error)))?;
         let path = to
             .path
             .join(names::log_dir_name(&state.topic, self.key.partition));
         match to.fs.rename(&self.home.dir, &path) {
             Err(error) if is_taken(&error) => return Err(MoveError::NameTaken),
-            renamed => renamed.map_err(|error| judged(to, Fault::of_call(error)))?,
+            renamed => renamed.map_err(|error| report_fault(to, Fault::of_call(error)))?,
         }
         let state = LogState {
             recovery_point: view.log_end,
@@ -428,21 +428,21 @@ impl FutureLog {
         if let Err(fault) = noted {
             // Undo the rename, because a copy that the journal does not list must not have the log's name.
             let undone = to.fs.rename(&path, &self.home.dir);
-            undone.map_err(|error| judged(to, Fault::of_call(error)))?;
-            return Err(judged(to, fault));
+            undone.map_err(|error| report_fault(to, Fault::of_call(error)))?;
+            return Err(report_fault(to, fault));
         }
         let synced = to.journal.sync();
-        synced.map_err(|error| judged(to, Fault::Sync(error)))?;
+        synced.map_err(|error| report_fault(to, Fault::Sync(error)))?;
         if let Some(end) = self.from.cleaned.get(self.key) {
             to.cleaned.set(self.key, end, || true);
             // A temporary error is harmless. The cleaner's next round writes the checkpoint, and losing it only repeats some cleaning.
             if let Err(fault) = to.cleaned.write(to)
-                && judged(to, fault) == MoveError::Offline
+                && report_fault(to, fault) == MoveError::Offline
             {
                 return Err(MoveError::Offline);
             }
         }
-        view.forgo_names();
+        view.pin_files_before_rename();
         Ok(())
     }
 }

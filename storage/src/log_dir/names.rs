@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_that_were_given_here_are_known_again() {
+    fn only_generated_names_are_recognised() {
         let id = "0123456789abcdef0123456789abcdef";
         assert!(is_renamed(&format!("a.b-c-3.{id}-delete"), DELETE));
         for other in [

@@ -9,19 +9,19 @@ use ottla_platform::sync::Mutex;
 use super::recover::recover;
 use super::{Catalog, Config, LogDir, LogStatus, OpenDone, names, refuse, rename};
 use crate::directory::group::LogJob;
-use crate::directory::queue::{Job, Posted};
+use crate::directory::queue::{Job, QueuedJob};
 use crate::directory::{Directory, Fault, replace_file};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
-use crate::log::{Found, LogShared, Opened, PartitionLog, aside};
+use crate::log::{LoadedLog, LogShared, Opened, PartitionLog, aside};
 use crate::partition_metadata;
-use crate::recovery::{self, OpenError, Site};
+use crate::recovery::{self, LogContext, OpenError};
 
 /// The most bytes that opening one log counts towards a group's size limit. The limit matters because flushes wait for the whole group.
 const WEIGHT_MAX: u64 = 2 << 20;
 
 /// A loaded log: its location, its state in the journal, and the state read from its files.
-type Loaded = (Site, LogState, Found);
+type Loaded = (LogContext, LogState, LoadedLog);
 
 impl LogDir {
     /// Opens a log; `done` is called on the I/O thread.
@@ -29,7 +29,7 @@ impl LogDir {
         let catalog = Arc::clone(&self.catalog);
         let answer = Answer::new(done);
         let job = answer.job(move |directory| open(directory, &catalog, key, &config));
-        self.submit(Posted::Alone(job), &answer);
+        self.submit(QueuedJob::Alone(job), &answer);
     }
 
     /// Opens a log, and creates it first if it does not exist. The topic id is durable before `done` is called. The log's subdirectory is
@@ -40,19 +40,19 @@ impl LogDir {
         let state = self.directory.journal.state(key);
         if state.as_ref().is_some_and(|state| state.topic != topic) {
             let job = answer.job(move |directory| create(directory, &catalog, key, &name, &config));
-            return self.submit(Posted::Alone(job), &answer);
+            return self.submit(QueuedJob::Alone(job), &answer);
         }
         let rest = answer.clone();
         let work = move |directory: &Arc<Directory>| -> Job {
             match load_in_group(directory, &catalog, key, &name, &config) {
                 Ok(Some(loaded)) => {
-                    rest.job(move |directory| hand_out(directory, &catalog, loaded))
+                    rest.job(move |directory| finish_open(directory, &catalog, loaded))
                 }
                 Ok(None) => {
                     rest.job(move |directory| create(directory, &catalog, key, &name, &config))
                 }
                 Err(error) => {
-                    draw_consequence(directory, &error);
+                    report_to_directory(directory, &error);
                     Box::new(move |_| rest.give(Err(error)))
                 }
             }
@@ -69,10 +69,10 @@ impl LogDir {
             }),
             work: Box::new(work),
         };
-        self.submit(Posted::OfLog(job), &answer);
+        self.submit(QueuedJob::OfLog(job), &answer);
     }
 
-    fn submit(&self, job: Posted, answer: &Answer) {
+    fn submit(&self, job: QueuedJob, answer: &Answer) {
         if let Err(full) = self.offer(job)
             && let Some(done) = answer.take()
         {
@@ -112,7 +112,7 @@ impl Answer {
                 None => work(directory),
             };
             if let Err(error) = &result {
-                draw_consequence(directory, error);
+                report_to_directory(directory, error);
             }
             answer.give(result);
         })
@@ -180,9 +180,9 @@ fn make_if_free(
 }
 
 /// Reports an error to the directory if it concerns the disk or a resource limit. Damage to a single log does not affect the directory.
-pub(super) fn draw_consequence(directory: &Directory, error: &OpenError) {
+pub(super) fn report_to_directory(directory: &Directory, error: &OpenError) {
     match error {
-        OpenError::DiskFull => directory.met_full_disk(),
+        OpenError::DiskFull => directory.mark_full(),
         OpenError::OutOfResources { source } => directory.note_out_of_resources(source),
         OpenError::Io { source } => directory.fail(source.kind().into()),
         _ => {}
@@ -235,14 +235,14 @@ fn open(
     key: LogKey,
     config: &Config,
 ) -> Result<PartitionLog, OpenError> {
-    hand_out(
+    finish_open(
         directory,
         catalog,
         load_if_closed(directory, catalog, key, config)?,
     )
 }
 
-fn hand_out(
+fn finish_open(
     directory: &Arc<Directory>,
     catalog: &Catalog,
     loaded: Loaded,
@@ -260,7 +260,7 @@ fn load_if_closed(
     config: &Config,
 ) -> Result<Loaded, OpenError> {
     directory.journal.state(key).ok_or(OpenError::Unknown)?;
-    if catalog.is_leaving(key) {
+    if catalog.is_being_removed(key) {
         return Err(OpenError::Leaving);
     }
     match catalog.status(key) {
@@ -301,7 +301,7 @@ fn load(
     let mut tried = BTreeSet::new();
     loop {
         // Recovery writes checksums, so each attempt reads them again.
-        let site = Site::new(directory, key, &name, Arc::clone(config));
+        let site = LogContext::new(directory, key, &name, Arc::clone(config));
         let error = match recovery::load(&site, &state) {
             Ok(Some(found)) => return Ok((site, state, found)),
             Ok(None) => OpenError::Io {

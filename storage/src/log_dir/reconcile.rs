@@ -14,7 +14,7 @@ use crate::fs::{DirEntry, read_all};
 use crate::ids::{LogId, Offset};
 use crate::journal::{FILE_NAME, LogKey, LogState};
 use crate::recovery::{OpenError, epochs, is_garbled, read_metadata};
-use crate::segment::{FileKind, Home};
+use crate::segment::{FileKind, SegmentDir};
 
 /// Enough for one line for each of a million logs with the longest names.
 const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
@@ -64,7 +64,7 @@ pub(super) fn reconcile(
                 && !(is_torn && holds_another_log(directory, &entry.name, keys))
         };
         if !keys.is_some_and(is_trusted) {
-            take_up(directory, &entry.name, keys, (&checkpoints, was_clean))?;
+            adopt_log(directory, &entry.name, keys, (&checkpoints, was_clean))?;
         }
     }
     let all = || journal.logs().into_iter().map(|(key, _)| key);
@@ -134,7 +134,7 @@ fn holds_another_log(directory: &Directory, name: &str, keys: &BTreeSet<LogKey>)
 }
 
 /// Builds a journal record from the files in the subdirectory `name`. `keys` are the logs that the journal lists under this name.
-fn take_up(
+fn adopt_log(
     directory: &Arc<Directory>,
     name: &str,
     keys: Option<&BTreeSet<LogKey>>,
@@ -180,10 +180,10 @@ fn take_up(
         bases.first().copied().unwrap_or_default(),
         bases.last().copied().unwrap_or_default(),
     );
-    let home = Home::new(Arc::clone(&directory.fs), dir.clone());
+    let home = SegmentDir::new(Arc::clone(&directory.fs), dir.clone());
     let was_retained =
         || epochs::start_after_retention(&home, first).is_ok_and(|start| start.is_some());
-    if first > Offset::ZERO && directory.journal.was_there() && !was_retained() {
+    if first > Offset::ZERO && directory.journal.existed_at_start() && !was_retained() {
         // An intact journal durably lists a log before any of its segments is flushed or deleted. So a power failure must have lost the
         // first segments. Adopting the log would wrongly imply that they were deleted on purpose.
         tracing::error!(dir = %dir.display(), start = %first, "setting a log aside, because its \

@@ -11,12 +11,12 @@ use ottla_platform::sync::Mutex;
 
 use super::{Catalog, Config, LogDir, LogStatus, names, open};
 use crate::directory::events::LogEvent;
-use crate::directory::group::{JOBS_PER_THREAD, Load, Threads};
+use crate::directory::group::{GroupSize, JOBS_PER_THREAD, Threads};
 use crate::directory::{Directory, Fault, RETRY_AFTER};
 use crate::fs::OpenMode;
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
-use crate::recovery::{self, OpenError, Recovered, Site};
+use crate::recovery::{self, LogContext, OpenError, Recovered};
 use crate::segment::FileKind;
 use crate::write_ahead;
 
@@ -25,7 +25,7 @@ type Pending = Mutex<VecDeque<LogKey>>;
 
 /// Takes one large log, or a group of small ones, whose scans mostly wait for syncs.
 fn next_group(directory: &Directory, pending: &Pending) -> Option<Vec<LogKey>> {
-    let (mut pending, mut load) = (pending.lock(), Load::default());
+    let (mut pending, mut load) = (pending.lock(), GroupSize::default());
     let next = || pending.pop_front_if(|key| load.admit(active_size(directory, *key).unwrap_or(0)));
     Some(std::iter::from_fn(next).collect::<Vec<_>>()).filter(|group| !group.is_empty())
 }
@@ -61,7 +61,7 @@ impl LogDir {
             an unclean stop (a crash, kill or power failure) to recover the logs");
         let pending: Arc<Pending> = Arc::new(Mutex::new(keys.into()));
         if self.tuning.threads == 0 {
-            work_off(
+            scan_pending(
                 &self.directory,
                 &self.catalog,
                 &pending,
@@ -74,14 +74,15 @@ impl LogDir {
             let (directory, catalog) = (Arc::clone(&self.directory), Arc::clone(&self.catalog));
             let (pending, config) = (Arc::clone(&pending), Arc::clone(config));
             let name = "log-dir-recovery".to_owned();
-            let work = move || work_off(&directory, &catalog, &pending, &config, Threads::OnDemand);
+            let work =
+                move || scan_pending(&directory, &catalog, &pending, &config, Threads::OnDemand);
             threads.push(thread::Builder::new().name(name).spawn(work)?);
         }
         Ok(())
     }
 }
 
-fn work_off(
+fn scan_pending(
     directory: &Arc<Directory>,
     catalog: &Arc<Catalog>,
     pending: &Pending,
@@ -107,19 +108,19 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
         return;
     };
     let is_unrecovered = matches!(catalog.status(key), LogStatus::Unrecovered);
-    if directory.journal.state(key).is_none() || catalog.is_leaving(key) || !is_unrecovered {
+    if directory.journal.state(key).is_none() || catalog.is_being_removed(key) || !is_unrecovered {
         return;
     }
     let (status, event) = match recover(directory, catalog, (key, config), &[]) {
         Ok(LogState { log_end, .. }) => (LogStatus::Closed, LogEvent::Recovered { log_end }),
         Err(error) if error.is_passing() => {
             tracing::warn!(%key, error = &error as &dyn std::error::Error, "could not recover a log, and will retry");
-            open::draw_consequence(directory, &error);
+            open::report_to_directory(directory, &error);
             return scan_later(directory, catalog, key, config);
         }
         Err(error) => {
             tracing::error!(%key, error = &error as &dyn std::error::Error, "recovery failed: the log is offline");
-            open::draw_consequence(directory, &error);
+            open::report_to_directory(directory, &error);
             (
                 LogStatus::Offline(Arc::new(error)),
                 LogEvent::RecoveryFailed,
@@ -161,7 +162,7 @@ pub(super) fn recover(
     write_ahead::release(directory, key)?;
     let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);
-    let site = Site::new(directory, key, &name, Arc::clone(config));
+    let site = LogContext::new(directory, key, &name, Arc::clone(config));
     let Recovered {
         state,
         was_salvaged,

@@ -42,7 +42,7 @@ impl LogDir {
             if let Some(state) = directory
                 .journal
                 .state(key)
-                .filter(|_| !catalog.is_leaving(key) && !directory.is_offline())
+                .filter(|_| !catalog.is_being_removed(key) && !directory.is_offline())
             {
                 found(state);
             }
@@ -135,7 +135,7 @@ struct Removal {
 
 impl Removal {
     fn begin(self, directory: &Arc<Directory>) {
-        if self.catalog.leaving().insert(self.key) {
+        if self.catalog.being_removed().insert(self.key) {
             self.run(directory);
         } else {
             // An earlier removal of the same log is under way and goes on until it is done.
@@ -162,7 +162,7 @@ impl Removal {
                 Err(RemoveError::Offline)
             }
         };
-        self.catalog.leaving().remove(&self.key);
+        self.catalog.being_removed().remove(&self.key);
         drop(claim);
         (self.done)(result);
     }
@@ -189,7 +189,7 @@ impl Removal {
         if !self.is_renamed {
             let from = names::log_dir_name(&state.topic, self.key.partition);
             let from = directory.path.join(from);
-            if !is_anothers(directory, &from, self.key)? {
+            if !belongs_to_other_log(directory, &from, self.key)? {
                 let renamed = if self.delay.is_some() {
                     rename_to_delete(directory, &from, &to)
                 } else {
@@ -212,7 +212,7 @@ impl Removal {
 
 /// Whether `dir` belongs to a log other than `key`. Returns false if its `partition.metadata` is missing or damaged, and an error if
 /// reading that file fails.
-fn is_anothers(directory: &Directory, dir: &Path, key: LogKey) -> Result<bool, Fault> {
+fn belongs_to_other_log(directory: &Directory, dir: &Path, key: LogKey) -> Result<bool, Fault> {
     match recovery::read_metadata(&*directory.fs, dir) {
         Ok(found) => Ok(found.is_some_and(|log| log != key.log)),
         Err(OpenError::DiskFull) => Err(Fault::Full),

@@ -92,7 +92,7 @@ fn rename(
     );
     // No claim is needed: a scan has finished with the files before it changes the status, and removals run on this thread.
     let state = directory.journal.state(key);
-    let Some(state) = state.filter(|_| is_at_rest && !catalog.is_leaving(key)) else {
+    let Some(state) = state.filter(|_| is_at_rest && !catalog.is_being_removed(key)) else {
         return Ok(false);
     };
     if *state.topic == *topic {

@@ -17,8 +17,8 @@ use crate::journal::LogKey;
 use crate::journal::LogState;
 use crate::log::PartitionLog;
 use crate::recovery::prepare_earlier_start;
-use crate::recovery::{OpenError, Patch, Site};
-use crate::segment::file::Name;
+use crate::recovery::{LogContext, OpenError, Patch};
+use crate::segment::file::PathState;
 use crate::verify::stored_view;
 use crate::view::Scrubbed;
 use crate::write_ahead;
@@ -86,7 +86,7 @@ impl LogDir {
             for segment in view.segments.iter().filter(|segment| segment.is_suspect()) {
                 // Open the file now, so that readers of earlier views do not later open its replacement under the same name.
                 let _ = segment.file();
-                segment.give_up_name(Name::Lost);
+                segment.prepare_for_unlink(PathState::Lost);
                 segment.disown_index_files();
                 suspects.push(segment.base());
             }
@@ -169,7 +169,7 @@ impl Job {
             let outcome = job.change_files(&directory);
             if let Err(error) = &outcome {
                 tracing::error!(log = %job.key, error = error as &dyn std::error::Error, "could not repair a log");
-                open::draw_consequence(&directory, error);
+                open::report_to_directory(&directory, error);
             }
             job.reopen(&directory, outcome.is_ok(), OPEN_ATTEMPTS);
         };
@@ -188,7 +188,7 @@ impl Job {
             .state(self.key)
             .ok_or(OpenError::Unknown)?;
         let name = names::log_dir_name(&state.topic, self.key.partition);
-        let site = Site::new(directory, self.key, &name, Arc::clone(&self.config));
+        let site = LogContext::new(directory, self.key, &name, Arc::clone(&self.config));
         for patch in &self.patches {
             // The patch must be cleaned again, because it may contain records that this replica's cleaner had already dropped.
             directory.cleaned.lower(self.key, patch.start());
@@ -240,7 +240,7 @@ impl Job {
             }
             Ok(_) => {}
             Err(error) => {
-                open::draw_consequence(directory, error);
+                open::report_to_directory(directory, error);
                 if error.is_passing() && attempts > 1 {
                     return directory.after(RETRY_AFTER, move |directory| {
                         self.reopen(directory, is_done, attempts - 1);

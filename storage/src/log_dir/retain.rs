@@ -17,8 +17,8 @@ use crate::holdup::{Holdup, Kind};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::log::files::{self, RemovedSegment};
-use crate::log::{expires_at, postdated, removable, tell};
-use crate::recovery::{self, OpenError, Site};
+use crate::log::{expires_at, log_deletion, postdated, removable};
+use crate::recovery::{self, LogContext, OpenError};
 use crate::segment::FileKind;
 use crate::time::WallMillis;
 use crate::view::LogView;
@@ -29,16 +29,16 @@ pub type NeedsLeader = Box<dyn FnOnce() + Send>;
 
 /// The closed logs that are waiting for a retention check.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(Mutex<Line>);
+pub(super) struct Waiting(Mutex<CheckQueue>);
 
 #[derive(Default)]
-struct Line {
+struct CheckQueue {
     logs: BTreeMap<LogKey, (Config, NeedsLeader)>,
     /// Whether a job is posted that will check the next log.
-    is_moving: bool,
+    is_job_posted: bool,
 }
 
-impl std::fmt::Debug for Line {
+impl std::fmt::Debug for CheckQueue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.logs.keys()).finish()
     }
@@ -46,7 +46,7 @@ impl std::fmt::Debug for Line {
 
 /// The result of a closed log's retention check.
 #[derive(Clone, Debug)]
-pub(super) struct Looked {
+pub(super) struct RetentionCheck {
     /// The settings that the check used.
     config: Config,
     /// The earliest time at which a segment expires under those settings.
@@ -54,7 +54,7 @@ pub(super) struct Looked {
 }
 
 impl Waiting {
-    fn lock(&self) -> MutexGuard<'_, Line> {
+    fn lock(&self) -> MutexGuard<'_, CheckQueue> {
         self.0.lock()
     }
 }
@@ -69,7 +69,7 @@ impl LogDir {
         }
         let mut line = self.waiting.lock();
         line.logs.insert(key, (config, needs_leader));
-        if !std::mem::replace(&mut line.is_moving, true) {
+        if !std::mem::replace(&mut line.is_job_posted, true) {
             drop(line);
             post(&self.directory, &self.catalog, &self.waiting);
         }
@@ -84,7 +84,7 @@ impl LogDir {
         if self.directory.journal.state(key).is_none() {
             return Some(WallMillis::MAX);
         }
-        let Looked { config: used, due } = self.catalog.looked(key)?;
+        let RetentionCheck { config: used, due } = self.catalog.retention_check(key)?;
         (used == *config && self.directory.clock.expiry() < due).then_some(due)
     }
 
@@ -109,16 +109,16 @@ fn post(directory: &Directory, catalog: &Arc<Catalog>, waiting: &Arc<Waiting>) {
         let is_ending = directory.is_offline() || directory.queue.is_closed();
         let next = line.logs.pop_first().filter(|_| !is_ending);
         let Some((key, (config, needs_leader))) = next else {
-            *line = Line::default();
+            *line = CheckQueue::default();
             return;
         };
         drop(line);
-        look(directory, &catalog, (key, config), needs_leader);
+        check_log(directory, &catalog, (key, config), needs_leader);
         post(directory, &catalog, &waiting);
     }));
 }
 
-fn look(
+fn check_log(
     directory: &Arc<Directory>,
     catalog: &Catalog,
     (key, config): (LogKey, Config),
@@ -126,19 +126,20 @@ fn look(
 ) {
     // The log may have been opened or removed since the check was queued.
     let state = directory.journal.state(key);
-    let is_closed = matches!(catalog.status(key), LogStatus::Closed) && !catalog.is_leaving(key);
+    let is_closed =
+        matches!(catalog.status(key), LogStatus::Closed) && !catalog.is_being_removed(key);
     let Some(state) = state.filter(|_| is_closed) else {
         return;
     };
     match retain(directory, key, &state, &config) {
-        Ok(Some(due)) => catalog.set_looked(key, Looked { config, due }),
+        Ok(Some(due)) => catalog.set_retention_check(key, RetentionCheck { config, due }),
         Ok(None) => needs_leader(),
         Err(error) => {
             tracing::warn!(%key, error = &error as &dyn std::error::Error, "could not apply retention to a closed log");
-            open::draw_consequence(directory, &error);
+            open::report_to_directory(directory, &error);
             if open::is_about_the_log(&error) {
                 let due = WallMillis::MAX;
-                catalog.set_looked(key, Looked { config, due });
+                catalog.set_retention_check(key, RetentionCheck { config, due });
             }
         }
     }
@@ -152,7 +153,7 @@ fn retain(
     config: &Config,
 ) -> Result<Option<WallMillis>, OpenError> {
     let name = names::log_dir_name(&state.topic, key.partition);
-    let site = Site::new(directory, key, &name, Arc::clone(config));
+    let site = LogContext::new(directory, key, &name, Arc::clone(config));
     let found = match recovery::load_segments(&site, state) {
         Ok(Some(found)) => found,
         Err(error) if error.damaged_segment().is_none() => return Err(error),
@@ -168,7 +169,7 @@ fn retain(
     );
     let count = reasons.len();
     if count > 0 {
-        let shortened = without(state, &view, count);
+        let shortened = state_after_deletion(state, &view, count);
         if shortened.log_start > state.high_watermark {
             return Ok(None);
         }
@@ -181,11 +182,11 @@ fn retain(
             .map_err(Fault::of_call)?;
         directory.journal.sync().map_err(Fault::Sync)?;
         recovery::epochs::note_start(&site.home, log_start)?;
-        files::keep_end(&site.home, view.segments.len() - count, active_base)?;
+        files::ensure_active_file(&site.home, view.segments.len() - count, active_base)?;
         files::rename_all(&site.home, &removed)?;
         let delay = config.retention.file_delete_delay;
         files::remove_later(directory, &site.home, removed, delay);
-        tell(&site.home, &view, &reasons);
+        log_deletion(&site.home, &view, &reasons);
     }
     let postdated = postdated(&config.retention, &view, count, directory.clock.wall());
     let holdup = postdated.map(Holdup::RetentionTimestamp);
@@ -197,7 +198,7 @@ fn retain(
 }
 
 /// The log's state after its first `count` segments are deleted. If no segment remains, the log is empty and keeps its end offset.
-fn without(state: &LogState, view: &LogView, count: usize) -> LogState {
+fn state_after_deletion(state: &LogState, view: &LogView, count: usize) -> LogState {
     let first = view.segments.get(count).map(|first| first.base());
     let mut state = state.clone();
     if first.is_none() {

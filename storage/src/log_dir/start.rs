@@ -135,7 +135,7 @@ impl LogDir {
         health.set_id(identity.id);
         let is_used = Journal::is_there(&*fs, &path)?;
         let has_room =
-            ballast::take_at_start(&*fs, &path, tuning.ballast_bytes, is_used).map_err(at)?;
+            ballast::create_at_start(&*fs, &path, tuning.ballast_bytes, is_used).map_err(at)?;
         let stop = CleanStop::read(&*fs, &path).map_err(at)?;
         let journal = Journal::read(&fs, &path, stop)?;
         let sync_threads = match tuning.threads {
@@ -170,20 +170,20 @@ impl LogDir {
         // Sync even if there was no marker. A killed process may have removed a write-ahead file, which a power failure must not restore.
         directory.fs.sync_dir(&path).map_err(at)?;
         replay_write_ahead_log(&directory, &entries)?;
-        let is_complete = judge(&directory, &catalog, &entries);
+        let is_complete = set_initial_statuses(&directory, &catalog, &entries);
         // Do not report a clean stop to the controller if the directory may have lost records.
         let clean_epoch = stop
             .and_then(|stop| stop.broker_epoch)
             .filter(|_| is_complete && directory.journal.outdated().is_none());
         if !has_room {
-            directory.met_full_disk();
+            directory.mark_full();
         }
         load_cleaned(&directory, &entries).map_err(at)?;
         remove_leftovers(&directory, &entries);
         for entry in &entries {
             directory.note_stray(&entry.name);
         }
-        tidy(&directory);
+        compact_journal_periodically(&directory);
         if directory.journal.announces_write_ahead() {
             upkeep::wake(&directory);
         }
@@ -212,8 +212,8 @@ impl LogDir {
 fn replay_write_ahead_log(directory: &Directory, entries: &[DirEntry]) -> Result<(), StartError> {
     let mut replayed = replay::at_start(directory, entries);
     if matches!(&replayed, Err(JournalError::Io { source, .. }) if is_full(source)) {
-        directory.met_full_disk();
-        ballast::give_up(directory);
+        directory.mark_full();
+        ballast::delete(directory);
         replayed = replay::at_start(directory, entries);
     }
     replayed.map_err(|error| match error {
@@ -251,7 +251,7 @@ pub(super) fn lock(
 }
 
 /// Sets the initial status of every log in the journal, without opening any. Returns false if a log's directory is missing.
-fn judge(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) -> bool {
+fn set_initial_statuses(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) -> bool {
     let mut is_complete = true;
     let there: BTreeSet<&str> = entries
         .iter()
@@ -305,7 +305,7 @@ fn remove_leftovers(directory: &Directory, entries: &[DirEntry]) {
 }
 
 /// Rewrites the journal if most of its records are obsolete, and schedules the next check.
-fn tidy(directory: &Arc<Directory>) {
+fn compact_journal_periodically(directory: &Arc<Directory>) {
     if directory.is_offline() {
         return;
     }
@@ -314,5 +314,5 @@ fn tidy(directory: &Arc<Directory>) {
     {
         directory.handle(fault);
     }
-    directory.after(TIDY_EVERY, tidy);
+    directory.after(TIDY_EVERY, compact_journal_periodically);
 }

@@ -14,7 +14,7 @@ use crate::checkpoint::{
 };
 use crate::clean_shutdown;
 use crate::directory::group::LogJob;
-use crate::directory::queue::{Job, Posted};
+use crate::directory::queue::{Job, QueuedJob};
 use crate::directory::{Directory, Fault, replace_file};
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
@@ -80,7 +80,7 @@ impl LogDir {
                 done(result);
             })
         };
-        self.directory.queue.push(Posted::OfLog(LogJob {
+        self.directory.queue.push(QueuedJob::OfLog(LogJob {
             key,
             topic,
             unsynced_bytes,

@@ -14,9 +14,9 @@ use crate::journal::{self, LogKey, LogState};
 use crate::meta_properties::{MetaProperties, guard};
 use crate::recovery::{OpenError, epochs, read_metadata};
 use crate::segment::scan::HeaderScan;
-use crate::segment::{FileKind, Home};
+use crate::segment::{FileKind, SegmentDir};
 use crate::time::WallMillis;
-use crate::write_ahead::replay::Leftovers;
+use crate::write_ahead::replay::WriteAheadFiles;
 
 /// A locked data directory.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl StoppedDir {
     pub fn replay_write_ahead_log(&self) -> Result<(), StartError> {
         let entries = self.fs.list(&self.path).map_err(at(&self.path))?;
         let states = self.journal_states()?;
-        let leftovers = Leftovers::among(&*self.fs, &self.path, &entries);
+        let leftovers = WriteAheadFiles::among(&*self.fs, &self.path, &entries);
         Ok(leftovers.copy_to_segments(&states)?)
     }
 
@@ -136,7 +136,7 @@ impl StoppedDir {
                 segments.insert(base, file.stat()?.len);
             }
         }
-        let home = Home::new(Arc::clone(&self.fs), dir.clone());
+        let home = SegmentDir::new(Arc::clone(&self.fs), dir.clone());
         let checkpoint = epochs::read(&home).map_err(io::Error::other)?;
         let key = LogKey { log, partition };
         // The checkpoint can lag behind. The journal knows the epochs of the synced batches, and an epoch that has no batch yet.
@@ -202,7 +202,7 @@ impl StoppedDir {
 
 /// The highest leader epoch in the last segment that has a batch at or after `from`. `segments` has the size for each base offset.
 fn last_epoch_in(
-    home: &Home,
+    home: &SegmentDir,
     segments: &BTreeMap<Offset, u64>,
     from: Offset,
 ) -> io::Result<Option<LeaderEpoch>> {

@@ -19,7 +19,7 @@ use crate::segment::FileKind;
 use crate::{clean_shutdown, partition_metadata};
 
 /// The files that identify a directory of Apache Kafka, even if it has no log yet.
-const OF_KAFKA: [&str; 7] = [
+const KAFKA_FILES: [&str; 7] = [
     meta_properties::FILE,
     clean_shutdown::FILE,
     "bootstrap.checkpoint",
@@ -48,14 +48,14 @@ impl LogDir {
             error => error.into(),
         })?;
         if !has_journal {
-            refuse_of_others(fs, path, all)?;
+            refuse_foreign_data(fs, path, all)?;
         }
         let properties = Identity::read(fs, path, node_id)?;
         Ok(properties.cluster_id)
     }
 }
 
-fn refuse_of_others(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), StartError> {
+fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), StartError> {
     let at = |source: io::Error| fault(path, 0, source);
     let entries = match fs.list(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -72,12 +72,12 @@ fn refuse_of_others(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), Sta
             || names::parse_log_dir_name(&entry.name).is_some();
         let inner = path.join(&entry.name);
         let leads_to_another = all.iter().any(|dir| dir.starts_with(&inner));
-        OF_KAFKA.contains(&entry.name.as_str())
+        KAFKA_FILES.contains(&entry.name.as_str())
             || (entry.is_dir && is_named_like_a_log && !leads_to_another)
     };
     let endangered: Vec<&DirEntry> = entries.iter().filter(is_endangered).collect();
     let is_of_kafka = |entry: &&&DirEntry| {
-        OF_KAFKA.contains(&entry.name.as_str()) || (entry.is_dir && holds_a_log(fs, path, entry))
+        KAFKA_FILES.contains(&entry.name.as_str()) || (entry.is_dir && holds_a_log(fs, path, entry))
     };
     let of_kafka = endangered.iter().filter(is_of_kafka);
     let of_kafka: Vec<&DirEntry> = of_kafka.take(SHOWN_COUNT_MAX).copied().collect();

@@ -6,7 +6,7 @@ use crate::LogId;
 /// Regression: a removal's failed attempt to claim a log released the claim of a running scan. The removal's retry then renamed the log
 /// during the scan, which took the whole directory offline.
 #[test]
-fn a_claim_that_is_refused_leaves_the_one_that_stands() {
+fn a_refused_claim_does_not_release_the_existing_one() {
     let catalog = Arc::new(Catalog::default());
     let key = LogKey {
         log: LogId::new(Uuid::from_u128(7)),

@@ -88,7 +88,7 @@ pub struct ProducerEntry {
     /// The last batches of the current epoch, oldest first, at most five.
     pub(super) batches: Vec<RememberedBatch>,
     /// Whether `batches` may lack earlier batches that are in the log, because a snapshot keeps only the last batch.
-    pub(super) is_abridged: bool,
+    pub(super) may_lack_batches: bool,
     pub(super) last_timestamp: WallMillis,
     /// -1 before the first marker.
     pub(super) coordinator_epoch: i32,
@@ -102,7 +102,7 @@ impl Default for ProducerEntry {
         Self {
             epoch: None,
             batches: Vec::new(),
-            is_abridged: false,
+            may_lack_batches: false,
             last_timestamp: WallMillis::NONE,
             coordinator_epoch: -1,
             txn_first_offset: None,
@@ -157,7 +157,7 @@ impl ProducerEntry {
     pub(super) fn forgotten_below(&self) -> Option<Offset> {
         let earliest = self.batches.first()?;
         let has_room = self.batches.len() < BATCHES_MAX;
-        (self.is_abridged && has_room).then_some(earliest.at.base_offset)
+        (self.may_lack_batches && has_room).then_some(earliest.at.base_offset)
     }
 
     /// Restores the batches that a snapshot left out. `earlier` yields this producer's batches below [`Self::forgotten_below`], newest
@@ -174,9 +174,9 @@ impl ProducerEntry {
                 at: AppendedBatch::of(&header),
             };
             self.batches.insert(0, batch);
-            self.is_abridged = batch.has_predecessors();
+            self.may_lack_batches = batch.has_predecessors();
         }
-        self.is_abridged = false;
+        self.may_lack_batches = false;
     }
 
     pub(super) fn check_epoch(&self, append: &ProducerAppend) -> Result<(), ProducerError> {
@@ -273,7 +273,7 @@ impl ProducerEntry {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batches.clear();
-            self.is_abridged = false;
+            self.may_lack_batches = false;
         }
     }
 

@@ -180,7 +180,7 @@ fn read_entry(c: &mut Cursor<'_>) -> Option<(ProducerId, ProducerEntry)> {
         id,
         ProducerEntry {
             epoch,
-            is_abridged: batches.iter().any(RememberedBatch::has_predecessors),
+            may_lack_batches: batches.iter().any(RememberedBatch::has_predecessors),
             batches,
             last_timestamp,
             coordinator_epoch,

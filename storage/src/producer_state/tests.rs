@@ -138,7 +138,7 @@ fn the_last_five_batches_are_recognised() {
 }
 
 #[test]
-fn sequences_go_on_over_the_wrap() {
+fn sequences_continue_after_wrapping() {
     let mut states = ProducerStates::new(Offset::ZERO);
     let across = append(0, i32::MAX - 1, 4);
     assert_eq!(across.last_sequence, sequence(1));
@@ -159,7 +159,7 @@ fn sequences_go_on_over_the_wrap() {
 /// A check sees the batches staged before it in the same group, both for sequence order and for duplicates. If the write fails, the state
 /// is unchanged.
 #[test]
-fn a_group_sees_what_it_prepared_and_leaves_no_trace_if_it_fails() {
+fn staged_batches_are_checked_but_apply_only_on_commit() {
     let mut states = ProducerStates::new(Offset::ZERO);
     let (first, second) = (append(0, 0, 2), append(0, 2, 3));
     add(&mut states, &first, placed(0, 2));
@@ -187,7 +187,7 @@ fn a_group_sees_what_it_prepared_and_leaves_no_trace_if_it_fails() {
 }
 
 #[test]
-fn a_coordinator_is_held_to_its_epoch_only() {
+fn a_coordinator_append_skips_the_sequence_check() {
     let mut states = ProducerStates::new(Offset::ZERO);
     add(&mut states, &append(3, 0, 1), placed(0, 1));
     let check = |append: &ProducerAppend| {
@@ -463,7 +463,7 @@ proptest! {
     }
 
     #[test]
-    fn noise_is_no_snapshot(bytes in vec(any::<u8>(), 0..120), with_crc in any::<bool>()) {
+    fn decoding_random_bytes_never_panics(bytes in vec(any::<u8>(), 0..120), with_crc in any::<bool>()) {
         let mut bytes = bytes;
         if with_crc && bytes.len() > 6 {
             let crc = crc32c::crc32c(&bytes[6..]).to_be_bytes();

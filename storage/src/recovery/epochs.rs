@@ -4,7 +4,7 @@
 
 use std::io;
 
-use super::{Fault, FileKind, Home, Offset, OpenError, ReadError, Site};
+use super::{Fault, FileKind, LogContext, Offset, OpenError, ReadError, SegmentDir};
 use crate::checkpoint::{LEADER_EPOCH_FILE, decode_epochs, encode_epochs};
 use crate::checksums::is_damage;
 use crate::epoch_cache::EpochCache;
@@ -30,7 +30,7 @@ pub(super) struct Epochs {
 ///
 /// That is needed only if the checkpoint was lost or damaged, or if a crash restored an older log start after the checkpoint was shortened.
 pub(super) fn find(
-    site: &Site,
+    site: &LogContext,
     log_start: Offset,
     segments: impl Iterator<Item = (Offset, u64)>,
 ) -> Result<Epochs, OpenError> {
@@ -47,7 +47,7 @@ pub(super) fn find(
 }
 
 /// Reads the checkpoint. A missing or damaged file yields no epochs.
-pub(crate) fn read(home: &Home) -> Result<EpochCache, OpenError> {
+pub(crate) fn read(home: &SegmentDir) -> Result<EpochCache, OpenError> {
     let path = home.dir.join(LEADER_EPOCH_FILE);
     match home.checksums.read(LEADER_EPOCH_FILE, FILE_BYTES_MAX) {
         Ok(bytes) => Ok(decode_epochs(&bytes).unwrap_or_else(|error| {
@@ -69,7 +69,7 @@ pub(crate) fn read(home: &Home) -> Result<EpochCache, OpenError> {
 ///
 /// Retention shortens the checkpoint before it removes a segment, so this holds even if the journal has lost its record of that.
 pub(crate) fn start_after_retention(
-    home: &Home,
+    home: &SegmentDir,
     first: Offset,
 ) -> Result<Option<Offset>, OpenError> {
     Ok(read(home)?
@@ -80,7 +80,7 @@ pub(crate) fn start_after_retention(
 }
 
 /// Shortens the checkpoint of a closed log to a new log start. The caller syncs the directory.
-pub(crate) fn note_start(home: &Home, start: Offset) -> Result<(), OpenError> {
+pub(crate) fn note_start(home: &SegmentDir, start: Offset) -> Result<(), OpenError> {
     let mut epochs = read(home)?;
     if epochs.truncate_from_start(start) {
         home.checksums
@@ -91,7 +91,7 @@ pub(crate) fn note_start(home: &Home, start: Offset) -> Result<(), OpenError> {
 
 /// Writes `epochs` to the checkpoint if they differ. An unchanged file needs no sync, because it was synced before its rename. The caller
 /// syncs the directory.
-pub(crate) fn write_if_changed(home: &Home, epochs: &EpochCache) -> Result<(), Fault> {
+pub(crate) fn write_if_changed(home: &SegmentDir, epochs: &EpochCache) -> Result<(), Fault> {
     let text = encode_epochs(epochs);
     let files = [(LEADER_EPOCH_FILE, text.as_bytes())];
     match home.checksums.read(LEADER_EPOCH_FILE, FILE_BYTES_MAX) {
@@ -101,13 +101,13 @@ pub(crate) fn write_if_changed(home: &Home, epochs: &EpochCache) -> Result<(), F
 }
 
 /// Removes the checkpoint, so that the next opening reads the epochs from the batches.
-pub(super) fn discard(home: &Home) -> Result<(), Fault> {
+pub(super) fn discard(home: &SegmentDir) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.dir.join(LEADER_EPOCH_FILE))).map_err(Fault::of_call)
 }
 
 /// The epochs of the batches that begin below `end`.
 fn scan(
-    site: &Site,
+    site: &LogContext,
     segments: impl Iterator<Item = (Offset, u64)>,
     end: Offset,
 ) -> Result<EpochCache, OpenError> {

@@ -14,7 +14,7 @@ use crate::segment::checked::IndexCursor;
 use crate::segment::reader::BatchReader;
 use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
-use crate::segment::{FileKind, Home, Segment};
+use crate::segment::{FileKind, Segment, SegmentDir};
 
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -57,14 +57,14 @@ struct Run {
     epoch: Option<LeaderEpoch>,
     is_single: bool,
     /// Whether the run directly follows a zeroed range, which may have overwritten part of its base offset.
-    is_exposed: bool,
+    is_after_zeros: bool,
     /// Whether a neighbour, the index or an end of the segment confirms the offsets.
     is_confirmed: bool,
 }
 
 /// Reads a whole segment, and finds its intact pieces and its holes. `file` is the file with its size, or `None` if it is missing.
 pub(crate) fn survey(
-    home: &Arc<Home>,
+    home: &Arc<SegmentDir>,
     outline: Outline<'_>,
     file: Option<(&dyn File, u64)>,
 ) -> Result<Contents, ScanError> {
@@ -90,7 +90,7 @@ pub(crate) fn survey(
 }
 
 fn read_runs(
-    home: &Arc<Home>,
+    home: &Arc<SegmentDir>,
     Outline { base, next, .. }: Outline<'_>,
     file: &dyn File,
     size: u64,
@@ -150,7 +150,7 @@ fn read_runs(
                 offsets,
                 epoch,
                 is_single: true,
-                is_exposed: exposed == Some(position),
+                is_after_zeros: exposed == Some(position),
                 is_confirmed: is_as_indexed == Some(true),
             }),
         }
@@ -234,7 +234,7 @@ fn confirm(runs: &mut [Run], outline: Outline<'_>) {
         let end_after = runs.get(at + 1).map_or(end, |after| after.offsets.start);
         runs[at].is_confirmed = run.is_confirmed
             || !run.is_single
-            || (run.offsets.start == start_before && !run.is_exposed)
+            || (run.offsets.start == start_before && !run.is_after_zeros)
             || run.offsets.end == end_after;
     }
 }
@@ -261,7 +261,7 @@ impl Outline<'_> {
             && position == run.bytes.start
             && offset < self.recovery_point
             && self.recovery_point < run.offsets.end;
-        is_inside && (run.is_confirmed || !(jumps || run.is_exposed))
+        is_inside && (run.is_confirmed || !(jumps || run.is_after_zeros))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Lists a log's files, after completing or removing the leftovers of operations that a crash interrupted.
 
-use super::{Fault, FileKind, Home, Offset, OpenError, ReadError};
+use super::{Fault, FileKind, Offset, OpenError, ReadError, SegmentDir};
 use crate::compact::swap::{CLEANED, INDEX_KINDS, SWAP};
 use crate::fs::OpenMode;
 use crate::log::aside;
@@ -28,7 +28,7 @@ impl Listing {
 }
 
 /// Lists a log's directory. First replaces segments with their complete `.swap` copies, and deletes all other temporary files.
-pub(super) fn tidy(home: &Home) -> Result<Listing, OpenError> {
+pub(super) fn tidy(home: &SegmentDir) -> Result<Listing, OpenError> {
     let entries = home.fs.list(&home.dir).map_err(Fault::of_call)?;
     let mut files = Vec::new();
     let mut swaps = Vec::new();
@@ -61,7 +61,7 @@ pub(super) fn tidy(home: &Home) -> Result<Listing, OpenError> {
     })
 }
 
-fn remove(home: &Home, name: &str) -> Result<(), Fault> {
+fn remove(home: &SegmentDir, name: &str) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.dir.join(name))).map_err(Fault::of_call)
 }
 
@@ -69,7 +69,7 @@ fn remove(home: &Home, name: &str) -> Result<(), Fault> {
 ///
 /// A copy ends where its last original ended, so every segment that starts within the copy's offsets is one of its originals.
 fn finish_swap(
-    home: &Home,
+    home: &SegmentDir,
     base: Offset,
     files: &mut Vec<(Offset, FileKind)>,
 ) -> Result<(), OpenError> {
@@ -103,7 +103,7 @@ fn finish_swap(
 }
 
 /// Removes the files of a segment.
-pub(crate) fn remove_segment(home: &Home, base: Offset) -> Result<(), Fault> {
+pub(crate) fn remove_segment(home: &SegmentDir, base: Offset) -> Result<(), Fault> {
     for kind in FileKind::ALL {
         ignore_missing(home.fs.remove(&home.path(base, kind))).map_err(Fault::of_call)?;
     }

@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use super::epochs::Epochs;
 use super::leftovers::{self, Listing};
-use super::{Fault, FileKind, Found, LogState, Offset, OpenError, ReadError, Site, epochs};
+use super::{
+    Fault, FileKind, LoadedLog, LogContext, LogState, Offset, OpenError, ReadError, epochs,
+};
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
 use crate::index::{INDEX_BYTES_MAX, IndexEntry, OffsetEntry, SegmentIndex};
-use crate::log::{Growing, Transactions, files, index_limits, observe};
+use crate::log::{ActiveSegmentState, Transactions, files, index_limits, observe};
 use crate::producer_state::ProducerStates;
 use crate::segment::checked::CheckedReader;
 use crate::segment::scan::{HeaderScan, ScanError, first_timestamp};
@@ -19,7 +21,7 @@ use crate::segment::{Segment, write_index_files};
 use crate::view::LogView;
 
 /// Loads a clean log. Returns `None` if its files do not match the journal, in which case the log needs recovery.
-pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenError> {
+pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedLog>, OpenError> {
     let Some(mut found) = load_segments(site, state)? else {
         return Ok(None);
     };
@@ -64,7 +66,10 @@ pub(crate) fn load(site: &Site, state: &LogState) -> Result<Option<Found>, OpenE
 }
 
 /// As [`load`], but without the log's epochs and producers.
-pub(crate) fn load_segments(site: &Site, state: &LogState) -> Result<Option<Found>, OpenError> {
+pub(crate) fn load_segments(
+    site: &LogContext,
+    state: &LogState,
+) -> Result<Option<LoadedLog>, OpenError> {
     super::check_metadata(site)?;
     let listing = leftovers::tidy(&site.home)?;
     let Some((sealed, active)) = split(site, state, &listing)? else {
@@ -73,7 +78,7 @@ pub(crate) fn load_segments(site: &Site, state: &LogState) -> Result<Option<Foun
     let first = sealed.first().map_or(state.active_base, |(base, _)| *base);
     if sealed.is_empty() && active.is_none() {
         // Create an empty segment file, so that the journal is not the only record of the log end.
-        files::keep_end(&site.home, 1, state.active_base)?;
+        files::ensure_active_file(&site.home, 1, state.active_base)?;
     }
     let mut segments = Vec::with_capacity(sealed.len() + 1);
     // A crash during retention can leave segments below the log start. They are loaded too, and the next retention pass deletes them.
@@ -91,7 +96,7 @@ pub(crate) fn load_segments(site: &Site, state: &LogState) -> Result<Option<Foun
     let growing = open_active(site, state, active.as_ref())?;
     let home = Arc::clone(&site.home);
     segments.push(Arc::new(Segment::growing(state.active_base, home, active)));
-    Ok(Some(Found {
+    Ok(Some(LoadedLog {
         log_start: first.max(state.log_start).min(state.log_end),
         log_end: state.log_end,
         segments,
@@ -178,7 +183,11 @@ type Split = (Vec<(Offset, u64)>, Option<Arc<dyn File>>);
 
 /// The sealed segments with their sizes, and the file of the active one if it has been made; `None` if the files
 /// contradict the journal.
-fn split(site: &Site, state: &LogState, listing: &Listing) -> Result<Option<Split>, OpenError> {
+fn split(
+    site: &LogContext,
+    state: &LogState,
+    listing: &Listing,
+) -> Result<Option<Split>, OpenError> {
     let mut sealed = Vec::with_capacity(listing.bases.len());
     let mut active = None;
     for base in &listing.bases {
@@ -204,14 +213,14 @@ fn split(site: &Site, state: &LogState, listing: &Listing) -> Result<Option<Spli
     Ok(Some((sealed, active)))
 }
 
-pub(super) fn rebuild_index(site: &Site, base: Offset, size: u64) -> Result<(), OpenError> {
+pub(super) fn rebuild_index(site: &LogContext, base: Offset, size: u64) -> Result<(), OpenError> {
     let path = site.home.path(base, FileKind::Log);
     let file = site
         .home
         .fs
         .open(&path, OpenMode::Read)
         .map_err(Fault::of_call)?;
-    let mut growing = Growing::new(base, &site.config.segment);
+    let mut growing = ActiveSegmentState::new(base, &site.config.segment);
     scan_into(&mut growing, &*file, base, size, None)?;
     // The scan added the entries in ascending order, so closing the index cannot fail.
     let _ = growing.index.close();
@@ -221,12 +230,12 @@ pub(super) fn rebuild_index(site: &Site, base: Offset, size: u64) -> Result<(), 
 
 /// Rebuilds the writer's state of the active segment from its index files, and from the batches after the last index entry.
 fn open_active(
-    site: &Site,
+    site: &LogContext,
     state: &LogState,
     file: Option<&Arc<dyn File>>,
-) -> Result<Growing, OpenError> {
+) -> Result<ActiveSegmentState, OpenError> {
     let base = state.active_base;
-    let mut growing = Growing::new(base, &site.config.segment);
+    let mut growing = ActiveSegmentState::new(base, &site.config.segment);
     growing.created = Some(site.now);
     let Some(file) = file else {
         return Ok(growing);
@@ -246,7 +255,7 @@ fn open_active(
     Ok(growing)
 }
 
-fn read_index(site: &Site, base: Offset, size: u64) -> Option<SegmentIndex> {
+fn read_index(site: &LogContext, base: Offset, size: u64) -> Option<SegmentIndex> {
     let read = |kind: FileKind| {
         site.home
             .checksums
@@ -264,7 +273,7 @@ fn read_index(site: &Site, base: Offset, size: u64) -> Option<SegmentIndex> {
 }
 
 fn scan_into(
-    growing: &mut Growing,
+    growing: &mut ActiveSegmentState,
     file: &dyn File,
     base: Offset,
     size: u64,

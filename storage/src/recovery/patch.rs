@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use super::salvage::{age_of, inherit_indexes, remove_indexes, write_segment};
-use super::{Fault, FileKind, Offset, OpenError, Site, epochs, leftovers};
+use super::salvage::{inherit_indexes, modified_time, remove_indexes, write_segment};
+use super::{Fault, FileKind, LogContext, Offset, OpenError, epochs, leftovers};
 use crate::batch::{BatchHeader, Batches, LogOrder, filler, is_filler, placeholder};
 use crate::fs::write_all_at;
 use crate::ids::LeaderEpoch;
@@ -78,10 +78,10 @@ impl Patch {
         (rest.start <= rest.end).then_some(patch)
     }
 
-    pub(crate) fn apply(&self, site: &Site) -> Result<(), OpenError> {
+    pub(crate) fn apply(&self, site: &LogContext) -> Result<(), OpenError> {
         let (home, (hole, epoch), offsets) = (&site.home, &self.hole, &self.offsets);
         let sync_names = || home.fs.sync_dir(&home.dir).map_err(Fault::of_sync_dir);
-        let modified = age_of(home, Some(hole.start))?.unwrap_or(site.now);
+        let modified = modified_time(home, Some(hole.start))?.unwrap_or(site.now);
         let write = |base: Offset, bytes: &[u8]| {
             if base == hole.start {
                 remove_indexes(home, base)?;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::intact::{self, Contents, Hole, Outline, Piece};
 use super::{
-    Fault, FileKind, Home, LeaderEpoch, LogState, Offset, OpenError, ReadError, Site, epochs,
-    leftovers, load,
+    Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, SegmentDir,
+    epochs, leftovers, load,
 };
 use crate::batch::{HEADER_SIZE, SPAN_MAX, placeholder};
 use crate::compact::swap::SWAP;
@@ -38,7 +38,7 @@ impl Part<'_> {
 }
 
 /// Salvages the segment that begins at `base`, whose file may be missing. It rebuilds the indexes too.
-pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(), OpenError> {
+pub(super) fn salvage(site: &LogContext, state: &LogState, base: Offset) -> Result<(), OpenError> {
     let home = &site.home;
     let next = leftovers::tidy(home)?
         .bases
@@ -106,7 +106,7 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
     }
     let modified = match stat {
         Some(stat) => stat.modified,
-        None => age_of(home, next)?.unwrap_or(site.now),
+        None => modified_time(home, next)?.unwrap_or(site.now),
     };
     let replaced = (!is_whole && size > 0).then_some(site.now);
     let mut sizes: Vec<_> = parts
@@ -139,20 +139,23 @@ pub(super) fn salvage(site: &Site, state: &LogState, base: Offset) -> Result<(),
     Ok(())
 }
 
-fn open(home: &Home, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
+fn open(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
     open_if_there(&*home.fs, &home.path(base, FileKind::Log), OpenMode::Read)
         .map_err(Fault::of_call)
 }
 
 /// The modification time of the segment at `base`, if it exists. Retention expires a hole by the modification time of its file.
-pub(super) fn age_of(home: &Home, base: Option<Offset>) -> Result<Option<WallMillis>, Fault> {
+pub(super) fn modified_time(
+    home: &SegmentDir,
+    base: Option<Offset>,
+) -> Result<Option<WallMillis>, Fault> {
     let file = base.map(|base| open(home, base)).transpose()?.flatten();
     file.map(|file| Ok(file.stat().map_err(Fault::of_call)?.modified))
         .transpose()
 }
 
 /// Whether the disk holds the same batches as the page cache.
-fn is_intact_on_disk(home: &Home, base: Offset, size: u64) -> Result<bool, Fault> {
+fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool, Fault> {
     let (Some(cached), Some(stored)) = (open(home, base)?, open(home, base)?) else {
         return Ok(false);
     };
@@ -205,7 +208,7 @@ fn placeholders<'a>((offsets, before): &Hole, epochs: &EpochCache) -> Vec<(Offse
 /// Writes `parts` as the segments that replace a damaged one, whose intact batches span `intact`. `aborted` is the transaction index for
 /// the offsets after `intact`, if it is known. If `replaced` is set, the damaged file is set aside with that timestamp.
 fn put_in_place(
-    home: &Home,
+    home: &SegmentDir,
     (intact, aborted): (Range<Offset>, Option<&[u8]>),
     mut parts: Vec<(Offset, Part<'_>)>,
     (modified, replaced): (WallMillis, Option<WallMillis>),
@@ -255,7 +258,7 @@ fn put_in_place(
 
 /// Writes a log file under a temporary name, syncs it, and gives it the name `path`.
 pub(super) fn write_segment(
-    home: &Home,
+    home: &SegmentDir,
     path: &std::path::Path,
     modified: WallMillis,
     fill: impl FnOnce(&dyn File) -> Result<(), Fault>,
@@ -274,12 +277,12 @@ pub(super) fn write_segment(
 
 /// Prepares the indexes of a new segment at `start` that is split off the segment at `base`. The whole transaction index is copied, because
 /// a segment ignores the entries outside its own offsets.
-pub(super) fn inherit_indexes(home: &Home, base: Offset, start: Offset) -> Result<(), Fault> {
+pub(super) fn inherit_indexes(home: &SegmentDir, base: Offset, start: Offset) -> Result<(), Fault> {
     let aborted = aborted_files::read(home, base).map_err(Fault::of_call)?;
     replace_indexes(home, start, aborted.as_deref())
 }
 
-fn replace_indexes(home: &Home, start: Offset, aborted: Option<&[u8]>) -> Result<(), Fault> {
+fn replace_indexes(home: &SegmentDir, start: Offset, aborted: Option<&[u8]>) -> Result<(), Fault> {
     remove_indexes(home, start)?;
     match aborted {
         Some(bytes) => write_file(home, start, FileKind::TransactionIndex, bytes),
@@ -287,11 +290,11 @@ fn replace_indexes(home: &Home, start: Offset, aborted: Option<&[u8]>) -> Result
     }
 }
 
-pub(super) fn remove_indexes(home: &Home, base: Offset) -> Result<(), Fault> {
+pub(super) fn remove_indexes(home: &SegmentDir, base: Offset) -> Result<(), Fault> {
     remove(home, base, FileKind::OffsetIndex)?;
     remove(home, base, FileKind::TimeIndex)
 }
 
-fn remove(home: &Home, base: Offset, kind: FileKind) -> Result<(), Fault> {
+fn remove(home: &SegmentDir, base: Offset, kind: FileKind) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.path(base, kind))).map_err(Fault::of_call)
 }

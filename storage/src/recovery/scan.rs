@@ -5,15 +5,15 @@ use std::sync::Arc;
 use super::intact::next_batch;
 use super::leftovers::{self, Listing};
 use super::{
-    Fault, FileKind, LeaderEpoch, LogState, Offset, OpenError, ReadError, Recovered, ScanError,
-    Site, epochs,
+    Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, Recovered,
+    ScanError, epochs,
 };
 use crate::batch::{BatchHeader, CheckError, LogOrder};
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
-use crate::log::{Found, Growing, Transactions, aside, files, observe};
+use crate::log::{ActiveSegmentState, LoadedLog, Transactions, aside, files, observe};
 use crate::producer_state::ProducerStates;
-use crate::segment::linked::{self, Names};
+use crate::segment::linked::{self, HardLinks};
 use crate::segment::reader::BatchReader;
 use crate::segment::{Segment, placeholder_in, write_index_files};
 use crate::time::WallMillis;
@@ -26,7 +26,7 @@ struct Scanned {
     /// The position at which the valid batches end.
     size: u64,
     file_size: u64,
-    growing: Growing,
+    growing: ActiveSegmentState,
     epochs: Vec<(LeaderEpoch, Offset)>,
     end: LogOrder,
     is_hole: bool,
@@ -47,7 +47,7 @@ struct Outcome {
 
 /// Scans an unclean log, cuts it at its last valid batch and makes everything durable. If a segment has to be
 /// salvaged first, the error names it.
-pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenError> {
+pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<Recovered, OpenError> {
     let listing = leftovers::tidy(&site.home)?;
     let mut outcome = scan(site, state, &listing)?;
     let last = outcome.scanned.last();
@@ -61,7 +61,7 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
         }
         .into());
     }
-    site.doubt_if(outcome.may_have_gone_on(state, &listing))?;
+    site.doubt_if(outcome.may_have_been_longer(state, &listing))?;
     if outcome.log_end < state.log_start {
         // The log was restarted beyond its old end, and the crash came before the old segments were deleted.
         outcome.drop_everything(&listing);
@@ -74,7 +74,7 @@ pub(super) fn recover(site: &Site, state: &LogState) -> Result<Recovered, OpenEr
     })
 }
 
-fn scan(site: &Site, state: &LogState, listing: &Listing) -> Result<Outcome, OpenError> {
+fn scan(site: &LogContext, state: &LogState, listing: &Listing) -> Result<Outcome, OpenError> {
     // Always include the journal's active segment. If a clean log's files do not match the journal, it was written to after its last
     // record.
     let from = state
@@ -122,7 +122,7 @@ fn scan(site: &Site, state: &LogState, listing: &Listing) -> Result<Outcome, Ope
 
 /// The valid size of a segment below the recovery point. This is its file size, unless a truncation started the next segment and crashed
 /// before it shortened this file.
-fn trusted_size(site: &Site, base: Offset, next: Option<Offset>) -> Result<u64, OpenError> {
+fn trusted_size(site: &LogContext, base: Offset, next: Option<Offset>) -> Result<u64, OpenError> {
     let file = open(site, base, OpenMode::Read)?;
     let size = file.stat().map_err(Fault::of_call)?.len;
     let segment = Arc::new(Segment::sealed(base, Arc::clone(&site.home), size));
@@ -150,13 +150,13 @@ fn trusted_size(site: &Site, base: Offset, next: Option<Offset>) -> Result<u64, 
     }
 }
 
-fn open(site: &Site, base: Offset, mode: OpenMode) -> Result<Arc<dyn File>, OpenError> {
+fn open(site: &LogContext, base: Offset, mode: OpenMode) -> Result<Arc<dyn File>, OpenError> {
     let path = site.home.path(base, FileKind::Log);
     Ok(site.home.fs.open(&path, mode).map_err(Fault::of_call)?)
 }
 
 fn scan_segment(
-    site: &Site,
+    site: &LogContext,
     (base, next): (Offset, Option<Offset>),
     order: LogOrder,
     known: (&LogState, &EpochCache),
@@ -168,7 +168,7 @@ fn scan_segment(
         file: Arc::clone(&file),
         size: 0,
         file_size,
-        growing: Growing::new(base, &site.config.segment),
+        growing: ActiveSegmentState::new(base, &site.config.segment),
         epochs: Vec::new(),
         end: order,
         is_hole: false,
@@ -267,7 +267,7 @@ impl Scanned {
 impl Outcome {
     /// Whether the files suggest that the log was longer. The journal's recovery point may be out of date, so what looks like an
     /// unfinished write may be a synced record that was damaged later.
-    fn may_have_gone_on(&self, state: &LogState, listing: &Listing) -> bool {
+    fn may_have_been_longer(&self, state: &LogState, listing: &Listing) -> bool {
         let has_cut_tail = self.scanned.last().is_some_and(Scanned::has_tail);
         // A roll leaves a snapshot that is named after the next segment, even if that segment is now empty or missing.
         let has_lost_segment = listing
@@ -296,7 +296,7 @@ impl Outcome {
 
 /// Durably applies the result of the scan to the log's files, and returns the state to record in the journal.
 fn apply(
-    site: &Site,
+    site: &LogContext,
     state: &LogState,
     outcome: Outcome,
     listing: &Listing,
@@ -316,11 +316,11 @@ fn apply(
     let epochs = epochs_of(site, state, &outcome)?;
     epochs::write_if_changed(home, &epochs)?;
     let log_end = outcome.log_end;
-    let mut found = Found {
+    let mut found = LoadedLog {
         log_start: state.log_start.min(log_end),
         log_end,
         segments: Vec::new(),
-        active: Growing::new(log_end, &site.config.segment),
+        active: ActiveSegmentState::new(log_end, &site.config.segment),
         written_epochs: epochs.clone(),
         epochs,
         producers: ProducerStates::new(log_end),
@@ -371,7 +371,7 @@ fn apply(
         }
     }
     if count == 0 {
-        files::keep_end(home, 1, log_end)?;
+        files::ensure_active_file(home, 1, log_end)?;
         found
             .segments
             .push(Arc::new(Segment::growing(log_end, Arc::clone(home), None)));
@@ -384,7 +384,7 @@ fn apply(
 /// Truncates a segment's file to `size` bytes, syncs it and returns it. A hard-linked file must not change, so it is replaced with a copy
 /// if it is too long or will be appended to.
 fn cut(
-    site: &Site,
+    site: &LogContext,
     (base, file): (Offset, Arc<dyn File>),
     size: u64,
     is_active: bool,
@@ -392,7 +392,7 @@ fn cut(
     let path = site.home.path(base, FileKind::Log);
     let is_longer = size < file.stat().map_err(Fault::of_call)?.len;
     if (is_longer || is_active)
-        && linked::names(&*file, &path).map_err(Fault::of_call)? != Names::Own
+        && linked::names(&*file, &path).map_err(Fault::of_call)? != HardLinks::Own
     {
         return linked::replace_with_copy(&*site.home.fs, &path, &*file, size);
     }
@@ -404,7 +404,11 @@ fn cut(
     Ok(file)
 }
 
-fn epochs_of(site: &Site, state: &LogState, outcome: &Outcome) -> Result<EpochCache, OpenError> {
+fn epochs_of(
+    site: &LogContext,
+    state: &LogState,
+    outcome: &Outcome,
+) -> Result<EpochCache, OpenError> {
     let trusted = outcome.trusted.iter().copied();
     let mut epochs = epochs::find(site, state.log_start, trusted)?.all;
     // In the scanned range, the batches replace the checkpoint's entries. Those entries may include an epoch whose batches were cut off.
@@ -422,9 +426,9 @@ fn epochs_of(site: &Site, state: &LogState, outcome: &Outcome) -> Result<EpochCa
 
 /// Writes the producer snapshot unless the log `stays_bare`, syncs the directory, and returns the state to record in the journal.
 fn finish(
-    site: &Site,
+    site: &LogContext,
     state: &LogState,
-    found: &Found,
+    found: &LoadedLog,
     stays_bare: bool,
 ) -> Result<LogState, OpenError> {
     let (home, log_end) = (&site.home, found.log_end);

@@ -14,16 +14,16 @@ use std::sync::{Arc, MutexGuard, Weak};
 use ottla_platform::sync::Mutex;
 use rustix::io::Errno;
 
-use super::linked::{self, Names};
+use super::linked::{self, HardLinks};
 use super::open_files::OpenFiles;
-use super::{FileKind, Home};
+use super::{FileKind, SegmentDir};
 use crate::directory::Fault;
 use crate::fs::{File, FileStat, OpenMode};
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
 /// A range of at least this size always holds a descriptor, because it is sent with `sendfile`. Only a few such ranges fit in a response.
-const SENT_BYTES_MIN: u64 = 64 << 10;
+const SENDFILE_BYTES_MIN: u64 = 64 << 10;
 /// The reference count of a file that no range refers to. One reference is the segment's, and the other is the caller's.
 const OWN_REFERENCES: usize = 2;
 
@@ -31,7 +31,7 @@ const OWN_REFERENCES: usize = 2;
 pub(crate) struct SegmentFile {
     this: Weak<Self>,
     base: Offset,
-    home: Arc<Home>,
+    home: Arc<SegmentDir>,
     /// Held to borrow, open or close the descriptor, and never during a read, a write or a sync.
     state: Mutex<State>,
     /// Whether there were writes that no sync has covered.
@@ -45,13 +45,13 @@ struct State {
     closed_as: Option<Identity>,
     /// Whether the file was used since `close_if_idle` last examined it.
     is_used: bool,
-    name: Name,
+    name: PathState,
 }
 
 /// Whether the segment's path still refers to this file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Name {
-    /// The path refers to this file, and `give_up_name` is called before that changes.
+pub(crate) enum PathState {
+    /// The path refers to this file, and `prepare_for_unlink` is called before that changes.
     #[default]
     Kept,
     /// The file may be renamed or removed at any time, because the segment has left its log or the log was closed.
@@ -83,7 +83,11 @@ impl Identity {
 
 impl SegmentFile {
     /// Creates the handle for the segment at `base`. `open` is the file, if the caller has already opened it.
-    pub(super) fn new(base: Offset, home: Arc<Home>, open: Option<Arc<dyn File>>) -> Arc<Self> {
+    pub(super) fn new(
+        base: Offset,
+        home: Arc<SegmentDir>,
+        open: Option<Arc<dyn File>>,
+    ) -> Arc<Self> {
         let file = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             base,
@@ -125,8 +129,8 @@ impl SegmentFile {
     }
 
     /// Whether the segment has left its log, so that its files may be gone.
-    pub(super) fn has_left(&self) -> bool {
-        self.lock().name != Name::Kept
+    pub(super) fn is_detached(&self) -> bool {
+        self.lock().name != PathState::Kept
     }
 
     fn use_if_open(&self) -> Option<Arc<dyn File>> {
@@ -167,11 +171,11 @@ impl SegmentFile {
     /// Returns the file through which a range of `len` bytes reads. A small range keeps a descriptor only if plenty are available, because
     /// a response may have more small ranges than the process has descriptors.
     pub(super) fn for_range(self: &Arc<Self>, len: u64) -> io::Result<Arc<dyn File>> {
-        // Take the reference first. A concurrent `give_up_name` then either sees it and keeps the file open, or finishes before `hold`
-        // checks the file.
+        // Take the reference first. A concurrent `prepare_for_unlink` then either sees it and keeps the file open, or finishes before
+        // `hold` checks the file.
         let reference: Arc<dyn File> = Arc::<Self>::clone(self);
         let descriptor = self.hold()?;
-        let keeps_it = len >= SENT_BYTES_MIN || self.table().is_none_or(OpenFiles::has_plenty);
+        let keeps_it = len >= SENDFILE_BYTES_MIN || self.table().is_none_or(OpenFiles::has_plenty);
         Ok(if keeps_it { descriptor } else { reference })
     }
 
@@ -180,7 +184,7 @@ impl SegmentFile {
             return Ok(Arc::clone(file));
         }
         // Only a reader with an outdated view gets here. This is not damage, and the reader can retry with the current view.
-        if state.name == Name::Lost {
+        if state.name == PathState::Lost {
             return Err(Errno::AGAIN.into());
         }
         match self.open_same(state.closed_as, mode) {
@@ -188,7 +192,9 @@ impl SegmentFile {
                 self.keep(state, Arc::clone(&file));
                 Ok(file)
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound && state.name != Name::Kept => {
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound && state.name != PathState::Kept =>
+            {
                 Err(Errno::AGAIN.into())
             }
             Err(error) => Err(error),
@@ -208,10 +214,10 @@ impl SegmentFile {
     }
 
     /// Records that the file may be renamed or removed, and opens it if ranges refer to it. If opening fails, the state is at least
-    /// `Name::Unguarded`, and the call may be repeated.
-    pub(crate) fn give_up_name(self: Arc<Self>, name: Name) -> io::Result<()> {
+    /// `PathState::Unguarded`, and the call may be repeated.
+    pub(crate) fn prepare_for_unlink(self: Arc<Self>, name: PathState) -> io::Result<()> {
         let mut state = self.lock();
-        state.name = state.name.max(Name::Unguarded);
+        state.name = state.name.max(PathState::Unguarded);
         if Arc::strong_count(&self) > OWN_REFERENCES && self.table().is_none_or(OpenFiles::can_pin)
         {
             match self.open(&mut state, OpenMode::Existing) {
@@ -244,7 +250,7 @@ impl SegmentFile {
             }
             return false;
         }
-        if is_held || (state.name != Name::Kept && Arc::strong_count(&self) > OWN_REFERENCES) {
+        if is_held || (state.name != PathState::Kept && Arc::strong_count(&self) > OWN_REFERENCES) {
             return false;
         }
         let Some(Ok(identity)) = state.open.as_deref().map(Identity::of) else {
@@ -272,9 +278,9 @@ impl SegmentFile {
         let file = self.hold().map_err(Fault::of_call)?;
         let (fs, path) = (&*self.home.fs, self.home.path(self.base, FileKind::Log));
         match linked::names(&*file, &path).map_err(Fault::of_call)? {
-            Names::Own => self.set_len(size).map_err(Fault::of_call),
-            Names::Others => Ok(()),
-            Names::Shared => {
+            HardLinks::Own => self.set_len(size).map_err(Fault::of_call),
+            HardLinks::Others => Ok(()),
+            HardLinks::Shared => {
                 let copy = linked::replace_with_copy(fs, &path, &*file, size)?;
                 // The old descriptor is held and therefore still open, so the number of open files stays the same.
                 self.lock().open = Some(copy);

@@ -92,7 +92,7 @@ impl<'a> IndexFiles<'a> {
             Ok((file, true)) => return Some(file),
             Ok((_, false)) => crate::checksums::mismatch(),
             // An old view may still read a segment that retention has removed.
-            Err(_) if self.segment.file.has_left() => return None,
+            Err(_) if self.segment.file.is_detached() => return None,
             Err(error) => error,
         };
         // Only a damaged or missing file is rebuilt. Other errors may be transient.

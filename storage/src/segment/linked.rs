@@ -15,7 +15,7 @@ use crate::log::aside::copy_bytes;
 
 /// Where the hard links to an open segment file are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Names {
+pub(crate) enum HardLinks {
     /// The file has no link outside the log.
     Own,
     /// The file is in the log, and has another link elsewhere.
@@ -25,15 +25,15 @@ pub(crate) enum Names {
 }
 
 /// Classifies the hard links of `file`, which was opened as `path`.
-pub(crate) fn names(file: &dyn File, path: &Path) -> io::Result<Names> {
+pub(crate) fn names(file: &dyn File, path: &Path) -> io::Result<HardLinks> {
     let open = file.fd().map(rustix::fs::fstat).transpose()?;
     let Some(open) = open.filter(|open| open.st_nlink > 0) else {
-        return Ok(Names::Own);
+        return Ok(HardLinks::Own);
     };
     match rustix::fs::stat(path) {
-        Ok(named) if named.st_ino == open.st_ino && open.st_nlink == 1 => Ok(Names::Own),
-        Ok(named) if named.st_ino == open.st_ino => Ok(Names::Shared),
-        Ok(_) | Err(Errno::NOENT) => Ok(Names::Others),
+        Ok(named) if named.st_ino == open.st_ino && open.st_nlink == 1 => Ok(HardLinks::Own),
+        Ok(named) if named.st_ino == open.st_ino => Ok(HardLinks::Shared),
+        Ok(_) | Err(Errno::NOENT) => Ok(HardLinks::Others),
         Err(error) => Err(error.into()),
     }
 }

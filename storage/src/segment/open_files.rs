@@ -16,8 +16,8 @@ use ottla_platform::sync::Mutex;
 use super::file::SegmentFile;
 
 /// The maximum number of files that are visited before a file is opened. A written file is closed at its third visit, so the number of open
-/// files exceeds the target by a fraction of 3 / `LOOKS_MAX`, even if the disk keeps up.
-const LOOKS_MAX: usize = 64;
+/// files exceeds the target by a fraction of 3 / `VISITS_MAX`, even if the disk keeps up.
+const VISITS_MAX: usize = 64;
 /// Files may be pinned while fewer than this many are open, however low the limit is.
 const PINNED_MIN: usize = 16;
 
@@ -49,7 +49,7 @@ pub(crate) struct OpenFiles {
     count: AtomicUsize,
     log_count: AtomicUsize,
     /// The open files in round-robin order. The queue may also hold stale entries for files that have been dropped.
-    turns: Mutex<VecDeque<Weak<SegmentFile>>>,
+    eviction_queue: Mutex<VecDeque<Weak<SegmentFile>>>,
 }
 
 impl OpenFiles {
@@ -58,7 +58,7 @@ impl OpenFiles {
             limit: AtomicUsize::new(limit.max(1)),
             count: AtomicUsize::new(0),
             log_count: AtomicUsize::new(0),
-            turns: Mutex::default(),
+            eviction_queue: Mutex::default(),
         }
     }
 
@@ -98,8 +98,8 @@ impl OpenFiles {
 
     pub(super) fn add(&self, file: Weak<SegmentFile>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
-        let mut turns = self.turns.lock();
-        if turns.len() > 2 * count + LOOKS_MAX {
+        let mut turns = self.eviction_queue.lock();
+        if turns.len() > 2 * count + VISITS_MAX {
             turns.retain(|file| file.strong_count() > 0);
         }
         turns.push_back(file);
@@ -119,13 +119,13 @@ impl OpenFiles {
 
     /// Removes the next file to visit from the queue.
     fn next(&self) -> Option<Arc<SegmentFile>> {
-        let mut turns = self.turns.lock();
+        let mut turns = self.eviction_queue.lock();
         std::iter::from_fn(|| turns.pop_front()).find_map(|file| file.upgrade())
     }
 
     /// Closes idle files if too many are open. Returns whether another one fits below the limit.
     pub(super) fn make_room(&self) -> bool {
-        for _ in 0..LOOKS_MAX.min(self.count()) {
+        for _ in 0..VISITS_MAX.min(self.count()) {
             if self.count() < self.target() {
                 break;
             }
@@ -134,7 +134,7 @@ impl OpenFiles {
             if file.close_if_idle(self.count() < self.limit()) {
                 self.note_closed();
             } else {
-                self.turns.lock().push_back(turn);
+                self.eviction_queue.lock().push_back(turn);
             }
         }
         self.count() < self.limit()

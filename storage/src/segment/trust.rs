@@ -14,7 +14,7 @@ use crate::ids::Offset;
 use crate::time::MonoMillis;
 
 /// How long bytes are trusted at most.
-const LATELY: Duration = Duration::from_secs(10);
+const TRUST_PERIOD: Duration = Duration::from_secs(10);
 
 /// The time at which some bytes were known to be intact, and the segment's revocation count at that time.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +70,8 @@ impl Trust {
     pub(crate) fn verified(&self, now: MonoMillis) -> Option<Verified> {
         let last = self.verified.load();
         let (verified, stamp) = last.as_deref()?;
-        self.holds(*stamp, now, LATELY).then(|| verified.clone())
+        self.holds(*stamp, now, TRUST_PERIOD)
+            .then(|| verified.clone())
     }
 
     pub(crate) fn note_verified(&self, verified: Verified, now: MonoMillis) {
@@ -83,7 +84,7 @@ impl Written {
     /// Records a write that begins at `position`, with `offset` as its first offset.
     pub(crate) fn note(&mut self, trust: &Trust, position: u64, offset: Offset, now: MonoMillis) {
         let [_, newer] = self.0;
-        if !newer.is_some_and(|mark| trust.holds(mark.stamp, now, LATELY / 2)) {
+        if !newer.is_some_and(|mark| trust.holds(mark.stamp, now, TRUST_PERIOD / 2)) {
             let mark = Mark {
                 position,
                 offset,
@@ -96,12 +97,12 @@ impl Written {
     /// Whether everything from `position` on was written lately.
     pub(crate) fn covers(&self, trust: &Trust, position: u64, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
-        marks.any(|mark| mark.position <= position && trust.holds(mark.stamp, now, LATELY))
+        marks.any(|mark| mark.position <= position && trust.holds(mark.stamp, now, TRUST_PERIOD))
     }
 
     /// Whether everything from `offset` on was written lately.
     pub(crate) fn covers_offset(&self, trust: &Trust, offset: Offset, now: MonoMillis) -> bool {
         let mut marks = self.0.iter().flatten();
-        marks.any(|mark| mark.offset <= offset && trust.holds(mark.stamp, now, LATELY))
+        marks.any(|mark| mark.offset <= offset && trust.holds(mark.stamp, now, TRUST_PERIOD))
     }
 }

@@ -38,7 +38,7 @@ impl<'a> VisibleSegment<'a> {
 
     /// Converts a scan error into a `ReadError`. If the error indicates damage, also marks the segment as suspect.
     pub(crate) fn fault(&self, source: ScanError) -> ReadError {
-        self.segment.judge(&source);
+        self.segment.mark_suspect_if_damaged(&source);
         ReadError::Segment {
             base: self.base(),
             source,

@@ -6,8 +6,8 @@ use std::ops::ControlFlow;
 use super::error::{RejectReason, RejectedRecord, ValidateError};
 use super::{Check, Checked, Policy, TimestampType, check_size};
 use crate::batch::{
-    BatchView, BuildError, CompressError, Compression, DecompressError, HEADER_SIZE, Outline,
-    Packer, WalkError, WalkLimits, seal, walk,
+    BatchView, BuildError, CompressError, Compression, Compressor, DecompressError, HEADER_SIZE,
+    Outline, WalkError, WalkLimits, seal, walk,
 };
 use crate::time::WallMillis;
 
@@ -46,7 +46,7 @@ pub(super) fn check(
     let mut copy = if source == target {
         None
     } else {
-        Some(Copy::new(target, policy)?)
+        Some(Recompressor::new(target, policy)?)
     };
     let mut verdict = Verdict::default();
     let out = copy.as_mut().map(|copy| copy as &mut dyn Write);
@@ -144,15 +144,15 @@ pub(super) fn is_time_in_range(timestamp: WallMillis, policy: &Policy, now: Wall
 }
 
 /// Recompresses the records with another codec. Their uncompressed bytes do not change.
-struct Copy {
+struct Recompressor {
     codec: Compression,
-    packer: Packer,
+    packer: Compressor,
     size_max: usize,
 }
 
-impl Copy {
+impl Recompressor {
     fn new(codec: Compression, policy: &Policy) -> Result<Self, ValidateError> {
-        let packer = Packer::new(codec, &policy.levels, vec![0; HEADER_SIZE]);
+        let packer = Compressor::new(codec, &policy.levels, vec![0; HEADER_SIZE]);
         Ok(Self {
             codec,
             packer: packer.map_err(|source| cannot_compress(codec, source))?,
@@ -169,7 +169,7 @@ impl Copy {
     }
 }
 
-impl Write for Copy {
+impl Write for Recompressor {
     /// Fails as soon as the output exceeds the size limit, so that an oversized batch is never buffered in full.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.packer.written() > self.size_max {

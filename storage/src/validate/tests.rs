@@ -117,7 +117,7 @@ fn a_flipped_bit_is_corruption_and_nothing_else() {
 }
 
 #[test]
-fn a_lying_header_is_refused() {
+fn an_invalid_header_is_rejected() {
     refuses!(
         patched(57, &2_i32.to_be_bytes()),
         ValidateError::OffsetRange { count: 2, .. }
@@ -158,7 +158,7 @@ fn a_lying_header_is_refused() {
 }
 
 #[test]
-fn lying_records_are_refused() {
+fn malformed_records_are_rejected() {
     refuses!(
         patched(HEADER_SIZE, &[2]),
         ValidateError::Malformed(RecordError::Malformed { index: 0 })
@@ -320,7 +320,7 @@ fn a_claimed_maximum_is_recomputed_where_records_are_read() {
 }
 
 #[test]
-fn zstd_needs_a_request_that_knows_it() {
+fn zstd_is_rejected_in_old_produce_versions() {
     let mut records = builder(Compression::Zstd).build().unwrap();
     let early = Arrival {
         accepts_zstd: false,
@@ -410,7 +410,7 @@ fn lz4_that_java_does_not_read_is_refused() {
 
 /// The limit applies to each record, not to the sum of all records.
 #[test]
-fn a_record_may_take_so_much_after_decompression() {
+fn the_decompressed_size_of_each_record_is_limited() {
     let size = good()[HEADER_SIZE..].len() / 3 - 1;
     for (record_size_max, is_taken) in [(size, true), (size - 1, false)] {
         let policy = Policy {
@@ -439,7 +439,7 @@ fn a_record_may_take_so_much_after_decompression() {
 /// A few compressed bytes may expand to gigabytes. A check with a small budget stops early, and succeeds when repeated with a larger
 /// budget.
 #[test]
-fn a_check_stops_where_its_work_ends() {
+fn a_check_stops_when_its_budget_is_exhausted() {
     let value = vec![0; 3 << 20];
     let record = NewRecord {
         timestamp: NOW,
@@ -529,7 +529,7 @@ proptest! {
     /// A batch with a valid CRC but corrupt contents never causes a panic. If it passes full validation, followers and recovery accept it
     /// too.
     #[test]
-    fn what_passes_is_a_batch(
+    fn an_accepted_batch_is_valid_in_a_log(
         damage in vec((21..200_usize, any::<u8>()), 0..6),
         codec in proptest::sample::select(Compression::ALL.to_vec()),
         target in proptest::option::of(proptest::sample::select(Compression::ALL.to_vec())),

@@ -14,9 +14,9 @@ use crate::epoch_cache::EpochCache;
 use crate::fs::{File, StdFs};
 use crate::ids::Offset;
 use crate::index::{AbortedIndex, AbortedTransaction};
-use crate::log::{Growing, SegmentConfig, VisibleTransactions, observe};
+use crate::log::{ActiveSegmentState, SegmentConfig, VisibleTransactions, observe};
 use crate::segment::scan::ScanError;
-use crate::segment::{Home, Segment};
+use crate::segment::{Segment, SegmentDir};
 use crate::time::WallMillis;
 
 /// The last bytes of an excerpt: the format version, and the magic.
@@ -133,7 +133,7 @@ impl LogView {
             .ok_or_else(invalid)?;
         let base = first.header().base_offset().min(start);
         let (mut growing, mut epochs, mut log_end) = (
-            Growing::new(base, &SegmentConfig::default()),
+            ActiveSegmentState::new(base, &SegmentConfig::default()),
             EpochCache::new(),
             start,
         );
@@ -154,7 +154,7 @@ impl LogView {
         transactions.aborted = aborted.snapshot();
         let mut segment = Segment::growing(
             base,
-            Arc::new(Home::new(Arc::new(StdFs), PathBuf::new())),
+            Arc::new(SegmentDir::new(Arc::new(StdFs), PathBuf::new())),
             Some(file),
         );
         segment.is_excerpt = true;
@@ -272,8 +272,6 @@ impl LogView {
     /// deleted or compacted meanwhile.
     pub fn pin(&self, from: Offset) -> Vec<Arc<dyn File>> {
         let segments = self.segments.iter().skip(self.segment_at(from));
-        segments
-            .map(|segment| segment.lasting_file() as _)
-            .collect()
+        segments.map(|segment| segment.file_handle() as _).collect()
     }
 }

@@ -26,7 +26,7 @@ pub(crate) type States = BTreeMap<LogKey, LogState>;
 
 /// The files of the write-ahead log in a directory that is not being written to.
 #[derive(Debug)]
-pub(crate) struct Leftovers<'a> {
+pub(crate) struct WriteAheadFiles<'a> {
     fs: &'a dyn Fs,
     dir: &'a Path,
     names: BTreeSet<FileName>,
@@ -35,7 +35,7 @@ pub(crate) struct Leftovers<'a> {
 }
 
 /// The entries that one file has for one segment, in the order of their positions.
-struct Patch<'a> {
+struct SegmentEntries<'a> {
     segment: PathBuf,
     log_dir: PathBuf,
     base: Offset,
@@ -55,7 +55,7 @@ pub(crate) struct Comparison {
 
 /// Replays and removes the write-ahead log at startup. `listing` holds the entries of the data directory.
 pub(crate) fn at_start(directory: &Directory, listing: &[DirEntry]) -> Result<(), JournalError> {
-    let leftovers = Leftovers::among(&*directory.fs, &directory.path, listing);
+    let leftovers = WriteAheadFiles::among(&*directory.fs, &directory.path, listing);
     if leftovers.names.is_empty() {
         return Ok(());
     }
@@ -120,7 +120,7 @@ fn after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
     }
 }
 
-impl<'a> Leftovers<'a> {
+impl<'a> WriteAheadFiles<'a> {
     pub(crate) fn among(fs: &'a dyn Fs, dir: &'a Path, listing: &[DirEntry]) -> Self {
         let mut names = BTreeSet::new();
         let mut marked = BTreeSet::new();
@@ -164,7 +164,7 @@ impl<'a> Leftovers<'a> {
     fn visit(
         &self,
         states: &States,
-        each: &mut dyn FnMut(Vec<Patch<'_>>) -> Result<(), JournalError>,
+        each: &mut dyn FnMut(Vec<SegmentEntries<'_>>) -> Result<(), JournalError>,
     ) -> Result<Vec<PathBuf>, JournalError> {
         let mut damaged = Vec::new();
         for name in &self.names {
@@ -191,7 +191,11 @@ impl<'a> Leftovers<'a> {
         Ok(bytes)
     }
 
-    fn patches<'e>(&self, states: &States, entries: &'e mut [Entry<'_>]) -> Vec<Patch<'e>> {
+    fn patches<'e>(
+        &self,
+        states: &States,
+        entries: &'e mut [Entry<'_>],
+    ) -> Vec<SegmentEntries<'e>> {
         entries.sort_unstable_by_key(|entry| (entry.key, entry.base, entry.position));
         let patch = |entries: &'e [Entry<'e>]| {
             let first = entries.first()?;
@@ -199,7 +203,7 @@ impl<'a> Leftovers<'a> {
             let log_dir = self
                 .dir
                 .join(log_dir_name(&state.topic, first.key.partition));
-            Some(Patch {
+            Some(SegmentEntries {
                 segment: log_dir.join(FileKind::Log.name(first.base)),
                 log_dir,
                 base: first.base,
@@ -211,8 +215,12 @@ impl<'a> Leftovers<'a> {
         of_segments.filter_map(patch).collect()
     }
 
-    fn apply(&self, patches: Vec<Patch<'_>>, threads: Threads) -> Result<(), JournalError> {
-        let apply = |patch: Patch<'_>| {
+    fn apply(
+        &self,
+        patches: Vec<SegmentEntries<'_>>,
+        threads: Threads,
+    ) -> Result<(), JournalError> {
+        let apply = |patch: SegmentEntries<'_>| {
             let applied = patch.apply(self.fs).map_err(source_of);
             applied.map_err(failed_at(&patch.segment))
         };
@@ -221,7 +229,7 @@ impl<'a> Leftovers<'a> {
     }
 }
 
-impl Patch<'_> {
+impl SegmentEntries<'_> {
     /// Writes the entries to the segment even if it seems to have them: after a failed sync, they may be only in the page cache.
     fn apply(&self, fs: &dyn Fs) -> Result<(), Fault> {
         let found = open_if_there(fs, &self.segment, OpenMode::Existing).map_err(Fault::of_call)?;

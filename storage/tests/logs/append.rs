@@ -73,7 +73,7 @@ fn an_old_view_still_reads_what_it_saw_after_truncation_and_retention() {
 }
 
 #[test]
-fn a_group_is_one_unit_and_sees_what_was_prepared_before() {
+fn a_group_is_atomic_and_sees_its_earlier_batches() {
     let bench = bench();
     let config = Arc::new(LogConfig::default());
     let mut log = bench.create(key(0), &config).unwrap();
@@ -347,7 +347,7 @@ fn a_batch_larger_than_a_segment_is_refused_and_a_follower_takes_it() {
 }
 
 #[test]
-fn a_timestamp_leads_to_the_first_record_that_late() {
+fn a_lookup_finds_the_first_record_at_or_after_a_timestamp() {
     let bench = bench();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     for i in 0..50_i64 {
@@ -514,7 +514,7 @@ fn a_follower_refuses_what_would_break_its_log() {
 }
 
 #[test]
-fn an_empty_follower_begins_at_a_batch_that_holds_its_end() {
+fn an_empty_follower_accepts_a_batch_that_straddles_its_end() {
     let bench = bench();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     log.restart_at(offset(12), arrival().now).unwrap();
@@ -553,7 +553,7 @@ fn a_log_start_within_a_segment_hides_records_and_survives_reopening() {
 /// KAFKA-10706: elections without a record leave epochs at the log end. A truncation to that offset must remove them, or the follower would
 /// fetch with the same epoch forever.
 #[test]
-fn a_truncation_to_the_log_end_takes_the_epochs_that_begin_there() {
+fn a_truncation_to_the_log_end_removes_epochs_without_records() {
     let bench = bench();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_values(&mut log, epoch(1), &["a"]);
@@ -569,7 +569,7 @@ fn a_truncation_to_the_log_end_takes_the_epochs_that_begin_there() {
 
 /// KAFKA-7415: a leader epoch is remembered although nothing was ever written in it.
 #[test]
-fn a_leader_epoch_without_a_record_is_remembered_by_a_stop_in_order() {
+fn a_leader_epoch_without_records_survives_a_clean_close() {
     let bench = bench();
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_values(&mut log, epoch(1), &["a"]);

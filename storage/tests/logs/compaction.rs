@@ -96,7 +96,7 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
 }
 
 #[test]
-fn a_record_without_a_key_goes() {
+fn a_record_without_a_key_is_removed() {
     let (_disk, bench, mut log) = open(&config());
     append_values(&mut log, epoch(1), &["nobody", "looks", "for", "these"]);
     put(&mut log, &[("a", Some("1"))]);
@@ -205,7 +205,7 @@ fn the_header_of_the_last_expired_tombstone_stays() {
 }
 
 #[test]
-fn batches_keep_all_but_the_records_that_go() {
+fn cleaning_changes_a_batch_only_by_removing_records() {
     for codec in Compression::ALL {
         let (_disk, bench, mut log) = open(&config());
         let stamp = |sequence| ProducerStamp {
@@ -648,7 +648,7 @@ fn readers_keep_what_they_hold_through_a_round() {
 /// Regression: a round kept the replaced segments open until it finished, so cleaning a large log needed twice its disk space.
 #[cfg(target_os = "linux")]
 #[test]
-fn what_a_round_has_replaced_goes_while_it_goes_on() {
+fn replaced_segments_are_freed_during_the_round() {
     let dir = tempfile::tempdir().unwrap();
     let bench = start(Arc::new(StdFs), dir.path()).unwrap();
     let mut log = bench.create(key(0), &config()).unwrap();
@@ -814,7 +814,7 @@ fn a_log_may_be_compacted_and_cut_at_its_front() {
 
 /// Regression: retention deleted a file during a round. The cleaner mistook that for damage, and skipped the log until the next start.
 #[test]
-fn segments_that_retention_takes_away_beside_a_round_are_not_missed() {
+fn retention_during_a_round_is_not_mistaken_for_damage() {
     let config = cut_at_its_front();
     let (disk, bench, mut log) = open(&config);
     for round in 0..60 {
@@ -872,7 +872,7 @@ fn nothing_above_the_high_watermark_or_the_recovery_point_is_cleaned() {
 
 /// A follower that copies a compacted log gets the same log. If it truncates inside an offset gap, a later crash loses nothing.
 #[test]
-fn a_follower_takes_gaps_and_cuts_in_them() {
+fn a_follower_copies_offset_gaps_and_truncates_inside_them() {
     let (_disk, bench, mut leader) = open(&config());
     for round in 0..60 {
         let own = format!("key {round}");

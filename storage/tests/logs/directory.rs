@@ -66,7 +66,7 @@ fn a_directory_of_another_node_cluster_or_version_is_refused() {
 
 /// A first start can crash at any step. The next start must still recognise the directory as ottla's.
 #[test]
-fn a_first_start_that_was_cut_short_is_taken_up() {
+fn an_interrupted_first_start_can_be_repeated() {
     let first_start = |disk: &SimDisk| {
         start_with(Arc::new(disk.mount()), Path::new(DATA), |options| {
             options.tuning.ballast_bytes = 4096;
@@ -312,7 +312,7 @@ fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
 /// Regression: a truncation that hit a full disk was retried after its log was deleted. The retry took the directory offline, or removed
 /// files of the next log with that name.
 #[test]
-fn a_truncation_that_met_a_full_disk_ends_with_its_log() {
+fn a_truncation_is_not_retried_after_its_log_is_deleted() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let mut log = bench.create(key(0), &small_config()).unwrap();
@@ -360,7 +360,7 @@ fn a_file_that_was_cut_several_times_ends_at_the_last_cut() {
 }
 
 #[test]
-fn a_disk_that_is_full_at_start_is_one_clear_line() {
+fn a_full_disk_at_start_gives_a_clear_error() {
     let disk = SimDisk::new();
     disk.limit_space(Some(10_000));
     let refused = start_with(Arc::new(disk.mount()), Path::new(DATA), |options| {
@@ -541,7 +541,7 @@ fn a_removal_that_met_a_full_disk_is_done_again_and_takes_only_its_own_log() {
 /// Regression: a retried removal had no descriptor to check the directory's topic id. It renamed the log of a recreated topic over the old
 /// log, which took the data directory offline.
 #[test]
-fn a_removal_that_is_done_again_leaves_the_name_to_whoever_has_it_by_then() {
+fn a_retried_removal_spares_a_new_log_with_the_same_name() {
     let config = small_config();
     let anew = LogKey {
         log: LogId::new(Uuid::from_u128(0xdef)),
@@ -747,7 +747,7 @@ fn a_log_without_a_leader_keeps_its_high_watermark() {
 
 /// KAFKA-13403: a deletion can remove files that another job expects. That must not count as a disk failure.
 #[test]
-fn a_file_that_a_deletion_took_is_no_failure_of_the_disk() {
+fn an_already_deleted_file_is_not_a_disk_failure() {
     let root = tempfile::tempdir().unwrap();
     let bench = start(Arc::new(StdFs), root.path()).unwrap();
     let retention = RetentionConfig {
@@ -803,7 +803,7 @@ fn a_start_removes_only_what_was_being_removed() {
 
 /// Regression: the power failed between a removal's rename and its journal record. The replica could then never return to this node.
 #[test]
-fn a_log_that_was_put_away_is_not_missed() {
+fn a_log_renamed_for_removal_is_not_reported_missing() {
     for suffix in ["-delete", "-stray", "-stray.2"] {
         let disk = SimDisk::new();
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
@@ -848,7 +848,7 @@ fn a_clean_start_opens_no_log() {
 }
 
 #[test]
-fn a_call_that_does_not_come_back_is_seen_to_age() {
+fn the_age_of_a_blocked_call_grows() {
     let disk = SimDisk::new();
     let bench = start_with(Arc::new(disk.mount()), Path::new(DATA), |options| {
         options.tuning.threads = 1;
@@ -949,13 +949,13 @@ impl Drop for SetOnDrop<'_> {
 
 /// Removes logs during a recovery scan, as the broker does when the metadata shows that their topic was replaced.
 #[derive(Debug, Default)]
-struct TakesAway {
+struct RemovesLogsDuringScan {
     dir: OnceLock<Weak<LogDir>>,
     heard: Mutex<Vec<LogEvent>>,
     failures: Mutex<Vec<DirectoryEvent>>,
 }
 
-impl LogEvents for TakesAway {
+impl LogEvents for RemovesLogsDuringScan {
     fn partition(&self, _: LogKey, event: LogEvent) {
         let mut heard = self.heard.lock().unwrap();
         heard.push(event);
@@ -986,7 +986,7 @@ fn a_log_is_scanned_or_taken_away_and_never_both_at_once() {
     }
     drop(bench);
     let (events, clock) = (
-        Arc::new(TakesAway::default()),
+        Arc::new(RemovesLogsDuringScan::default()),
         Arc::new(TestClock::default()),
     );
     let (for_dir, for_events) = (Arc::clone(&clock), Arc::clone(&events));

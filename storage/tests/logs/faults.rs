@@ -16,13 +16,13 @@ use crate::support::*;
 const DATA: &str = "/data";
 
 /// A directory on a simulated disk that can run out of file descriptors.
-struct Poor {
+struct FaultBench {
     disk: SimDisk,
     bench: Bench,
     config: Arc<LogConfig>,
 }
 
-impl Poor {
+impl FaultBench {
     fn new() -> Self {
         let disk = SimDisk::new();
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
@@ -38,7 +38,7 @@ impl Poor {
     }
 
     /// Runs the I/O thread's work for a while without descriptors, and then with them. The directory must stay online.
-    fn starve_and_feed(&self) {
+    fn run_without_then_with_descriptors(&self) {
         for is_spent in [true, false] {
             self.disk.spend_descriptors(is_spent);
             for _ in 0..3 {
@@ -65,7 +65,7 @@ impl Poor {
 /// Regression: the directory went offline, and a node without another data directory exited.
 #[test]
 fn an_append_without_descriptors_fails_and_the_next_one_is_taken() {
-    let poor = Poor::new();
+    let poor = FaultBench::new();
     let mut log = poor.create();
     poor.disk.spend_descriptors(true);
     let first = placed_batch(offset(0), epoch(1), &["a"]);
@@ -85,7 +85,7 @@ fn an_append_without_descriptors_fails_and_the_next_one_is_taken() {
 
 #[test]
 fn a_log_is_opened_and_recovered_once_there_are_descriptors() {
-    let poor = Poor::new();
+    let poor = FaultBench::new();
     let mut log = poor.create();
     append_many(&mut log, 30);
     poor.bench.close(log);
@@ -95,31 +95,31 @@ fn a_log_is_opened_and_recovered_once_there_are_descriptors() {
         matches!(refused, Err(OpenError::OutOfResources { .. })),
         "{refused:?}"
     );
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     append_many(&mut poor.create(), 3);
 
     poor.disk.kill();
     let bench = start(Arc::new(poor.disk.mount()), Path::new(DATA)).unwrap();
-    let poor = Poor { bench, ..poor };
+    let poor = FaultBench { bench, ..poor };
     poor.disk.spend_descriptors(true);
     poor.bench.recover(&poor.config);
     assert_eq!(poor.bench.dir.unrecovered(), [key(0)]);
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     assert_eq!(contents(&poor.create()).len(), 33);
 }
 
 #[test]
 fn file_work_that_found_no_descriptors_is_done_again() {
-    let poor = Poor::new();
+    let poor = FaultBench::new();
     let mut log = poor.create();
     append_many(&mut log, 3);
     log.request_flush();
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     assert_eq!(log.flushed_end(), offset(3));
 
     append_many(&mut log, 30);
     log.truncate_to(offset(10), arrival().now).unwrap();
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     assert!(log.is_ready());
     append_many(&mut log, 30);
     poor.bench.dir.run_pending();
@@ -134,7 +134,7 @@ fn file_work_that_found_no_descriptors_is_done_again() {
         ..(*poor.config).clone()
     }));
     log.apply_retention(arrival().now, log.log_end());
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     let mut files = poor.bench.files();
     files.retain(|name| name.ends_with(".log"));
     assert_eq!(files, [format!("{:020}.log", log.log_end().get())]);
@@ -142,7 +142,7 @@ fn file_work_that_found_no_descriptors_is_done_again() {
     let done = Box::new(|result: Result<_, _>| result.unwrap());
     let dir = &poor.bench.dir;
     dir.delete(key(0), Some(log), Duration::ZERO, done);
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     let names = poor.bench.fs.list(Path::new(DATA)).unwrap();
     assert!(!names.iter().any(|entry| entry.is_dir), "{names:?}");
 }
@@ -151,7 +151,7 @@ fn file_work_that_found_no_descriptors_is_done_again() {
 /// happened if the truncation's journal record hit a full disk.
 #[test]
 fn a_truncation_that_meets_a_shortage_leaves_the_log_as_it_was() {
-    let poor = Poor::new();
+    let poor = FaultBench::new();
     let mut log = poor.create();
     let expected = append_many(&mut log, 60);
     poor.bench.close(log);
@@ -177,19 +177,19 @@ fn a_truncation_that_meets_a_shortage_leaves_the_log_as_it_was() {
     assert!(poor.bench.dir.is_disk_full());
     poor.disk.refuse_writes(false);
     assert_eq!((contents(&log), log.flushed_end()), (expected, offset(60)));
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     append_many(&mut log, 1);
     poor.bench.settle();
     assert_eq!(log.flushed_end(), offset(61));
     assert_eq!(cut(&mut log).unwrap(), offset(3));
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     assert_eq!(append_many(&mut log, 1)[0].0, 3);
 }
 
 /// Regression: the next flush forgot the failed cut and marked the log clean. The truncated records were served after the next start.
 #[test]
 fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
-    let poor = Poor::new();
+    let poor = FaultBench::new();
     let mut log = poor.create();
     let expected = append_many(&mut log, 5);
     log.truncate_to(offset(3), arrival().now).unwrap();
@@ -198,7 +198,7 @@ fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
     let events = poor.bench.events.directory.lock().unwrap().clone();
     assert!(events.contains(&DirectoryEvent::DiskFull));
     poor.disk.refuse_cuts(false);
-    poor.starve_and_feed();
+    poor.run_without_then_with_descriptors();
     poor.bench.settle();
     let first = Path::new(DATA).join(format!("{TOPIC}-0/{:020}.log", 0));
     let size = poor.disk.read(&first).unwrap().len() as u64;
@@ -209,8 +209,8 @@ fn a_cut_segment_is_shortened_again_if_there_was_no_room_for_it() {
 /// Regression: retention retried the removal of a segment after the follower had restarted its log. The retry deleted the new segment,
 /// which had the same name.
 #[test]
-fn a_log_that_begins_anew_waits_for_what_retention_could_not_take_away_yet() {
-    let poor = Poor::new();
+fn a_log_restart_waits_for_pending_retention_retries() {
+    let poor = FaultBench::new();
     let mut log = poor.create();
     append_many(&mut log, 60);
     poor.bench.settle();
@@ -242,7 +242,7 @@ fn a_log_that_begins_anew_waits_for_what_retention_could_not_take_away_yet() {
 /// Regression: a directory whose reads all failed stayed online, so clients retried on it forever.
 #[test]
 fn a_read_that_fails_takes_the_directory_offline() {
-    let poor = Poor::new();
+    let poor = FaultBench::new();
     let mut log = poor.create();
     append_many(&mut log, 60);
     poor.bench.dir.run_pending();
@@ -258,7 +258,7 @@ fn a_read_that_fails_takes_the_directory_offline() {
 /// Regression: damage in one partition took the whole directory offline, if a truncation found it while rebuilding the producer state.
 #[test]
 fn a_truncated_log_that_can_not_be_read_concerns_only_itself() {
-    let poor = Poor::new();
+    let poor = FaultBench::new();
     let mut log = poor.create();
     append_many(&mut log, 60);
     poor.bench.dir.run_pending();

@@ -54,10 +54,10 @@ fn a_sync_ages_only_after_the_time_that_its_bytes_take() {
     for (bytes, age_ms) in [(640_000, 30), (1, 50)] {
         append_values(&mut log, epoch(1), &[&"x".repeat(bytes)]);
         log.request_flush();
-        let (watchman, (tell, age)) = (Arc::clone(&bench), sync_channel(1));
+        let (observer, (tell, age)) = (Arc::clone(&bench), sync_channel(1));
         disk.during_next_sync(move || {
-            watchman.clock.advance(Duration::from_millis(50));
-            tell.send(watchman.dir.oldest_call_age()).unwrap();
+            observer.clock.advance(Duration::from_millis(50));
+            tell.send(observer.dir.oldest_call_age()).unwrap();
         });
         bench.dir.run_pending();
         assert_eq!(age.try_recv(), Ok(Duration::from_millis(age_ms)));
@@ -71,11 +71,11 @@ fn a_watched_read_ages_only_after_the_time_that_other_reads_take() {
     let (bench, mut log) = open(&disk, &Arc::default());
     append_many(&mut log, 1);
     let age_after = |seconds| {
-        let watchman = Arc::clone(&bench);
+        let observer = Arc::clone(&bench);
         let (tell, age) = sync_channel(1);
         disk.during_next_read(move || {
-            watchman.clock.advance(Duration::from_secs(seconds));
-            tell.send(watchman.dir.oldest_call_age()).unwrap();
+            observer.clock.advance(Duration::from_secs(seconds));
+            tell.send(observer.dir.oldest_call_age()).unwrap();
         });
         contents(&log);
         age.try_recv().unwrap().as_secs()

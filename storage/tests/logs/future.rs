@@ -14,12 +14,12 @@ use uuid::Uuid;
 use crate::support::*;
 
 /// The two directories, on one disk.
-struct Two {
+struct DirPair {
     from: Bench,
     to: Bench,
 }
 
-impl Two {
+impl DirPair {
     fn start(disk: &SimDisk) -> Self {
         let start = |path: &str, id| {
             start_with(Arc::new(disk.mount()), Path::new(path), |options| {
@@ -60,7 +60,7 @@ impl Two {
 }
 
 /// Applies one random operation to the log.
-fn use_it(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) {
+fn apply_random_operation(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) {
     let at = |rng: &mut Rng, log: &PartitionLog| {
         let (start, end) = (log.log_start().get(), log.log_end().get());
         let span = u64::try_from(end - start).unwrap();
@@ -94,13 +94,13 @@ fn use_it(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) {
 fn a_log_that_is_in_use_moves_whole() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
-        let two = Two::start(&SimDisk::new());
+        let two = DirPair::start(&SimDisk::new());
         let config = small_config();
         let mut log = two.from.create(key(0), &config).unwrap();
         append_many(&mut log, 40);
         let mut future = two.begin();
         for _ in 0..rng.below(8) {
-            use_it(&mut log, &two.from, &mut rng);
+            apply_random_operation(&mut log, &two.from, &mut rng);
             if rng.chance(70) {
                 future.catch_up(&log.view(), &mut |_, _| true).unwrap();
             }
@@ -137,7 +137,7 @@ fn no_power_cut_during_a_move_costs_a_record() {
     let mut moved = 0;
     for changes in 0.. {
         let disk = SimDisk::new();
-        let two = Two::start(&disk);
+        let two = DirPair::start(&disk);
         let config = small_config();
         let mut log = two.from.create(key(0), &config).unwrap();
         append_many(&mut log, 25);
@@ -153,7 +153,7 @@ fn no_power_cut_during_a_move_costs_a_record() {
         disk.call_off_crash();
         disk.crash(changes);
         drop(two);
-        let two = Two::start(&disk);
+        let two = DirPair::start(&disk);
         two.from.recover(&config);
         two.to.recover(&config);
         let home = if two.from.dir.log(key(0)).is_some() {
@@ -177,7 +177,7 @@ fn no_power_cut_during_a_move_costs_a_record() {
 #[test]
 fn a_full_disk_or_a_caller_that_gives_up_leaves_the_log_where_it_is() {
     let disk = SimDisk::new();
-    let two = Two::start(&disk);
+    let two = DirPair::start(&disk);
     let mut log = two.from.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 50);
     let mut future = two.begin();

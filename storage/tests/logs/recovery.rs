@@ -596,7 +596,7 @@ fn only_a_flush_moves_the_recovery_point() {
 
 /// KIP-516: a directory with the right name may hold the log of an earlier topic with that name, or files that an operator copied there.
 #[test]
-fn a_log_is_not_opened_as_another_topics() {
+fn a_log_with_another_topic_id_is_refused() {
     for is_clean in [true, false] {
         let disk = SimDisk::new();
         let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();

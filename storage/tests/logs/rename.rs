@@ -21,7 +21,7 @@ fn newer() -> LogKey {
 
 /// S11: a crash after any step of two renames and their reversal costs no record.
 #[test]
-fn a_kept_log_survives_a_crash_at_every_step_of_making_way() {
+fn a_kept_log_survives_a_crash_at_every_step_of_a_rename() {
     let config = small_config();
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();

@@ -61,7 +61,7 @@ fn empty_at(end: u32) -> (String, u64) {
 }
 
 #[test]
-fn it_takes_whole_segments_from_the_front_up_to_the_high_watermark() {
+fn retention_deletes_whole_segments_up_to_the_high_watermark() {
     let bench = start(Arc::new(SimDisk::new().mount()), Path::new(DATA)).unwrap();
     let mut log = bench.create(key(0), &config(kept_up_to(2500))).unwrap();
     append_many(&mut log, 100);
@@ -104,7 +104,7 @@ fn a_log_that_nobody_writes_to_expires_whole_and_goes_on_where_it_ended() {
 }
 
 #[test]
-fn a_log_of_no_bytes_keeps_nothing_and_one_of_a_byte_its_last_segment() {
+fn retention_bytes_0_keeps_nothing_and_1_keeps_the_last_segment() {
     let compacted = LogConfig {
         compaction: CompactionConfig {
             is_enabled: true,
@@ -224,7 +224,7 @@ fn a_log_that_expired_whole_goes_on_where_it_ended_although_the_journal_is_lost(
 
 /// Regression: a retention check that ran out of descriptors concluded that the log never expires.
 #[test]
-fn a_closed_log_that_could_not_be_looked_at_is_looked_at_again() {
+fn a_failed_retention_check_is_retried() {
     let config = config(kept_for(Duration::from_secs(100)));
     let mut refused = 0;
     for opens in 0..40 {
@@ -262,7 +262,7 @@ fn a_closed_log_that_could_not_be_looked_at_is_looked_at_again() {
 /// Regression (S6): retention removed the last segment before it was synced, and later records were reported as flushed. A power failure
 /// brought part of that segment back. Recovery found a gap after it, and discarded the flushed records.
 #[test]
-fn what_is_flushed_behind_an_expired_segment_survives_whenever_the_power_goes() {
+fn records_flushed_after_an_expired_segment_survive_a_power_failure() {
     let config = config(kept_for(Duration::from_secs(100)));
     let late = written().saturating_add(Duration::from_secs(101));
     let mut crashes = 0;

@@ -87,7 +87,7 @@ fn batches_after_the_snapshot_count_towards_the_five() {
 }
 
 #[test]
-fn a_follower_that_has_truncated_recognises_them_when_it_leads() {
+fn retries_are_recognised_after_a_truncation_and_an_election() {
     let (bench, mut leader) = started(&SimDisk::new());
     let offsets = fill(&bench, &mut leader);
     let (bench, mut log) = started(&SimDisk::new());

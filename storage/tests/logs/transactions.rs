@@ -76,7 +76,7 @@ fn take(log: &mut PartitionLog, id: i64, step: Step, key: &str) -> Result<Prepar
 }
 
 #[test]
-fn c4_what_a_leader_takes_of_a_transaction() {
+fn c4_a_leader_validates_transactional_batches_and_markers() {
     use Step::{Data, Marker, Plain};
     let begun = Data(5, 0, V1, Some(0));
     // In each row, all steps but the last must succeed. The text is the expected outcome of the last step.

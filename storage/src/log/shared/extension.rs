@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{LogShared, Reach};
+use super::{FlushPosition, LogShared};
 use crate::ids::Offset;
 use crate::segment::file::SegmentFile;
 use crate::view::LogView;
@@ -28,7 +28,7 @@ impl LogShared {
     /// The bytes of `view` that are not durable yet. Returns `None` if they are too many, or if the log's own files need a sync.
     pub(crate) fn extension(&self, view: &LogView) -> Option<Extension> {
         let durable = self.lock();
-        let Reach { base, size, .. } = durable.flushed;
+        let FlushPosition { base, size, .. } = durable.flushed;
         // The first flush of a segment syncs its name and the segments before it. A truncation always begins a new segment.
         let is_segment_durable =
             durable.generation == view.generation && durable.synced.is_inside_active(view);
@@ -39,7 +39,7 @@ impl LogShared {
             return None;
         }
         Some(Extension {
-            file: view.active_segment()?.lasting_file(),
+            file: view.active_segment()?.file_handle(),
             base,
             bytes: size.try_into().ok()?..view.active.size.try_into().ok()?,
             end: view.log_end,
@@ -52,7 +52,7 @@ impl LogShared {
     pub(crate) fn finish_extension(&self, extension: &Extension) {
         let mut durable = self.lock();
         if durable.generation == extension.generation {
-            durable.flushed = Reach {
+            durable.flushed = FlushPosition {
                 end: extension.end,
                 base: extension.base,
                 size: extension.bytes.end.into(),

@@ -45,7 +45,7 @@ fn checkpoint(disk: &SimDisk) -> String {
 /// Regression: the checkpoint lists logs by name. After a topic was recreated and the node restarted, the new log inherited the old log's
 /// cleaned offset.
 #[test]
-fn a_log_made_anew_under_a_name_is_not_clean() {
+fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
     let (disk, bench, mut log) = open(&config());
     write(&mut log, &bench);
     clean(&mut log, &bench);
@@ -80,7 +80,7 @@ fn a_log_that_comes_back_is_not_clean() {
 
 /// Startup drops the checkpoint entry of a log that the journal does not list, because the log was lost or set aside.
 #[test]
-fn a_line_without_a_log_goes() {
+fn the_entry_of_an_unknown_log_is_dropped() {
     let (disk, bench, log) = open(&config());
     bench.close(log);
     drop(bench);
@@ -94,7 +94,7 @@ fn a_line_without_a_log_goes() {
 /// Regression: a truncation updates the journal before the checkpoint. A crash in between left a cleaned offset above the log end, which
 /// was trusted once the log had grown past it.
 #[test]
-fn a_crash_in_a_truncation_leaves_nothing_clean_that_is_not() {
+fn a_crash_during_truncation_marks_no_dirty_range_as_clean() {
     let mut cuts = 0;
     for changes in 0..40 {
         let (disk, bench, mut log) = open(&config());

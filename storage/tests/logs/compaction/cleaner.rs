@@ -177,7 +177,7 @@ impl Waiting for Hanging<'_> {
 
 /// Regression: the cleaner's thread waited forever for a swap on a hung disk, so no log in any directory was cleaned.
 #[test]
-fn a_disk_that_hangs_does_not_keep_the_cleaner() {
+fn a_hung_disk_does_not_block_the_cleaner() {
     for goes_offline in [false, true] {
         let (_disk, bench, mut log) = open(&config());
         for round in 0..40 {

@@ -28,7 +28,7 @@ pub(crate) struct Start {
 
 /// The current request or answer in the mailbox.
 #[derive(Debug, Default)]
-pub(crate) enum Turn {
+pub(crate) enum MailboxState {
     #[default]
     Idle,
     /// The cleaner wants to begin a round.
@@ -47,8 +47,8 @@ pub(crate) enum Turn {
 
 /// The mailbox and the compaction state of one log.
 #[derive(Debug, Default)]
-pub(crate) struct Desk {
-    turn: Mutex<Turn>,
+pub(crate) struct CleanerMailbox {
+    turn: Mutex<MailboxState>,
     is_uncleanable: AtomicBool,
     /// The monotonic time in milliseconds at which the last round failed, or 0 if that round did not fail.
     failed_at: AtomicU64,
@@ -59,15 +59,15 @@ pub(crate) struct Desk {
     idle_end: Mutex<Offset>,
 }
 
-impl Desk {
-    fn lock(&self) -> MutexGuard<'_, Turn> {
+impl CleanerMailbox {
+    fn lock(&self) -> MutexGuard<'_, MailboxState> {
         self.turn.lock()
     }
 
     /// Posts a request from the cleaner. Returns false if an earlier copy is still being installed.
-    pub(super) fn ask(&self, wish: Turn) -> bool {
+    pub(super) fn ask(&self, wish: MailboxState) -> bool {
         let mut turn = self.lock();
-        let is_free = !matches!(*turn, Turn::Swapping);
+        let is_free = !matches!(*turn, MailboxState::Swapping);
         if is_free {
             *turn = wish;
         }
@@ -75,38 +75,41 @@ impl Desk {
     }
 
     /// Takes the writer's answer, if there is one.
-    pub(super) fn take_answer(&self) -> Option<Turn> {
+    pub(super) fn take_answer(&self) -> Option<MailboxState> {
         let mut turn = self.lock();
-        let is_answer = matches!(*turn, Turn::Begun(_) | Turn::Swapped | Turn::Refused);
+        let is_answer = matches!(
+            *turn,
+            MailboxState::Begun(_) | MailboxState::Swapped | MailboxState::Refused
+        );
         is_answer.then(|| std::mem::take(&mut *turn))
     }
 
     /// Withdraws the request, unless the writer is processing it. Returns the copy if the withdrawn request offered one.
-    pub(super) fn take_back(&self) -> Option<Box<Cleaned>> {
+    pub(super) fn withdraw_request(&self) -> Option<Box<Cleaned>> {
         let mut turn = self.lock();
-        if matches!(*turn, Turn::Swapping) {
+        if matches!(*turn, MailboxState::Swapping) {
             return None;
         }
         match std::mem::take(&mut *turn) {
-            Turn::Offered(cleaned) => Some(cleaned),
+            MailboxState::Offered(cleaned) => Some(cleaned),
             _ => None,
         }
     }
 
     /// Takes the cleaner's request, if there is one. The state is then `Swapping` until `answer` is called.
-    pub(crate) fn take_wish(&self) -> Option<Turn> {
+    pub(crate) fn take_request(&self) -> Option<MailboxState> {
         let mut turn = self.lock();
-        let is_wish = matches!(*turn, Turn::Asked | Turn::Offered(_));
-        is_wish.then(|| std::mem::replace(&mut *turn, Turn::Swapping))
+        let is_wish = matches!(*turn, MailboxState::Asked | MailboxState::Offered(_));
+        is_wish.then(|| std::mem::replace(&mut *turn, MailboxState::Swapping))
     }
 
-    pub(crate) fn answer(&self, answer: Turn) {
+    pub(crate) fn answer(&self, answer: MailboxState) {
         *self.lock() = answer;
     }
 
     /// Whether a copy is visible to readers while its files are still being renamed.
     pub(crate) fn is_swapping(&self) -> bool {
-        matches!(*self.lock(), Turn::Swapping)
+        matches!(*self.lock(), MailboxState::Swapping)
     }
 
     pub(crate) fn deletable_end(&self) -> Offset {

@@ -17,7 +17,7 @@ pub trait Waiting: Debug {
 
 /// Counts and throttles the I/O of one round, and detects when the round must be aborted.
 #[derive(Debug)]
-pub(super) struct Course<'a> {
+pub(super) struct RoundControl<'a> {
     pub(super) log: &'a LogShared,
     pub(super) generation: u64,
     pub(super) throttle: Throttle,
@@ -27,7 +27,7 @@ pub(super) struct Course<'a> {
     pub(super) records_bytes_max: usize,
 }
 
-impl Course<'_> {
+impl RoundControl<'_> {
     /// Fails with `Aborted` if the log was truncated or closed, its directory is offline, or the cleaner is stopping.
     pub(super) fn check(&mut self) -> Result<(), CleanError> {
         self.check_after(Duration::ZERO)
