@@ -12,6 +12,7 @@ use ottla_client::remote::{BACKUP, BackupInfo, BackupStatus, FULL_BACKUP};
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
+use crate::dry_run::DryRun;
 use crate::output::{Report, print, printable};
 use crate::remote::{calls, problems};
 use crate::value::{age_ms, bytes, rfc3339, span};
@@ -44,6 +45,8 @@ pub(super) struct Options {
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = value::duration)]
     within: Duration,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -75,6 +78,20 @@ pub(super) async fn run(command: Command) -> Result<()> {
 
 async fn now(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
+    if options.dry_run.is_on {
+        let status = calls::status_of_store(&mut client).await?;
+        let url = status.url.context(
+            "the cluster has no prefix in the store yet: `ottla remote status` shows why",
+        )?;
+        let kind = if options.full {
+            "a full backup"
+        } else {
+            "a backup"
+        };
+        return options
+            .dry_run
+            .would(&format!("make {kind} in {url}"), options.reporting.format());
+    }
     let action = if options.full { FULL_BACKUP } else { BACKUP };
     let job = calls::run_job(&mut client, action, "backup", options.within).await?;
     let backup = job.backup.context("the broker did not report the backup")?;

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ottla_client::Topics;
+use ottla_client::{Client, Topics};
 use ottla_telemetry::clock;
 use tokio::sync::Notify;
 
@@ -23,6 +23,7 @@ use self::meter::Meter;
 use self::pace::Pace;
 use self::payload::{Content, Payloads, STAMP_BYTES};
 use super::consume::{self, Extent};
+use super::dry_run::DryRun;
 use super::output::print;
 use super::produce::{Acks, Codec, Partitioner, Sender, Sending, Shape};
 use super::value::{duration, size};
@@ -93,6 +94,8 @@ pub(super) struct Writing {
     #[arg(long, value_name = "SIZE", default_value = "512KiB", value_parser = bounded_size)]
     batch_size: usize,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -127,6 +130,9 @@ fn bounded_size(text: &str) -> Result<usize, String> {
 
 pub(super) async fn run(command: Command) -> Result<()> {
     match command {
+        Command::Produce(options) | Command::E2e(options) if options.dry_run.is_on => {
+            options.plan().await
+        }
         Command::Produce(options) => produce(&options).await,
         Command::Consume(options) => consume(&options).await,
         Command::E2e(options) => end_to_end(&options).await,
@@ -219,7 +225,7 @@ async fn end_to_end(options: &Writing) -> Result<()> {
 }
 
 impl Writing {
-    async fn sender(&self) -> Result<Sender> {
+    async fn client(&self) -> Result<Client> {
         // A topic that a typo creates has neither the partitions nor the replicas that were to be measured.
         let mut client = self.reporting.connect.client()?;
         let topics = Topics::Named {
@@ -227,6 +233,23 @@ impl Writing {
             may_create: false,
         };
         client.first_metadata(topics).await?.existing(&self.topic)?;
+        Ok(client)
+    }
+
+    async fn plan(&self) -> Result<()> {
+        self.client().await?;
+        let amount = match self.records {
+            Some(count) => format!("up to {count} records"),
+            None => format!("records for {:?}", self.pace().duration),
+        };
+        self.dry_run.would(
+            &format!("write {amount} to topic {}", self.topic),
+            self.reporting.format(),
+        )
+    }
+
+    async fn sender(&self) -> Result<Sender> {
+        let client = self.client().await?;
         let sending = Sending {
             topic: self.topic.clone(),
             is_quiet: true,

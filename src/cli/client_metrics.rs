@@ -11,6 +11,7 @@ use ottla_wire::messages::list_config_resources::ListConfigResourcesRequest;
 use serde::Serialize;
 
 use crate::configs::{self, Change, Kind};
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined, optional, print};
 use crate::{Reporting, confirm, value};
 
@@ -45,6 +46,8 @@ pub(super) struct Set {
     #[arg(long = "match", value_name = "SELECTOR=PATTERN")]
     patterns: Vec<String>,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -59,6 +62,8 @@ pub(super) struct Delete {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -161,8 +166,19 @@ async fn set(options: &Set) -> Result<()> {
         name: name.clone(),
         configs: values,
     };
-    configs::alter(&mut client, &[change], false, "subscription").await?;
-    let status = if exists { "changed" } else { "created" };
+    configs::alter(
+        &mut client,
+        &[change],
+        options.dry_run.is_on,
+        "subscription",
+    )
+    .await?;
+    options.dry_run.note_validated();
+    let status = if exists {
+        options.dry_run.status("changed", "would-change")
+    } else {
+        options.dry_run.status("created", "would-create")
+    };
     let subscriptions = vec![Outcome { name, status }];
     print(&Outcomes { subscriptions }, options.reporting.format())
 }
@@ -178,7 +194,7 @@ async fn delete(options: &Delete) -> Result<()> {
         );
     }
     if !doomed.is_empty() {
-        if !options.yes {
+        if !options.yes && !options.dry_run.is_on {
             confirm::deletion_of(&format!("the subscription {}", doomed.join(", ")))?;
         }
         let removal = |name: &String| Change {
@@ -190,12 +206,13 @@ async fn delete(options: &Delete) -> Result<()> {
                 .collect(),
         };
         let changes: Vec<_> = doomed.iter().map(removal).collect();
-        configs::alter(&mut client, &changes, false, "subscription").await?;
+        configs::alter(&mut client, &changes, options.dry_run.is_on, "subscription").await?;
+        options.dry_run.note_validated();
     }
     let outcomes = options.names.iter().map(|name| Outcome {
         name,
         status: if doomed.contains(name) {
-            "deleted"
+            options.dry_run.status("deleted", "would-delete")
         } else {
             "absent"
         },

@@ -23,6 +23,7 @@ mod credentials;
 mod debug;
 mod dev;
 mod doctor;
+mod dry_run;
 mod embedded;
 mod group;
 mod habits;

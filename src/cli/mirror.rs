@@ -25,6 +25,7 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use crate::Reporting;
+use crate::dry_run::DryRun;
 use crate::output::{Report, counted, print, printable};
 use crate::waiting::Waiting;
 
@@ -41,7 +42,12 @@ pub(super) enum Command {
     /// Change the options or the credentials of a mirror, or turn it into a standby
     Alter(Box<alter::Options>),
     /// Stop copying until the mirror is resumed
-    Pause(Named),
+    Pause {
+        #[command(flatten)]
+        dry_run: DryRun,
+        #[command(flatten)]
+        mirror: Named,
+    },
     /// Continue a paused mirror, and retry its stopped partitions
     Resume(resume::Options),
     /// Stop mirroring topics and make them writable
@@ -69,7 +75,8 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::List(options) => list::run(options).await,
         Command::Status(options) => status::run(options).await,
         Command::Alter(options) => alter::run(*options).await,
-        Command::Pause(named) => named.change(&Order::Pause, "paused").await,
+        Command::Pause { dry_run, mirror } if dry_run.is_on => mirror.plan(dry_run, "pause").await,
+        Command::Pause { mirror, .. } => mirror.change(&Order::Pause, "paused").await,
         Command::Resume(options) => resume::run(options).await,
         Command::Switch(options) => switch::run(*options).await,
         Command::Verify(options) => verify::run(options).await,
@@ -79,6 +86,15 @@ pub(super) async fn run(command: Command) -> Result<()> {
 }
 
 impl Named {
+    /// Checks that the mirror exists, and reports what would be done to it.
+    async fn plan(&self, dry_run: DryRun, action: &str) -> Result<()> {
+        find(&mut self.reporting.connect.client()?, &self.name).await?;
+        dry_run.would(
+            &format!("{action} mirror {}", self.name),
+            self.reporting.format(),
+        )
+    }
+
     /// Sends an order, and reports that the mirror is now `status`.
     async fn change(&self, order: &Order, status: &'static str) -> Result<()> {
         let mut client = self.reporting.connect.client()?;

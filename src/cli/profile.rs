@@ -15,7 +15,8 @@ use ottla_security::files::read_secret;
 use self::flags::Flags;
 use self::show::Format;
 use crate::credentials::{DEFAULT_BOOTSTRAP, prompt};
-use crate::output::{Stdout, classify};
+use crate::dry_run::DryRun;
+use crate::output::{OutputFormat, Stdout, classify};
 use crate::say;
 
 pub(crate) use self::store::{Profile, Store, expand_home};
@@ -33,6 +34,8 @@ pub(super) enum Command {
         /// The profile to use from now on
         #[arg(value_name = "PROFILE")]
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// List the profiles
     #[command(visible_alias = "ls")]
@@ -57,12 +60,14 @@ pub(super) enum Command {
         name: Option<String>,
     },
     /// Stop using the current profile, without deleting it
-    Clear,
+    Clear(DryRun),
     /// Delete a profile and its saved password
     Delete {
         /// The profile to delete
         #[arg(value_name = "PROFILE")]
         name: String,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -81,6 +86,8 @@ pub(super) struct Create {
     #[arg(long, conflicts_with = "password_file")]
     save_password: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     flags: Flags,
 }
 
@@ -96,13 +103,22 @@ pub(super) struct Set {
     /// you can read
     #[arg(long)]
     save_password: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) fn run(command: Command) -> Result<()> {
     let store = Store::find()?;
     match command {
         Command::Create(options) => create(&store, options),
-        Command::Use { name } => select(&store, &name),
+        Command::Use { name, dry_run } if dry_run.is_on => {
+            store.load(&name)?;
+            dry_run.would_succeed(
+                &format!("make {name} the current profile"),
+                OutputFormat::Table,
+            )
+        }
+        Command::Use { name, .. } => select(&store, &name),
         Command::List(format) => show::list(&store, &format),
         Command::Current => {
             let (name, mut out) = (or_selected(&store, None)?, Stdout::lock());
@@ -114,13 +130,26 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Set(options) => {
             let name = or_selected(&store, options.name)?;
             let text = changed(store.text(&name)?, pairs(&options.settings)?)?;
+            if options.dry_run.is_on {
+                text::parse(&text)?;
+                return options
+                    .dry_run
+                    .would_succeed(&format!("change profile {name}"), OutputFormat::Table);
+            }
             save(&store, &name, text, options.save_password)?;
             say(&format!("changed profile {name}"));
             Ok(())
         }
         Command::Edit { name } => edit(&store, &or_selected(&store, name)?),
-        Command::Clear => clear(&store),
-        Command::Delete { name } => {
+        Command::Clear(dry_run) if dry_run.is_on => {
+            dry_run.would_succeed("leave no profile selected", OutputFormat::Table)
+        }
+        Command::Clear(_) => clear(&store),
+        Command::Delete { name, dry_run } if dry_run.is_on => {
+            store.existing(&name)?;
+            dry_run.would_succeed(&format!("delete profile {name}"), OutputFormat::Table)
+        }
+        Command::Delete { name, .. } => {
             store.delete(&name)?;
             say(&format!("deleted profile {name}"));
             if store.current()? == Some(name) {
@@ -162,6 +191,11 @@ fn create(store: &Store, options: Create) -> Result<()> {
         settings.insert(0, ("bootstrap", DEFAULT_BOOTSTRAP.to_owned()));
     }
     let text = changed(String::new(), settings)?;
+    if options.dry_run.is_on {
+        text::parse(&text)?;
+        let change = format!("create profile {name}, and make it the current one");
+        return options.dry_run.would_succeed(&change, OutputFormat::Table);
+    }
     save(store, name, text, options.save_password)?;
     say(&format!("created {}", store.file(name)?.display()));
     select(store, name)

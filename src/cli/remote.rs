@@ -7,10 +7,11 @@ mod sweep;
 
 use std::io::{self, Write};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use ottla_client::remote::{Action, Receipt};
 
 use crate::Reporting;
+use crate::dry_run::DryRun;
 use crate::output::{Report, print};
 
 #[derive(Debug, clap::Subcommand)]
@@ -28,6 +29,8 @@ pub(super) enum Command {
         #[arg(long, conflicts_with = "prefix")]
         new: bool,
         #[command(flatten)]
+        dry_run: DryRun,
+        #[command(flatten)]
         reporting: Reporting,
     },
 }
@@ -35,6 +38,25 @@ pub(super) enum Command {
 pub(super) async fn run(command: Command) -> Result<()> {
     match command {
         Command::Status(reporting) => status::run(reporting).await,
+        Command::Attach {
+            prefix,
+            dry_run,
+            reporting,
+            ..
+        } if dry_run.is_on => {
+            let status = calls::status_of_store(&mut reporting.connect.client()?).await?;
+            let change = match prefix {
+                Some(prefix) => format!("attach the prefix {prefix}"),
+                None if status.url.is_some() => {
+                    bail!("the cluster has a prefix already: see `ottla remote status`")
+                }
+                None => {
+                    "begin a new prefix, and leave the earlier tiered records and backups behind"
+                        .to_owned()
+                }
+            };
+            dry_run.would(&change, reporting.format())
+        }
         Command::Attach {
             prefix, reporting, ..
         } => {

@@ -46,6 +46,14 @@ pub enum Action {
         topic: String,
         backup: Option<i64>,
     },
+    /// Chooses and checks the backup as `Restore` does, and creates nothing. It is an action of its own, because an older broker
+    /// would ignore a new field of `Restore`.
+    PlanRestore {
+        topic: String,
+        name: String,
+        backup: Option<i64>,
+        keep_records: bool,
+    },
 }
 
 /// Identifies work that an operator has started. [`RemoteStatus::jobs`] shows its outcome.

@@ -13,6 +13,7 @@ mod damage;
 mod data;
 mod dev;
 mod doctor;
+mod dry_run;
 mod elect;
 mod fake;
 mod group;

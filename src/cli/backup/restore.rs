@@ -8,6 +8,7 @@ use ottla_client::{ClientError, Topics};
 use ottla_telemetry::listing::listed;
 
 use super::contents::Contents;
+use crate::dry_run::DryRun;
 use crate::output::{OutputFormat, optional, print, printable};
 use crate::remote::{Done, calls, problems};
 use crate::waiting::Waiting;
@@ -34,6 +35,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = value::duration)]
     within: Duration,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -42,11 +45,20 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut waiting = Waiting::new(options.within);
     let format = options.reporting.format();
     let name = options.name.unwrap_or_else(|| options.topic.clone());
-    let action = Action::Restore {
-        topic: options.topic,
-        name: name.clone(),
-        backup: options.backup,
-        keep_records: options.keep_records,
+    let action = if options.dry_run.is_on {
+        Action::PlanRestore {
+            topic: options.topic,
+            name: name.clone(),
+            backup: options.backup,
+            keep_records: options.keep_records,
+        }
+    } else {
+        Action::Restore {
+            topic: options.topic,
+            name: name.clone(),
+            backup: options.backup,
+            keep_records: options.keep_records,
+        }
     };
     let receipt = calls::act(&mut client, &action, "restore", options.within).await?;
     if receipt.contents.is_empty() {
@@ -57,6 +69,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
             warnings: &receipt.warnings,
         };
         print(&contents, format)?;
+    }
+    if options.dry_run.is_on {
+        options.dry_run.note_unvalidated();
+        let text = format!(
+            "would restore the topic {} from backup {}",
+            printable(&name),
+            optional(receipt.backup)
+        );
+        return print(&Done { receipt, text }, format);
     }
     loop {
         let reason = match calls::status(&mut client).await {

@@ -8,6 +8,7 @@ use ottla_client::remote::{Action, StoredBackup, VerifyReport};
 use serde::Serialize;
 
 use super::contents::Contents;
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional, print, printable};
 use crate::remote::{Done, calls, problems};
 use crate::value::{age_ms, bytes, cell_bytes, rfc3339, span};
@@ -40,6 +41,8 @@ pub(crate) struct Verify {
 pub(crate) struct Pin {
     /// The id of the backup, as `ottla backup list` shows it
     id: i64,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -113,7 +116,23 @@ pub(super) async fn verify(options: Verify) -> Result<()> {
     problems::fail_on(&report.problems)
 }
 
-pub(super) async fn pin(Pin { id, reporting }: Pin, pinned: bool) -> Result<()> {
+pub(super) async fn pin(
+    Pin {
+        id,
+        dry_run,
+        reporting,
+    }: Pin,
+    pinned: bool,
+) -> Result<()> {
+    if dry_run.is_on {
+        let status = calls::status_of_store(&mut reporting.connect.client()?).await?;
+        anyhow::ensure!(
+            status.stored_backups.iter().any(|it| it.moment_ms == id),
+            "there is no backup {id}; `ottla backup list` shows the backups"
+        );
+        let verb = if pinned { "pin" } else { "unpin" };
+        return dry_run.would(&format!("{verb} backup {id}"), reporting.format());
+    }
     let receipt = calls::act(
         &mut reporting.connect.client()?,
         &Action::Pin { backup: id, pinned },

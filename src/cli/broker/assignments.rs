@@ -47,15 +47,25 @@ pub(super) async fn is_decommissioned(client: &mut Client, id: i32) -> Result<bo
 
 /// Says what brokers are given to do; `None` is everything.
 pub(super) async fn set(client: &mut Client, brokers: &[i32], value: Option<&str>) -> Result<()> {
+    // All of them or none.
+    validate(client, brokers, value).await?;
+    configs::alter(client, &changes(brokers, value), false, "broker").await
+}
+
+/// Asks the controller whether [`set`] would succeed.
+pub(super) async fn validate(
+    client: &mut Client,
+    brokers: &[i32],
+    value: Option<&str>,
+) -> Result<()> {
+    configs::alter(client, &changes(brokers, value), true, "broker").await
+}
+
+fn changes(brokers: &[i32], value: Option<&str>) -> Vec<Change<'static>> {
     let changes = brokers.iter().map(|broker| Change {
         kind: Kind::Broker,
         name: broker.to_string(),
         configs: vec![(ASSIGNMENTS, value.map(str::to_owned))],
     });
-    let changes: Vec<_> = changes.collect();
-    // All of them or none.
-    for validate_only in [true, false] {
-        configs::alter(client, &changes, validate_only, "broker").await?;
-    }
-    Ok(())
+    changes.collect()
 }

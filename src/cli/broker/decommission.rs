@@ -11,6 +11,8 @@ use ottla_client::Client;
 use tokio::time::sleep;
 
 use super::assignments;
+use crate::dry_run::DryRun;
+use crate::output::OutputFormat;
 use crate::reassign::{
     Finished, is_limited, plan_without, progress, throttle_topics, unthrottle, wholly_throttled,
 };
@@ -39,6 +41,8 @@ pub(crate) struct Options {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     connect: Connect,
 }
 
@@ -65,12 +69,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     if has_begun && !is_registered(&mut client, id).await? {
         say(&format!("broker {id} has left the cluster already"));
-        if was_throttled {
+        if was_throttled && !options.dry_run.is_on {
             unthrottle(&mut client, finished).await?;
         }
         return Ok(());
     }
     let (topics, summary) = plan_without(&mut client, id, options.throttle, options.force).await?;
+    if options.dry_run.is_on {
+        assignments::validate(&mut client, &[id], Some("none")).await?;
+        let change = format!("take broker {id} out of the cluster: {summary}");
+        return options.dry_run.would_succeed(&change, OutputFormat::Table);
+    }
     if !options.yes {
         confirm::ask(
             &format!("Take broker {id} out of the cluster? {summary}."),

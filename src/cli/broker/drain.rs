@@ -9,6 +9,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::assignments;
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined, print};
 use crate::{Reporting, say};
 
@@ -21,6 +22,8 @@ pub(crate) struct Options {
     #[arg(required = true, value_name = "ID")]
     brokers: Vec<i32>,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -29,6 +32,8 @@ pub(crate) struct Back {
     /// The brokers' ids
     #[arg(required = true, value_name = "ID")]
     brokers: Vec<i32>,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -47,6 +52,13 @@ struct Left {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
+    if options.dry_run.is_on {
+        assignments::validate(&mut client, &options.brokers, Some("replicas")).await?;
+        let change = plan(&client.metadata(Topics::All).await?, &options.brokers);
+        return options
+            .dry_run
+            .would_succeed(&change, options.reporting.format());
+    }
     assignments::set(&mut client, &options.brokers, Some("replicas")).await?;
     let until = Instant::now() + options.reporting.connect.timeout;
     let is_drained = |id: &i32| options.brokers.contains(id);
@@ -75,8 +87,34 @@ pub(super) async fn run(options: Options) -> Result<()> {
     )
 }
 
+/// Says how many leaderships a drain would move.
+fn plan(metadata: &Metadata, brokers: &[i32]) -> String {
+    let is_drained = |id: &i32| brokers.contains(id);
+    let led: Vec<_> = metadata
+        .partitions()
+        .filter(|one| one.leader.as_ref().is_some_and(is_drained))
+        .collect();
+    let movable = led.iter().filter(|one| !one.isr.iter().all(is_drained));
+    format!(
+        "drain broker {}, and move {} of {} leaderships to other brokers",
+        joined(brokers),
+        movable.count(),
+        led.len()
+    )
+}
+
 pub(super) async fn back(options: Back) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
+    if options.dry_run.is_on {
+        assignments::validate(&mut client, &options.brokers, None).await?;
+        let change = format!(
+            "let broker {} lead and receive replicas",
+            joined(&options.brokers)
+        );
+        return options
+            .dry_run
+            .would_succeed(&change, options.reporting.format());
+    }
     assignments::set(&mut client, &options.brokers, None).await?;
     let metadata = client.metadata(Topics::All).await?;
     for id in options

@@ -7,6 +7,7 @@ use ottla_client::mirror::Order;
 use ottla_metadata::mirror::MirrorState;
 use serde::Serialize;
 
+use crate::dry_run::DryRun;
 use crate::mirror::site;
 use crate::output::{Report, print, printable};
 use crate::{Reporting, confirm, say};
@@ -18,6 +19,8 @@ const SUCCESSOR: &str = "warning: this cluster cannot know whether its standby h
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -26,6 +29,8 @@ pub(crate) struct WritableOptions {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -36,13 +41,17 @@ struct State {
     changed: bool,
 }
 
-pub(super) async fn set(Options { reporting }: Options) -> Result<()> {
+pub(super) async fn set(Options { dry_run, reporting }: Options) -> Result<()> {
     let mut client = reporting.connect.client()?;
     let before = site::inventory(&mut client).await?;
     if before.standby_of.is_some() {
         bail!(
             "this cluster is a standby, so it is already read-only: run the command against the active cluster"
         );
+    }
+    if dry_run.is_on {
+        let verb = if before.is_read_only { "leave" } else { "make" };
+        return dry_run.would(&format!("{verb} the cluster read-only"), reporting.format());
     }
     site::order(&mut client, &Order::SetReadOnly { is_on: true }).await?;
     let state = State {
@@ -52,7 +61,13 @@ pub(super) async fn set(Options { reporting }: Options) -> Result<()> {
     print(&state, reporting.format())
 }
 
-pub(super) async fn end(WritableOptions { yes, reporting }: WritableOptions) -> Result<()> {
+pub(super) async fn end(
+    WritableOptions {
+        yes,
+        dry_run,
+        reporting,
+    }: WritableOptions,
+) -> Result<()> {
     let mut client = reporting.connect.client()?;
     let before = site::inventory(&mut client).await?;
     if before.standby_of.is_some() {
@@ -66,6 +81,9 @@ pub(super) async fn end(WritableOptions { yes, reporting }: WritableOptions) -> 
     }
     if before.is_read_only {
         say(SUCCESSOR);
+        if dry_run.is_on {
+            return dry_run.would("make the cluster writable", reporting.format());
+        }
         if !yes {
             confirm::ask("Make this cluster writable?", "nothing was changed")?;
         }

@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::inspect::inspect;
 use super::share;
 use crate::configs::{self, Change, Entry, Kind};
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional, print};
 use crate::value::KeyValue;
 use crate::{Reporting, say};
@@ -26,6 +27,8 @@ pub(crate) enum Command {
         /// The new values
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<KeyValue>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Return settings of a group to their defaults
     Unset {
@@ -34,6 +37,8 @@ pub(crate) enum Command {
         /// The settings whose values to remove
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
@@ -56,6 +61,8 @@ struct Settings<'a> {
 struct Changed<'a> {
     group: &'a str,
     settings: Vec<NewValue<'a>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -66,17 +73,26 @@ struct NewValue<'a> {
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {
-    let (subject, settings): (_, Vec<_>) = match &command {
+    let (subject, dry_run, settings): (_, _, Vec<_>) = match &command {
         Command::List(subject) => return list(subject).await,
-        Command::Set { subject, settings } => {
+        Command::Set {
+            subject,
+            settings,
+            dry_run,
+        } => {
             let values = settings.iter().map(|one| NewValue {
                 key: &one.key,
                 value: Some(&one.value),
             });
-            (subject, values.collect())
+            (subject, dry_run, values.collect())
         }
-        Command::Unset { subject, keys } => (
+        Command::Unset {
             subject,
+            keys,
+            dry_run,
+        } => (
+            subject,
+            dry_run,
             keys.iter()
                 .map(|key| NewValue { key, value: None })
                 .collect(),
@@ -95,11 +111,19 @@ pub(super) async fn run(command: Command) -> Result<()> {
     if let Command::Unset { keys, .. } = &command {
         review_removals(&mut client, group, keys).await?;
     }
-    configs::alter(&mut client, &[change], false, "group").await?;
+    configs::alter(&mut client, &[change], dry_run.is_on, "group").await?;
+    dry_run.note_validated();
     if matches!(command, Command::Set { .. }) {
         advise(&mut client, group, &settings).await;
     }
-    print(&Changed { group, settings }, reporting.format())
+    print(
+        &Changed {
+            group,
+            settings,
+            dry_run: dry_run.is_on,
+        },
+        reporting.format(),
+    )
 }
 
 /// Refuses an unknown key, and points out a key that is not set, because the name of the group may be misspelt.

@@ -8,6 +8,8 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_groups::DeleteGroupsRequest;
 use serde::Serialize;
 
+use super::inspect::inspect;
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, print};
 use crate::{Reporting, confirm, message};
 
@@ -20,6 +22,8 @@ pub(crate) struct Options {
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -31,7 +35,7 @@ struct Outcomes {
 #[derive(Debug, Serialize)]
 struct Outcome {
     group: String,
-    /// `deleted` or `failed`
+    /// `deleted`, `would-delete` or `failed`
     status: &'static str,
     /// Kafka's name of the error that the coordinator answered with.
     error: Option<&'static str>,
@@ -67,13 +71,18 @@ impl Report for Outcomes {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    if !options.yes {
+    if !options.yes && !options.dry_run.is_on {
         confirm::deletion_of(&format!("{} and all offsets", options.groups.join(", ")))?;
     }
     let mut client = options.reporting.connect.client()?;
     let mut outcomes = Outcomes::default();
     for group in &options.groups {
-        let outcome = match delete(&mut client, group).await {
+        let outcome = if options.dry_run.is_on {
+            plan(&mut client, group).await
+        } else {
+            delete(&mut client, group).await
+        };
+        let outcome = match outcome {
             Ok(outcome) => outcome,
             Err(error) if options.groups.len() == 1 => return Err(error),
             // Others have other coordinators, and what became of them is to be said.
@@ -81,6 +90,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         };
         outcomes.groups.push(outcome);
     }
+    options.dry_run.note_unvalidated();
     print(&outcomes, options.reporting.format())?;
     let all = outcomes.groups.len();
     let failed = outcomes.groups.iter().filter(|one| one.status == FAILED);
@@ -92,6 +102,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
             if_denied(&errors)
         ),
     }
+}
+
+async fn plan(client: &mut Client, group: &str) -> Result<Outcome> {
+    let code = match inspect(client, group).await? {
+        None => ErrorCode::GroupIdNotFound,
+        Some(found) if found.members.is_empty() => ErrorCode::None,
+        Some(_) => ErrorCode::NonEmptyGroup,
+    };
+    Ok(outcome_of(group, code, None, "would-delete"))
 }
 
 async fn delete(client: &mut Client, group: &str) -> Result<Outcome> {
@@ -109,6 +128,15 @@ async fn delete(client: &mut Client, group: &str) -> Result<Outcome> {
         code => code,
     };
     let message = result.error_message.as_deref();
+    Ok(outcome_of(group, code, message, "deleted"))
+}
+
+fn outcome_of(
+    group: &str,
+    code: ErrorCode,
+    message: Option<&str>,
+    success: &'static str,
+) -> Outcome {
     let message = message.filter(|text| !text.is_empty());
     let message = match code {
         ErrorCode::NonEmptyGroup => {
@@ -117,10 +145,10 @@ async fn delete(client: &mut Client, group: &str) -> Result<Outcome> {
         code => message.unwrap_or_else(|| code.message()).to_owned(),
     };
     let is_error = code.is_error();
-    Ok(Outcome {
+    Outcome {
         group: group.to_owned(),
-        status: if is_error { FAILED } else { "deleted" },
+        status: if is_error { FAILED } else { success },
         error: is_error.then(|| code.name()),
         message: is_error.then_some(message),
-    })
+    }
 }

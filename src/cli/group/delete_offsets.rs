@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::inspect::{inspect, no_such_group, offsets};
 use super::scope::TopicScope;
 use super::share;
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional, print};
 use crate::{Reporting, confirm};
 
@@ -29,6 +30,8 @@ pub(crate) struct Options {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -67,7 +70,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let group = &options.group;
     let found = inspect(&mut client, group).await;
     let found = found.with_context(|| format!("group {group}"))?;
-    let is_share = found.ok_or_else(|| no_such_group(group))?.is_share();
+    let found = found.ok_or_else(|| no_such_group(group))?;
+    let is_share = found.is_share();
     if is_share
         && options
             .topics
@@ -94,6 +98,28 @@ pub(super) async fn run(options: Options) -> Result<()> {
             let advice = format!("`ottla group describe {group}` shows them");
             return Err(crate::access::no_offsets(&mut client, &finding, &advice).await);
         }
+    }
+    if options.dry_run.is_on {
+        let is_read = |topic: &String| {
+            found
+                .members
+                .iter()
+                .any(|member| is_share || member.subscribed_topics.contains(topic))
+        };
+        if committed.keys().any(|(topic, _)| is_read(topic)) {
+            bail!(
+                "members of group {group} use these offsets; `ottla group describe {group} --members` shows them"
+            );
+        }
+        let names: Vec<_> = committed
+            .keys()
+            .map(|(topic, index)| format!("{topic}-{index}"))
+            .collect();
+        let change = format!(
+            "delete the offsets of group {group} in {}",
+            names.join(", ")
+        );
+        return options.dry_run.would(&change, options.reporting.format());
     }
     if !options.yes {
         let count = committed.len();

@@ -11,6 +11,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsRequestTopic};
 use serde::Serialize;
 
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined, optional, print, printable};
 use crate::replica_logs::{self, Offsets, ReplicaLog, State, unanswered};
 use crate::{Reporting, confirm, say};
@@ -32,6 +33,8 @@ pub(crate) struct Options {
     /// Do not ask for confirmation
     #[arg(short, long, requires = "skip_lost")]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -99,6 +102,13 @@ async fn skip_all(
         .collect();
     if wanted.is_empty() {
         say("no offsets are lost, so nothing was skipped");
+        return Ok(());
+    }
+    if options.dry_run.is_on {
+        for one in &wanted {
+            say(&format!("would skip {}", one.describe_skip()));
+        }
+        options.dry_run.note_unvalidated();
         return Ok(());
     }
     if !options.yes {

@@ -7,7 +7,7 @@ use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 
 use super::{Named, counted, find, send};
-use crate::configs::{self, Kind};
+use crate::dry_run::DryRun;
 use crate::{confirm, say, topic};
 
 #[derive(Debug, clap::Args)]
@@ -18,6 +18,8 @@ pub(crate) struct Options {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     mirror: Named,
 }
@@ -35,15 +37,22 @@ pub(super) async fn run(options: Options) -> Result<()> {
         );
     }
     check_unprotected(&mut client, &mirror).await?;
+    let doomed = if topics.is_empty() {
+        format!("mirror {name}, which a reversal and the detection of late writes need")
+    } else {
+        format!(
+            "mirror {name} and this cluster's copy of {}",
+            listed(&topics)
+        )
+    };
+    if options.dry_run.is_on {
+        return options.dry_run.would(
+            &format!("delete {doomed}"),
+            options.mirror.reporting.format(),
+        );
+    }
     if !options.yes {
-        confirm::deletion_of(&if topics.is_empty() {
-            format!("mirror {name}, which a reversal and the detection of late writes need")
-        } else {
-            format!(
-                "mirror {name} and this cluster's copy of {}",
-                listed(&topics)
-            )
-        })?;
+        confirm::deletion_of(&doomed)?;
     }
     if !topics.is_empty() {
         // A running mirror would create the topics again.
@@ -69,12 +78,7 @@ async fn check_unprotected(client: &mut Client, mirror: &MirrorStatus) -> Result
     if mirror.standby {
         return Ok(());
     }
-    let topics = unpromoted(mirror);
-    let found = configs::described(client, Kind::Topic, &topics, &["delete.protection"]).await?;
-    let protected: Vec<_> = found
-        .into_iter()
-        .filter_map(|(topic, value)| value.trim().eq_ignore_ascii_case("true").then_some(topic))
-        .collect();
+    let protected = topic::protected(client, &unpromoted(mirror)).await?;
     if let Some(first) = protected.first() {
         bail!(
             "nothing was deleted, because delete.protection is set on {}: lift it in this cluster \

@@ -5,6 +5,7 @@ use ottla_client::mirror::Order;
 
 use super::receipt::{Action, Outcome};
 use super::{Named, find, send};
+use crate::dry_run::DryRun;
 use crate::output::print;
 
 #[derive(Debug, clap::Args)]
@@ -20,9 +21,8 @@ pub(crate) struct Options {
     /// Follow a source that was recovered or restored, and take over its settings, ACLs and quotas
     #[arg(long)]
     accept_source: bool,
-    /// Show what --accept-source would change, without changing anything
-    #[arg(long, requires = "accept_source")]
-    dry_run: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Do not ask for confirmation of --accept-source
     #[arg(short, long)]
     yes: bool,
@@ -38,6 +38,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
         yes,
         mirror,
     } = options;
+    if dry_run.is_on && !accept_source {
+        let action = match topics.as_slice() {
+            [] => "resume".to_owned(),
+            names => format!("copy {} again, and resume", names.join(", ")),
+        };
+        return mirror.plan(dry_run, &action).await;
+    }
     let (name, mut client) = (&mirror.name, mirror.reporting.connect.client()?);
     if !topics.is_empty() {
         let receipt = send(&mut client, name, &Order::CopyAgain { topics }).await?;
@@ -58,10 +65,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
             action: Action::Accept,
         })
     };
-    if !dry_run && !yes {
+    if !dry_run.is_on && !yes {
         accept(true)
             .await?
             .confirm("Follow the source as it is now?")?;
     }
-    print(&accept(dry_run).await?, mirror.reporting.format())
+    print(&accept(dry_run.is_on).await?, mirror.reporting.format())
 }

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::Reporting;
 use crate::configs::{self, Change, Kind};
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined, print};
 
 #[derive(Debug, clap::Args)]
@@ -23,6 +24,8 @@ pub(crate) struct Options {
     /// Only this node [default: all live nodes]
     #[arg(long, value_name = "N")]
     id: Option<i32>,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -66,6 +69,18 @@ pub(super) async fn run(options: Options) -> Result<()> {
             Err(error) => outcome = outcome.and(Err(error)),
         }
     }
+    let set = options
+        .levels
+        .iter()
+        .map(|(logger, level)| format!("set {logger} to {}", level.name()));
+    let reset = options.reset.iter().map(|logger| format!("reset {logger}"));
+    let changes: Vec<_> = reset.chain(set).collect();
+    if options.dry_run.is_on && !changes.is_empty() {
+        outcome?;
+        return options
+            .dry_run
+            .would_succeed(&changes.join(", "), options.reporting.format());
+    }
     if !loggers.is_empty() {
         print(&Loggers { loggers }, options.reporting.format())?;
     }
@@ -84,7 +99,7 @@ async fn on_node(client: &mut Client, node: i32, options: &Options) -> Result<Ve
         configs: reset.chain(set).collect(),
     };
     if !change.configs.is_empty() {
-        configs::alter(client, &[change], false, "node").await?;
+        configs::alter(client, &[change], options.dry_run.is_on, "node").await?;
     }
     let levels = configs::all(client, Kind::Loggers, &node.to_string()).await?;
     Ok(levels

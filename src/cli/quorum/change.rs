@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{NoLeader, describe};
 use crate::Reporting;
+use crate::dry_run::DryRun;
 use crate::output::{Report, joined, optional, print};
 
 #[derive(Debug, clap::Args)]
@@ -26,6 +27,8 @@ pub(crate) struct Voter {
     /// The node's id
     #[arg(value_name = "ID", value_parser = value_parser!(i32).range(0..))]
     node: i32,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -35,6 +38,8 @@ pub(crate) struct Transfer {
     /// The id of the next leader [default: the voter that is furthest ahead]
     #[arg(value_name = "ID", value_parser = value_parser!(i32).range(0..))]
     node: Option<i32>,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -47,7 +52,13 @@ struct Changed {
     voters: Vec<i32>,
 }
 
-pub(super) async fn add(Voter { node, reporting }: Voter) -> Result<()> {
+pub(super) async fn add(
+    Voter {
+        node,
+        dry_run,
+        reporting,
+    }: Voter,
+) -> Result<()> {
     let mut client = reporting.connect.client()?;
     let (quorum, described) = describe(&mut client).await?;
     // A node that is alone has no listener to put into the request.
@@ -69,28 +80,66 @@ pub(super) async fn add(Voter { node, reporting }: Voter) -> Result<()> {
         listeners: listeners.collect(),
         ack_when_committed: true,
     };
+    if dry_run.is_on {
+        return dry_run.would(&format!("make node {node} a voter"), reporting.format());
+    }
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;
     told(response.error_code, response.error_message.as_deref())?;
     report(&mut client, &reporting).await
 }
 
-pub(super) async fn remove(Voter { node, reporting }: Voter) -> Result<()> {
+pub(super) async fn remove(
+    Voter {
+        node,
+        dry_run,
+        reporting,
+    }: Voter,
+) -> Result<()> {
     let mut client = reporting.connect.client()?;
-    let (_, described) = describe(&mut client).await?;
+    let (quorum, described) = describe(&mut client).await?;
     let request = RemoveRaftVoterRequest {
         cluster_id: None,
         voter_id: node,
         voter_directory_id: directory_of(&described.decode()?, node)?,
     };
+    if dry_run.is_on {
+        let voters = quorum.voters();
+        if !voters.contains(&node) {
+            bail!(OrderError::NotAVoter(node_id(node)));
+        }
+        if voters.len() == 1 {
+            bail!(OrderError::NoSuccessor);
+        }
+        return dry_run.would(&format!("make node {node} an observer"), reporting.format());
+    }
     let answer = client.call_any(&request).await?;
     let response = answer.decode()?;
     told(response.error_code, response.error_message.as_deref())?;
     report(&mut client, &reporting).await
 }
 
-pub(super) async fn transfer(Transfer { node, reporting }: Transfer) -> Result<()> {
+pub(super) async fn transfer(
+    Transfer {
+        node,
+        dry_run,
+        reporting,
+    }: Transfer,
+) -> Result<()> {
     let mut client = reporting.connect.client()?;
+    if dry_run.is_on {
+        let voters = describe(&mut client).await?.0.voters();
+        let successor = match node {
+            Some(node) if voters.contains(&node) => format!("node {node}"),
+            Some(node) => bail!(OrderError::NotAVoter(node_id(node))),
+            None if voters.len() == 1 => bail!(OrderError::NoSuccessor),
+            None => "the voter that is furthest ahead".to_owned(),
+        };
+        return dry_run.would(
+            &format!("make {successor} the quorum's leader"),
+            reporting.format(),
+        );
+    }
     let request = TransferQuorumRequest {
         voter_id: node.unwrap_or(-1),
         timeout_ms: client.timeout_ms(),

@@ -27,6 +27,8 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 pub(super) struct Quotas {
     pub(super) quotas: Vec<Quota>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) dry_run: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -73,7 +75,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let is_wanted = |entity: &QuotaEntity| options.parts.iter().all(|it| it.is_of(entity));
     let quotas = find(&mut client, is_wanted).await?;
-    print(&Quotas { quotas }, options.reporting.format())
+    print(
+        &Quotas {
+            quotas,
+            dry_run: false,
+        },
+        options.reporting.format(),
+    )
 }
 
 pub(super) async fn find(

@@ -9,6 +9,7 @@ use ottla_wire::messages::alter_client_quotas::{
 
 use super::entity::{self, Part, Words};
 use super::list::{self, Quota, Quotas};
+use crate::dry_run::DryRun;
 use crate::output::print;
 use crate::{Reporting, say, value};
 
@@ -23,6 +24,8 @@ pub(crate) struct Options {
     parts: Vec<Part>,
     #[command(flatten)]
     limits: Limits,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -114,7 +117,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             entity: parts.collect(),
             ops: ops.collect(),
         }],
-        validate_only: false,
+        validate_only: options.dry_run.is_on,
     };
     let mut client = options.reporting.connect.client()?;
     if changes.iter().all(|(_, Limit(limit))| limit.is_none())
@@ -133,8 +136,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
         told(entry.error_code, entry.error_message.as_deref())
             .with_context(|| format!("cannot set the quotas of {}", Words(&entity)))?;
     }
+    options.dry_run.note_validated();
     let quotas = changes.iter();
     let quotas = quotas.map(|(key, Limit(limit))| Quota::new(&entity, key.name(), *limit));
     let quotas = quotas.collect();
-    print(&Quotas { quotas }, options.reporting.format())
+    print(
+        &Quotas {
+            quotas,
+            dry_run: options.dry_run.is_on,
+        },
+        options.reporting.format(),
+    )
 }

@@ -36,6 +36,15 @@ pub(crate) async fn status(client: &mut Client) -> Result<RemoteStatus> {
     serde_json::from_slice(&response.status).context(UNREADABLE)
 }
 
+/// Like [`checked_status`], but fails if the cluster has no object store.
+pub(crate) async fn status_of_store(client: &mut Client) -> Result<RemoteStatus> {
+    let status = checked_status(client).await?;
+    if !status.configured && status.url.is_none() {
+        bail!("the cluster has no object store: set remote.storage.url on all nodes");
+    }
+    Ok(status)
+}
+
 /// Like [`status`], but gives a broker that has just taken charge a moment to look for missing objects.
 pub(crate) async fn checked_status(client: &mut Client) -> Result<RemoteStatus> {
     let deadline = Instant::now() + CHECK_WITHIN.min(client.timeout());

@@ -1,7 +1,7 @@
 //! `ottla schema check`: asks the registry whether a subject's compatibility level admits a schema.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use reqwest::Method;
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{Common, file};
 use crate::output::{Report, printable};
-use crate::registry::{Refusal, UNEXPECTED, Version, segment};
+use crate::registry::{Refusal, Registry, Stored, UNEXPECTED, Version, segment};
 use crate::say;
 
 #[derive(Debug, clap::Args)]
@@ -29,23 +29,47 @@ pub(crate) struct Options {
 }
 
 #[derive(Debug, Serialize)]
-struct Checked {
-    compatible: bool,
-    reasons: Vec<String>,
+pub(super) struct Checked {
+    pub(super) compatible: bool,
+    pub(super) reasons: Vec<String>,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let (schema, name) = (options.flags.read(&options.file)?, options.file.display());
     let (mut registry, subject) = (options.common.registry()?, &options.subject);
-    let failed = || format!("cannot check {name}");
+    let checked = check(
+        &mut registry,
+        subject,
+        &schema,
+        options.version,
+        options.flags.normalize,
+        &options.file,
+    )
+    .await?;
+    options.common.print(&checked)?;
+    ensure!(
+        checked.compatible,
+        "{name} is not compatible with subject {subject}; `ottla schema config {subject}` shows its compatibility level"
+    );
+    Ok(())
+}
+
+/// Asks whether `subject` admits `schema`, which was read from `path`.
+pub(super) async fn check(
+    registry: &mut Registry,
+    subject: &str,
+    schema: &Stored,
+    version: Option<Version>,
+    normalize: bool,
+    path: &Path,
+) -> Result<Checked> {
+    let failed = || format!("cannot check {}", path.display());
     let checked = match registry.versions(subject).await {
-        Err(error)
-            if Refusal::code_of(&error) == Refusal::NO_SUBJECT && options.version.is_none() =>
-        {
+        Err(error) if Refusal::code_of(&error) == Refusal::NO_SUBJECT && version.is_none() => {
             registry
-                .imports(&schema)
+                .imports(schema)
                 .await?
-                .parse(&schema)
+                .parse(schema)
                 .with_context(failed)?;
             say(&format!(
                 "warning: subject {subject} does not exist, so any valid schema is compatible"
@@ -57,17 +81,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
         Err(error) => return Err(error),
         Ok(_) => {
-            let version = options
-                .version
-                .map(|it| format!("/{it}"))
-                .unwrap_or_default();
+            let version = version.map(|it| format!("/{it}")).unwrap_or_default();
             let target = format!(
-                "/compatibility/subjects/{}/versions{version}?verbose=true&normalize={}",
-                segment(subject)?,
-                options.flags.normalize
+                "/compatibility/subjects/{}/versions{version}?verbose=true&normalize={normalize}",
+                segment(subject)?
             );
             let answer = registry
-                .call(Method::POST, &target, Some(file::body(&schema)))
+                .call(Method::POST, &target, Some(file::body(schema)))
                 .await
                 .with_context(failed)?;
             let reasons = answer["messages"].as_array().into_iter().flatten();
@@ -82,17 +102,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
     // Registries call a malformed schema incompatible.
     if !checked.compatible {
         registry
-            .imports(&schema)
+            .imports(schema)
             .await?
-            .parse(&schema)
+            .parse(schema)
             .with_context(failed)?;
     }
-    options.common.print(&checked)?;
-    ensure!(
-        checked.compatible,
-        "{name} is not compatible with subject {subject}; `ottla schema config {subject}` shows its compatibility level"
-    );
-    Ok(())
+    Ok(checked)
 }
 
 impl Report for Checked {

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::Common;
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional};
 use crate::registry::{Refusal, segment};
 
@@ -45,6 +46,8 @@ pub(crate) struct Options {
     #[arg(long, requires = "mode")]
     force: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     common: Common,
 }
 
@@ -81,6 +84,23 @@ pub(super) async fn run(options: Options) -> Result<()> {
         .is_some_and(|mode| mode.to_uppercase().starts_with("READONLY"))
     {
         changes.reverse();
+    }
+    let planned = changes.iter().filter_map(|(name, value, _)| {
+        Some(format!("the {name} to {}", value.as_ref()?.to_uppercase()))
+    });
+    let planned: Vec<_> = planned.collect();
+    if options.dry_run.is_on && !planned.is_empty() {
+        registry
+            .get(&format!("/config{scope}?defaultToGlobal=true"))
+            .await?;
+        let change = format!(
+            "set {} for {}",
+            planned.join(" and "),
+            subject.unwrap_or("the whole registry")
+        );
+        return options
+            .dry_run
+            .would(&change, options.common.reporting.format());
     }
     for (name, value, target) in changes {
         let (method, body) = match value.as_deref().map(str::to_uppercase) {

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::Common;
 use crate::confirm;
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined};
 use crate::registry::{Refusal, UNEXPECTED, Version, segment};
 
@@ -26,6 +27,8 @@ pub(crate) struct Options {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     common: Common,
 }
@@ -56,12 +59,23 @@ pub(super) async fn run(options: Options) -> Result<()> {
         None => ("all versions".to_owned(), String::new()),
     };
     let target = format!("/subjects/{}{rest}", segment(subject)?);
+    let how = if options.permanent {
+        " permanently, which can make existing records unreadable"
+    } else {
+        ""
+    };
+    if options.dry_run.is_on {
+        // A permanent deletion also takes the versions that were deleted softly.
+        let versions = if version.is_some() { "" } else { "/versions" };
+        registry
+            .get(&format!("{target}{versions}?deleted={}", options.permanent))
+            .await?;
+        let change = format!("delete {what} of subject {subject}{how}");
+        return options
+            .dry_run
+            .would(&change, options.common.reporting.format());
+    }
     if !options.yes {
-        let how = if options.permanent {
-            " permanently, which can make existing records unreadable"
-        } else {
-            ""
-        };
         confirm::deletion_of(&format!("{what} of subject {subject}{how}"))?;
     }
     let mut answer = registry.call(Method::DELETE, &target, None).await;

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use crate::cluster::upgrade::levels;
 use crate::configs::{self, Change, Kind};
+use crate::dry_run::DryRun;
 use crate::output::{Report, print};
 use crate::{Reporting, confirm};
 
@@ -22,6 +23,8 @@ pub(crate) struct Options {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -59,6 +62,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
         );
     }
     let taken_over = is_foreign && options.take_over;
+    if options.dry_run.is_on {
+        let change = if taken_over {
+            format!("enable the schema registry, and take over {TOPIC}")
+        } else {
+            "enable the schema registry".to_owned()
+        };
+        return options.dry_run.would(&change, options.reporting.format());
+    }
     if taken_over && !options.yes {
         let question = format!(
             "The outside registry will no longer be able to write to {TOPIC}, so stop it first. Take over the topic?"

@@ -3,13 +3,15 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use reqwest::Method;
 use serde::Serialize;
 
+use super::check::check;
 use super::{Common, file};
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional};
-use crate::registry::{UNEXPECTED, segment};
+use crate::registry::{Refusal, Registry, Stored, UNEXPECTED, segment};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -26,6 +28,8 @@ pub(crate) struct Options {
     /// With --id, give the schema this version
     #[arg(long, value_name = "N", requires = "id")]
     version: Option<u32>,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     common: Common,
 }
@@ -46,6 +50,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     }
     let mut registry = options.common.registry()?;
+    if options.dry_run.is_on {
+        let change = plan(&mut registry, &schema, &options).await?;
+        return options
+            .dry_run
+            .would(&change, options.common.reporting.format());
+    }
     let (subject, normalize) = (segment(&options.subject)?, options.flags.normalize);
     let target = format!("/subjects/{subject}/versions?normalize={normalize}");
     let answer = registry.call(Method::POST, &target, Some(body)).await;
@@ -65,6 +75,43 @@ pub(super) async fn run(options: Options) -> Result<()> {
         version,
         id,
     })
+}
+
+/// Says what a registration would do, and fails if the schema is malformed or incompatible.
+async fn plan(registry: &mut Registry, schema: &Stored, options: &Options) -> Result<String> {
+    let subject = &options.subject;
+    let name = options.file.display();
+    // An import is not checked for compatibility.
+    if let Some(id) = options.id {
+        registry.imports(schema).await?.parse(schema)?;
+        return Ok(format!(
+            "import {name} into subject {subject} with the id {id}"
+        ));
+    }
+    let normalize = options.flags.normalize;
+    let target = format!("/subjects/{}?normalize={normalize}", segment(subject)?);
+    match registry
+        .call(Method::POST, &target, Some(file::body(schema)))
+        .await
+    {
+        Ok(found) => {
+            return Ok(format!(
+                "keep version {} of subject {subject}, which is this schema",
+                found["version"]
+            ));
+        }
+        Err(error) if Refusal::code_of(&error) / 100 == 404 => {}
+        Err(error) => return Err(error),
+    }
+    let checked = check(registry, subject, schema, None, normalize, &options.file).await?;
+    ensure!(
+        checked.compatible,
+        "{name} is not compatible with subject {subject}: {}",
+        checked.reasons.join("; ")
+    );
+    Ok(format!(
+        "register {name} as a new version of subject {subject}"
+    ))
 }
 
 impl Report for Registered<'_> {

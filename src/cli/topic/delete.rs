@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use ottla_client::Client;
+use ottla_client::{Client, ClientError, Topics};
+use ottla_config::topic_keys::DELETE_PROTECTION;
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
@@ -11,6 +12,8 @@ use ottla_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest}
 
 use super::selection::{Internal, NoMatch, matching};
 use super::{Outcomes, deleted};
+use crate::configs::{self, Kind};
+use crate::dry_run::DryRun;
 use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
@@ -27,6 +30,8 @@ pub(crate) struct Options {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -47,6 +52,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     } else {
         options.topics
     };
+    if options.dry_run.is_on {
+        let planned = plan(&mut client, &names, options.if_exists).await?;
+        options.dry_run.note_unvalidated();
+        return planned.finish(options.reporting.format(), "deleted");
+    }
     if !options.yes {
         confirm::deletion_of(&format!("{} and all records", names.join(", ")))?;
     }
@@ -70,6 +80,40 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     }
     outcomes.finish(options.reporting.format(), "deleted")
+}
+
+async fn plan(client: &mut Client, names: &[String], if_exists: bool) -> Result<Outcomes> {
+    let asked = Topics::Named {
+        names,
+        may_create: false,
+    };
+    let metadata = client.metadata(asked).await?;
+    let protected = protected(client, names).await?;
+    let mut outcomes = Outcomes::default();
+    for name in names {
+        match metadata.existing(name) {
+            Ok(_) if protected.contains(name) => {
+                let reason = "the topic has delete.protection=true; set it to false first";
+                outcomes.failed(name, ErrorCode::PolicyViolation, Some(reason));
+            }
+            Ok(_) => outcomes.done(name, "would-delete"),
+            Err(ClientError::Topic {
+                code: ErrorCode::UnknownTopicOrPartition,
+                ..
+            }) if if_exists => outcomes.done(name, "absent"),
+            Err(ClientError::Topic { code, .. }) => outcomes.failed(name, code, None),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(outcomes)
+}
+
+/// Those of the topics that have `delete.protection`.
+pub(crate) async fn protected(client: &mut Client, names: &[String]) -> Result<Vec<String>> {
+    let mut found =
+        configs::described(client, Kind::Topic, names, &[DELETE_PROTECTION.key.name]).await?;
+    found.retain(|(_, value)| value.trim().eq_ignore_ascii_case("true"));
+    Ok(found.into_iter().map(|(topic, _)| topic).collect())
 }
 
 /// Until when the topics of these names are kept, by id. Apache Kafka and older releases do not answer, and keep none.

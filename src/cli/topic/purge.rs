@@ -6,6 +6,7 @@ use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 
 use super::Outcomes;
 use super::deleted::{kept, not_kept};
+use crate::dry_run::DryRun;
 use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
@@ -20,6 +21,8 @@ pub(crate) struct Options {
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -28,7 +31,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let id = options.id.as_deref();
     let mut found = kept(&mut client, Some(&options.names)).await?;
     found.retain(|kept| id.is_none_or(|id| kept.topic_id == id));
-    if !options.yes && !found.is_empty() {
+    if !options.yes && !options.dry_run.is_on && !found.is_empty() {
         let names: Vec<_> = found.iter().map(|kept| kept.topic.as_str()).collect();
         let question = format!("Purge {}? This cannot be undone.", names.join(", "));
         confirm::ask(&question, "nothing was purged")?;
@@ -41,6 +44,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     }
     for kept in &found {
+        if options.dry_run.is_on {
+            outcomes.done(&kept.topic, "would-purge");
+            continue;
+        }
         let request = PurgeTopicRequest {
             topic_id: kept.id,
             name: kept.topic.as_str().into(),
@@ -53,5 +60,6 @@ pub(super) async fn run(options: Options) -> Result<()> {
             code => outcomes.failed(&kept.topic, code, response.error_message.as_deref()),
         }
     }
+    options.dry_run.note_unvalidated();
     outcomes.finish(options.reporting.format(), "purged")
 }

@@ -4,13 +4,14 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ottla_client::{Client, printable, told};
+use ottla_client::{Client, Topics, printable, told};
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use ottla_wire::messages::restore_topic::RestoreTopicRequest;
 use serde::Serialize;
 
 use super::deleted::{Kept, kept, moment, not_kept};
 use crate::Reporting;
+use crate::dry_run::DryRun;
 use crate::output::{Report, print};
 
 /// The pause between two looks at the topic's leaders.
@@ -29,6 +30,8 @@ pub(crate) struct Options {
     #[arg(long, allow_hyphen_values = true)]
     id: Option<String>,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -44,6 +47,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let kept = choose(&mut client, &options).await?;
     let name = options.new_name.as_ref().unwrap_or(&options.name);
+    if options.dry_run.is_on {
+        let asked = Topics::Named {
+            names: std::slice::from_ref(name),
+            may_create: false,
+        };
+        if client.metadata(asked).await?.existing(name).is_ok() {
+            bail!("a topic named {name} exists: choose another name with --as");
+        }
+        let change = format!("restore the topic with the id {} as {name}", kept.topic_id);
+        return options.dry_run.would(&change, options.reporting.format());
+    }
     let request = RestoreTopicRequest {
         topic_id: kept.id,
         name: name.as_str().into(),

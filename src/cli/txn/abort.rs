@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::describe::describe;
 use super::hanging::owners;
+use crate::dry_run::DryRun;
 use crate::output::{Report, Table, print, printable};
 use crate::producer::{self, Producer};
 use crate::{Reporting, confirm};
@@ -41,6 +42,8 @@ pub(crate) struct Options {
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -48,7 +51,7 @@ pub(crate) struct Options {
 struct Outcome {
     /// A transactional id, or `TOPIC-PARTITION@OFFSET`.
     transaction: String,
-    /// `fenced` for an id, `aborted` for a hanging transaction, or `none-open`.
+    /// `fenced` for an id, `aborted` for a hanging transaction, or `none-open`. A dry run has `would-fence` and `would-abort`.
     status: &'static str,
 }
 
@@ -67,14 +70,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
         .as_ref()
         .zip(options.partition.zip(options.start_offset));
     let outcome = match (&options.id, place) {
-        (Some(id), _) => fence(&mut client, id, options.yes).await?,
-        (None, Some((topic, place))) => {
-            abort_hanging(&mut client, topic, place, options.yes).await?
-        }
+        (Some(id), _) => fence(&mut client, id, &options).await?,
+        (None, Some((topic, place))) => abort_hanging(&mut client, topic, place, &options).await?,
         (None, None) => {
             bail!("name a transactional id, or --topic, --partition and --start-offset")
         }
     };
+    options.dry_run.note_unvalidated();
     print(&outcome, options.reporting.format())
 }
 
@@ -87,7 +89,7 @@ fn confirm(question: &str, is_sure: bool) -> Result<()> {
 }
 
 /// Takes the id over, as a new producer would.
-async fn fence(client: &mut Client, id: &str, is_sure: bool) -> Result<Outcome> {
+async fn fence(client: &mut Client, id: &str, options: &Options) -> Result<Outcome> {
     let outcome = |status| Outcome {
         transaction: id.to_owned(),
         status,
@@ -96,12 +98,15 @@ async fn fence(client: &mut Client, id: &str, is_sure: bool) -> Result<Outcome> 
     if described.state != "Ongoing" {
         return Ok(outcome("none-open"));
     }
+    if options.dry_run.is_on {
+        return Ok(outcome("would-fence"));
+    }
     confirm(
         &format!(
             "Abort the open transaction of {}, and fence its producer?",
             printable(id)
         ),
-        is_sure,
+        options.yes,
     )?;
     let request = InitProducerIdRequest {
         transactional_id: Some(id.into()),
@@ -117,7 +122,7 @@ async fn abort_hanging(
     client: &mut Client,
     topic: &String,
     (partition, start): (i32, i64),
-    is_sure: bool,
+    options: &Options,
 ) -> Result<Outcome> {
     let names = std::slice::from_ref(topic);
     let transaction = format!("{topic}-{partition}@{start}");
@@ -140,9 +145,15 @@ async fn abort_hanging(
             printable(&id)
         );
     }
+    if options.dry_run.is_on {
+        return Ok(Outcome {
+            transaction,
+            status: "would-abort",
+        });
+    }
     confirm(
         &format!("Abort the hanging transaction at {transaction}?"),
-        is_sure,
+        options.yes,
     )?;
     // Its coordinator may have ended it just before it was asked.
     let open = find(client).await?;

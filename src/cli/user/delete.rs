@@ -9,6 +9,7 @@ use ottla_security::authorizer::Resource;
 use ottla_security::principal;
 
 use super::{Outcomes, forget, no_such_user, users};
+use crate::dry_run::DryRun;
 use crate::output::print;
 use crate::{Reporting, access, acl, confirm, say};
 
@@ -23,6 +24,8 @@ pub(crate) struct Options {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -41,18 +44,23 @@ pub(super) async fn run(options: Options) -> Result<()> {
              super.users, or --secret-file."
         ));
     }
-    if !options.yes {
+    if !options.yes && !options.dry_run.is_on {
         confirm::deletion_of(&options.names.join(", "))?;
     }
     let mut outcomes = Outcomes::default();
     for name in &options.names {
         let hashes = users.remove(name);
+        let status = options.dry_run.status("deleted", "would-delete");
+        outcomes = outcomes.with(name, if hashes.is_some() { status } else { "absent" });
+        if options.dry_run.is_on {
+            continue;
+        }
         for hash in hashes.iter().flatten() {
             let forgotten = forget(&mut client, name, *hash).await;
             forgotten.with_context(|| format!("cannot delete the user {name}"))?;
         }
-        outcomes = outcomes.with(name, hashes.map_or("absent", |_| "deleted"));
     }
+    options.dry_run.note_unvalidated();
     print(&outcomes, options.reporting.format())
 }
 

@@ -6,6 +6,7 @@ use anyhow::Result;
 use ottla_client::mirror::Order;
 use serde::Serialize;
 
+use crate::dry_run::DryRun;
 use crate::mirror::site;
 use crate::output::{Report, print, printable};
 use crate::{Reporting, acl};
@@ -16,11 +17,15 @@ pub(crate) struct AllowOptions {
     #[arg(value_parser = one_principal)]
     principal: String,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DenyOptions {
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -38,17 +43,24 @@ fn one_principal(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) async fn allow(options: AllowOptions) -> Result<()> {
-    set(Some(options.principal), &options.reporting).await
+    set(Some(options.principal), options.dry_run, &options.reporting).await
 }
 
 pub(super) async fn deny(options: DenyOptions) -> Result<()> {
-    set(None, &options.reporting).await
+    set(None, options.dry_run, &options.reporting).await
 }
 
-async fn set(export: Option<String>, reporting: &Reporting) -> Result<()> {
+async fn set(export: Option<String>, dry_run: DryRun, reporting: &Reporting) -> Result<()> {
     let mut client = reporting.connect.client()?;
     // This explains a cluster that has no export better than the order's error does.
     site::inventory(&mut client).await?;
+    if dry_run.is_on {
+        let change = format!(
+            "let {} export the users with their credentials",
+            export.as_deref().unwrap_or("nobody")
+        );
+        return dry_run.would(&change, reporting.format());
+    }
     let principal = export.clone();
     site::order(&mut client, &Order::ExportUsers { principal }).await?;
     print(&Export { export }, reporting.format())

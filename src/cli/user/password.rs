@@ -18,6 +18,7 @@ use ottla_wire::messages::alter_user_scram_credentials::{
 use super::{Outcomes, alter, forget, no_such_user, users};
 use crate::Reporting;
 use crate::credentials::prompt;
+use crate::dry_run::DryRun;
 use crate::output::print;
 
 /// More than this on the standard input is a mistake, not a password.
@@ -43,6 +44,8 @@ pub(crate) struct NewPassword {
     #[arg(long, value_name = "NAME", value_parser = scram)]
     new_mechanism: Option<ScramHash>,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -63,7 +66,7 @@ pub(super) async fn create(CreateOptions { if_not_exists, new }: CreateOptions) 
         bail!("the user {name} already exists; `ottla user passwd` changes its password");
     }
     new.apply(&mut client, &[]).await?;
-    new.report("created")
+    new.report(new.dry_run.status("created", "would-create"))
 }
 
 pub(super) async fn change(new: NewPassword) -> Result<()> {
@@ -71,12 +74,20 @@ pub(super) async fn change(new: NewPassword) -> Result<()> {
     let old = users(&mut client).await?.remove(&new.name);
     let old = old.ok_or_else(|| no_such_user(&new.name))?;
     new.apply(&mut client, &old).await?;
-    new.report("changed")
+    new.report(new.dry_run.status("changed", "would-change"))
 }
 
 impl NewPassword {
     /// Afterwards no earlier password works; `old` are the mechanisms that have one.
     async fn apply(&self, client: &mut Client, old: &[ScramHash]) -> Result<()> {
+        if self.dry_run.is_on {
+            // A dry run checks a password's file, but does not ask for a password.
+            if self.file.is_some() {
+                self.read()?;
+            }
+            self.dry_run.note_unvalidated();
+            return Ok(());
+        }
         let (name, password) = (&self.name, self.read()?);
         let is_wanted = |hash: &ScramHash| self.new_mechanism.is_none_or(|only| only == *hash);
         let unfinished = |hash: ScramHash| {

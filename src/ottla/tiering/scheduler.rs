@@ -242,7 +242,7 @@ impl Duties<'_> {
         };
         let is_long = matches!(
             work,
-            Work::Other(Action::Verify { .. } | Action::List { .. })
+            Work::Other(Action::Verify { .. } | Action::List { .. } | Action::PlanRestore { .. })
         );
         let agent = self.agent.clone();
         let job = async move {
@@ -455,7 +455,13 @@ async fn act(agent: &Agent, action: Action) -> Result<Receipt> {
             name,
             backup,
             keep_records,
-        } => return restore::begin(agent, &topic, name, backup, keep_records).await,
+        } => return restore::begin(agent, &topic, name, backup, keep_records, false).await,
+        Action::PlanRestore {
+            topic,
+            name,
+            backup,
+            keep_records,
+        } => return restore::begin(agent, &topic, name, backup, keep_records, true).await,
         Action::Pin { backup, pinned } => return pin(agent, backup, pinned).await,
         Action::Attach { prefix: Some(id) } => prefix::attach(agent, &id).await?,
         Action::Attach { prefix: None } if agent.connection().is_ok() => {

@@ -21,6 +21,14 @@ fn b3_a_pinned_backup_outlasts_its_retention_and_is_reported() {
     lab.try_run("backup pin 7", "")
         .assert_failed(&["no backup 7"]);
     lab.run(&format!("backup pin {pinned}"), "");
+    lab.run(&format!("backup unpin {pinned} --dry-run"), "");
+    assert_has(
+        &lab.run("backup restore t --as copy --dry-run", ""),
+        &format!("would restore the topic copy from backup {pinned}"),
+    );
+    assert!(!lab.run("topic list", "").contains("copy"));
+    lab.try_run("remote attach --new --dry-run", "")
+        .assert_failed(&["has a prefix already"]);
     lab.run("topic trim t --all --yes", "");
     until_swept(&lab, &back_up(&lab));
     assert_has(

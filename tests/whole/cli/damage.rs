@@ -124,6 +124,8 @@ fn lost_offsets_are_named_everywhere_until_they_are_skipped() {
     shows(&http, "/readyz", &["200 OK", "\"damaged_replicas\":1"]);
 
     lab.until_problem("records-lost", "partition:t-0");
+    lab.try_run("log repair t --skip-lost --yes --dry-run", "")
+        .assert_said(0, &["would skip t-0: offsets 20-21,90"]);
     let unconfirmed = lab.try_run("log repair t -p 0 --skip-lost", "");
     assert_eq!(unconfirmed.code(), 1);
     let said = unconfirmed.stderr();

@@ -93,6 +93,9 @@ fn the_profile_is_named_before_anything_destructive() {
     let address = lab.address(1);
     lab.home(&format!("profile create prod -b {address}"))
         .succeeded();
+    for change in ["create other", "set user=nobody", "clear", "delete prod"] {
+        lab.home(&format!("profile {change} --dry-run")).succeeded();
+    }
     assert_eq!(lab.home("topic create t").stderr(), "");
     let notice = format!("using profile prod ({address})\n");
     for line in [

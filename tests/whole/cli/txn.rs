@@ -53,6 +53,10 @@ fn r7_an_open_transaction_holds_back_what_follows_until_it_is_committed() {
     let lab = lab(&[FEW_PARTITIONS]);
     lab.run("produce t --transactional-id unused", "");
     let producer = open(&lab, "");
+    assert_eq!(
+        lab.json("txn abort first --dry-run")["status"],
+        "would-fence"
+    );
     lab.run("produce t", "plain\n");
     assert_eq!(read(&lab, "read_committed"), "");
     lab.try_run("find t --isolation read_committed", "")
@@ -191,6 +195,7 @@ fn a_hanging_transaction_is_found_and_aborted() {
         "transaction.partition.verification.enable=false",
     ]);
     begin_hanging_transaction(&lab);
+    lab.run("txn abort --topic t -p 0 --start-offset 0 --dry-run", "");
     lab.run("produce t", "plain\n");
     assert_eq!(read(&lab, "read_committed"), "");
     let hanging = &lab.json("txn list --hanging")["producers"][0];

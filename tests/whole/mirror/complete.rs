@@ -46,6 +46,8 @@ fn missed_records_are_a_problem_across_restarts_until_they_are_accepted() {
     let source = source();
     let mut target = mirror_of(&source);
     target.run("mirror pause m", "");
+    target.run("mirror resume m --dry-run", "");
+    target.run("mirror delete m --delete-topics --dry-run", "");
     await_partition(&target, "state", "paused");
     source.run("produce t", "c\nd\n");
     assert_has(

@@ -27,6 +27,7 @@ pub(in crate::tiering) async fn begin(
     name: String,
     wanted: Option<i64>,
     keeps_records: bool,
+    is_dry_run: bool,
 ) -> Result<Receipt> {
     let connection = agent.connection()?;
     let image = agent.image();
@@ -71,6 +72,14 @@ pub(in crate::tiering) async fn begin(
     line.restorable = Some(true);
     line.damage.clone_from(&found.gaps);
     warnings.extend(found.gaps);
+    if is_dry_run {
+        return Ok(Receipt {
+            backup: Some(id),
+            warnings,
+            contents: vec![line],
+            restored_groups: Vec::new(),
+        });
+    }
 
     let _turn = agent.restores.turn.lock().await;
     if running.is_none() {
