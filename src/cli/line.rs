@@ -112,8 +112,15 @@ fn find_flag<'c, 'w>(command: &'c Command, word: &'w str) -> Option<(&'c Arg, Op
     let mut letters = word.strip_prefix('-')?.chars();
     let short = letters.next()?;
     let value = Some(letters.as_str()).filter(|rest| !rest.is_empty());
+    let is_named = |flag: &&Arg| {
+        flag.get_short() == Some(short)
+            || flag
+                .get_all_short_aliases()
+                .unwrap_or_default()
+                .contains(&short)
+    };
     Some((
-        flags.find(|flag| flag.get_short() == Some(short))?,
+        flags.find(is_named)?,
         value.map(|rest| rest.strip_prefix('=').unwrap_or(rest)),
     ))
 }

@@ -1,6 +1,7 @@
 //! `ottla topic`: create, list, describe, delete, alter, offsets.
 
 mod alter;
+mod config;
 mod create;
 mod delete;
 mod deleted;
@@ -50,6 +51,9 @@ pub(super) enum Command {
     Purge(purge::Options),
     /// Change the settings, partition count or replication factor of topics
     Alter(alter::Options),
+    /// Show or change the settings of a topic
+    #[command(subcommand)]
+    Config(config::Command),
     /// Show the earliest or latest offset of each partition, or the offset for a timestamp
     Offsets(offsets::Options),
     /// Delete the oldest records of a topic, or all of them
@@ -67,6 +71,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Restore(options) => restore::run(options).await,
         Command::Purge(options) => purge::run(options).await,
         Command::Alter(options) => alter::run(options).await,
+        Command::Config(command) => config::run(command).await,
         Command::Offsets(options) => offsets::run(options).await,
         Command::Trim(options) => trim::run(options).await,
     }

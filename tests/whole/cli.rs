@@ -29,6 +29,7 @@ mod removals;
 mod schema;
 mod scripted;
 mod secured;
+mod spellings;
 mod trouble;
 pub(crate) mod txn;
 mod unseen;

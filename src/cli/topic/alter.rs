@@ -18,21 +18,8 @@ use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// The topics to change
-    #[arg(required = true, value_name = "TOPIC")]
-    topics: Vec<String>,
-    /// Change a setting (repeatable)
-    #[arg(short, long, alias = "add-config", value_name = "KEY=VALUE")]
-    set: Vec<KeyValue>,
-    /// Reset a setting to its default (repeatable)
-    #[arg(short, long, aliases = ["unset", "delete-config"], value_name = "KEY")]
-    delete: Vec<String>,
-    /// Add a value to a list setting (repeatable)
-    #[arg(long, value_name = "KEY=VALUE")]
-    append: Vec<KeyValue>,
-    /// Remove a value from a list setting (repeatable)
-    #[arg(long, value_name = "KEY=VALUE")]
-    subtract: Vec<KeyValue>,
+    #[command(flatten)]
+    edits: Edits,
     /// Increase the number of partitions to N; keys then map to other partitions, and groups read the new ones from their start
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
@@ -41,11 +28,37 @@ pub(crate) struct Options {
     replication_factor: Option<u16>,
     #[command(flatten)]
     moving: Moving,
-    /// Check whether the command would succeed, without changing anything
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
     reporting: Reporting,
+}
+
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct Edits {
+    /// The topics to change
+    #[arg(required = true, value_name = "TOPIC")]
+    pub(super) topics: Vec<String>,
+    /// Change a setting (repeatable)
+    #[arg(
+        short,
+        long,
+        visible_short_alias = 'c',
+        visible_alias = "config",
+        alias = "add-config",
+        value_name = "KEY=VALUE"
+    )]
+    pub(super) set: Vec<KeyValue>,
+    /// Reset a setting to its default (repeatable)
+    #[arg(short, long, aliases = ["unset", "delete-config"], value_name = "KEY")]
+    pub(super) delete: Vec<String>,
+    /// Add a value to a list setting (repeatable)
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(super) append: Vec<KeyValue>,
+    /// Remove a value from a list setting (repeatable)
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(super) subtract: Vec<KeyValue>,
+    /// Check whether the command would succeed, without changing anything
+    #[arg(long)]
+    pub(super) dry_run: bool,
 }
 
 /// Kafka's codes of what to do with a setting.
@@ -58,7 +71,8 @@ enum Operation {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let changes = options.changes();
+    let edits = &options.edits;
+    let changes = edits.changes();
     let has_counts = options.partitions.is_some() || options.replication_factor.is_some();
     if changes.is_empty() && !has_counts {
         bail!(
@@ -76,7 +90,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .iter()
             .any(|change| change.name == "min.insync.replicas");
         for (topic, (_, refusal)) in
-            with_factor(&mut client, (&options.topics, factor), &moving, true).await?
+            with_factor(&mut client, (&edits.topics, factor), &moving, true).await?
         {
             if let Some((_, reason)) = refusal {
                 bail!("nothing was changed: topic {topic}, {reason}");
@@ -84,15 +98,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     }
     if !changes.is_empty() {
-        alter_configs(&mut client, &options, &changes, &mut outcomes).await?;
-        configs::note_flush(&options.set);
+        alter_configs(&mut client, edits, &mut outcomes).await?;
     }
     if let Some(count) = options.partitions {
         grow(
             &mut client,
-            &options.topics,
+            &edits.topics,
             count,
-            options.dry_run,
+            edits.dry_run,
             &mut outcomes,
         )
         .await?;
@@ -100,21 +113,21 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if let Some(factor) = options.replication_factor {
         let asked = with_factor(
             &mut client,
-            (&options.topics, factor),
+            (&edits.topics, factor),
             &options.moving,
-            options.dry_run,
+            edits.dry_run,
         );
         for (topic, (state, refusal)) in asked.await? {
             match refusal {
                 Some((code, message)) => outcomes.failed(topic, code, Some(&message)),
-                None => outcomes.done(topic, options.done(state)),
+                None => outcomes.done(topic, edits.done(state)),
             }
         }
     }
     outcomes.finish(options.reporting.format(), "changed")
 }
 
-impl Options {
+impl Edits {
     fn changes(&self) -> Vec<AlterableConfig<'_>> {
         let pairs = [
             (Operation::Set, &self.set),
@@ -150,25 +163,25 @@ fn change<'a>(operation: Operation, key: &'a str, value: Option<&'a str>) -> Alt
 /// true of all `change_count` changes.
 async fn review_removals(
     client: &mut Client,
-    options: &Options,
+    edits: &Edits,
     change_count: usize,
 ) -> Result<BTreeSet<String>> {
     let mut unchanged = BTreeSet::new();
-    if options.delete.is_empty() && options.subtract.is_empty() {
+    if edits.delete.is_empty() && edits.subtract.is_empty() {
         return Ok(unchanged);
     }
-    for (topic, settings) in described(client, &options.topics, None).await? {
+    for (topic, settings) in described(client, &edits.topics, None).await? {
         // The change itself reports a missing permission.
         let settings = settings.unwrap_or_default();
         let find = |key: &str| settings.iter().find(|it| it.key() == key);
         let mut futile = Vec::new();
-        for key in &options.delete {
+        for key in &edits.delete {
             configs::check_removal(Kind::Topic, key, settings.iter().map(Setting::key))?;
             if find(key).is_some_and(|it| it.source() != configs::OF_TOPIC) {
                 futile.push(format!("{key} is not set for topic {topic}"));
             }
         }
-        for KeyValue { key, value } in &options.subtract {
+        for KeyValue { key, value } in &edits.subtract {
             let is_subtracted = |item: &str| value.split(',').any(|it| it.trim() == item.trim());
             if find(key)
                 .and_then(Setting::value)
@@ -187,22 +200,22 @@ async fn review_removals(
     Ok(unchanged)
 }
 
-async fn alter_configs(
+pub(super) async fn alter_configs(
     client: &mut Client,
-    options: &Options,
-    changes: &[AlterableConfig<'_>],
+    edits: &Edits,
     outcomes: &mut Outcomes,
 ) -> Result<()> {
-    let unchanged = review_removals(client, options, changes.len()).await?;
+    let changes = edits.changes();
+    let unchanged = review_removals(client, edits, changes.len()).await?;
     let mut request = IncrementalAlterConfigsRequest {
-        validate_only: options.dry_run,
+        validate_only: edits.dry_run,
         ..IncrementalAlterConfigsRequest::default()
     };
-    for name in &options.topics {
+    for name in &edits.topics {
         request.resources.push(AlterConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: name.as_str().into(),
-            configs: changes.to_vec(),
+            configs: changes.clone(),
         });
     }
     let answer = client.call_any(&request).await?;
@@ -211,10 +224,11 @@ async fn alter_configs(
         if topic.error_code.is_error() {
             outcomes.failed(name, topic.error_code, topic.error_message.as_deref());
         } else if unchanged.contains(name) {
-            outcomes.done(name, options.done("unchanged"));
+            outcomes.done(name, edits.done("unchanged"));
         } else {
-            outcomes.done(name, options.done("changed"));
+            outcomes.done(name, edits.done("changed"));
         }
     }
+    configs::note_flush(&edits.set);
     Ok(())
 }

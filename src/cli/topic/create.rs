@@ -22,13 +22,20 @@ pub(crate) struct Options {
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A topic setting, by its Kafka name (repeatable)
-    #[arg(short, long, value_name = "KEY=VALUE")]
+    #[arg(
+        short,
+        long,
+        short_alias = 's',
+        visible_alias = "set",
+        value_name = "KEY=VALUE"
+    )]
     config: Vec<KeyValue>,
     /// Do not fail if a topic already exists
     #[arg(long)]
     if_not_exists: bool,
     /// Check whether the command would succeed, without changing anything
-    #[arg(short, long)]
+    // The help does not offer -d, which deletes a setting in `topic alter`.
+    #[arg(long, short_alias = 'd')]
     dry_run: bool,
     #[command(flatten)]
     reporting: Reporting,

@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::eligible::{Eligible, EligibleLeaders, eligible_leaders};
 use super::selection::{Internal, matching};
 use super::settings::{Setting, is_tiered, min_insync_replicas, settings};
+use crate::configs::OF_TOPIC;
 use crate::log_dirs::{self, Sizes};
 use crate::output::{Report, Table, joined, optional, partial, print};
 use crate::reassign::note_additions;
@@ -32,6 +33,9 @@ pub(crate) struct Options {
     /// Include internal topics that are not named; the filters on partitions always include them
     #[arg(short, long)]
     internal: bool,
+    /// Only the settings that have been set for the topic
+    #[arg(long)]
+    overrides: bool,
     #[command(flatten)]
     sections: Sections,
     #[command(flatten)]
@@ -229,11 +233,12 @@ impl Known {
         &self,
         options: &Options,
         name: String,
-        configs: Vec<Setting>,
+        mut configs: Vec<Setting>,
     ) -> Option<TopicDescription> {
         let topic = self.metadata.topics.get(&name)?;
         let factors = topic.partitions.values().map(|one| one.replicas.len());
         let min_isr = min_insync_replicas(&configs);
+        configs.retain(|setting| !options.overrides || setting.source() == OF_TOPIC);
         let wanted = topic
             .partitions
             .iter()

@@ -47,7 +47,7 @@ struct Limit {
     to_offset: Option<i64>,
     /// Delete the records before the first one of this time or later, such as 2026-01-31T08:00:00Z
     /// or -7d
-    #[arg(long, value_name = "TIME", value_parser = moment_ms, allow_hyphen_values = true)]
+    #[arg(long, alias = "to-datetime", value_name = "TIME", value_parser = moment_ms, allow_hyphen_values = true)]
     to_time: Option<i64>,
     /// Delete all records
     #[arg(long)]

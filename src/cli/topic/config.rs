@@ -1,0 +1,114 @@
+//! `ottla topic config`: the settings of a topic, with the same verbs as those of groups and brokers.
+
+use std::io::{self, Write};
+
+use anyhow::Result;
+use serde::Serialize;
+
+use super::Outcomes;
+use super::alter::{Edits, alter_configs};
+use crate::Reporting;
+use crate::configs::{self, Entry, Kind};
+use crate::dry_run::DryRun;
+use crate::output::{Report, Table, optional, print};
+use crate::value::KeyValue;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// List the settings that have been set for a topic
+    #[command(visible_alias = "ls")]
+    List {
+        /// Include the settings that the topic takes from the brokers
+        #[arg(short, long)]
+        all: bool,
+        #[command(flatten)]
+        subject: Subject,
+    },
+    /// Change settings of a topic
+    Set {
+        #[command(flatten)]
+        subject: Subject,
+        /// The new values
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        settings: Vec<KeyValue>,
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
+    /// Return settings of a topic to their defaults
+    Unset {
+        #[command(flatten)]
+        subject: Subject,
+        /// The settings whose values to remove
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Subject {
+    /// The topic
+    #[arg(value_name = "TOPIC")]
+    topic: String,
+    #[command(flatten)]
+    reporting: Reporting,
+}
+
+#[derive(Debug, Serialize)]
+struct Settings {
+    topic: String,
+    settings: Vec<Entry>,
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::List { all, subject } => list(subject, all).await,
+        Command::Set {
+            subject,
+            settings,
+            dry_run,
+        } => change(subject, settings, Vec::new(), dry_run).await,
+        Command::Unset {
+            subject,
+            keys,
+            dry_run,
+        } => change(subject, Vec::new(), keys, dry_run).await,
+    }
+}
+
+async fn list(Subject { topic, reporting }: Subject, all: bool) -> Result<()> {
+    let mut client = reporting.connect.client()?;
+    let mut settings = configs::entries(&mut client, Kind::Topic, &topic).await?;
+    settings.retain(|entry| all || entry.source == configs::OF_TOPIC);
+    settings.sort();
+    print(&Settings { topic, settings }, reporting.format())
+}
+
+async fn change(
+    Subject { topic, reporting }: Subject,
+    set: Vec<KeyValue>,
+    delete: Vec<String>,
+    dry_run: DryRun,
+) -> Result<()> {
+    let edits = Edits {
+        topics: vec![topic],
+        set,
+        delete,
+        dry_run: dry_run.is_on,
+        ..Edits::default()
+    };
+    let mut outcomes = Outcomes::default();
+    alter_configs(&mut reporting.connect.client()?, &edits, &mut outcomes).await?;
+    outcomes.finish(reporting.format(), "changed")
+}
+
+impl Report for Settings {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new(&["KEY", "VALUE", "SOURCE"]);
+        for one in &self.settings {
+            table.row([&one.key, &optional(one.value.as_ref()), &one.source]);
+        }
+        table.write(out)
+    }
+}
