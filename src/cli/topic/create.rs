@@ -1,14 +1,16 @@
 //! `ottla topic create`.
 
 use anyhow::Result;
+use ottla_client::{Client, Topics};
+use ottla_config::topic_keys;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 
 use super::Outcomes;
-use crate::Reporting;
 use crate::value::KeyValue;
+use crate::{Reporting, configs, message, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -30,7 +32,7 @@ pub(crate) struct Options {
         value_name = "KEY=VALUE"
     )]
     config: Vec<KeyValue>,
-    /// Do not fail if a topic already exists
+    /// Do not fail if a topic already exists; leave it as it is, and warn if it differs
     #[arg(long)]
     if_not_exists: bool,
     /// Check whether the command would succeed, without changing anything
@@ -62,7 +64,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         validate_only: options.dry_run,
     };
     let answer = client.call_any(&request).await?;
-    crate::configs::note_flush(&options.config);
+    configs::note_flush(&options.config);
     let created = if options.dry_run { "valid" } else { "created" };
     let mut outcomes = Outcomes::default();
     for topic in &answer.decode()?.topics {
@@ -70,9 +72,76 @@ pub(super) async fn run(options: Options) -> Result<()> {
             ErrorCode::None => outcomes.done(topic.name.as_ref(), created),
             ErrorCode::TopicAlreadyExists if options.if_not_exists => {
                 outcomes.done(topic.name.as_ref(), "exists");
+                warn_of_differences(&mut client, &topic.name, &options).await;
             }
             code => outcomes.failed(topic.name.as_ref(), code, topic.error_message.as_deref()),
         }
     }
     outcomes.finish(options.reporting.format(), "created")
+}
+
+async fn warn_of_differences(client: &mut Client, name: &str, options: &Options) {
+    match differences(client, name, options).await {
+        Ok(found) if found.is_empty() => {}
+        Ok(found) => say(&format!(
+            "warning: topic {name} exists with {}; `ottla topic alter` changes an existing topic",
+            found.join(", and ")
+        )),
+        Err(error) => say(&format!(
+            "warning: cannot compare the existing topic {name} with the flags: {}",
+            message(&error)
+        )),
+    }
+}
+
+/// How an existing topic differs from the flags that were given.
+async fn differences(client: &mut Client, name: &str, options: &Options) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    let mut compare = |what: &str, actual: &str, wanted: &str| {
+        if actual != wanted {
+            found.push(format!("{what}={actual} instead of {wanted}"));
+        }
+    };
+    if options.partitions.is_some() || options.replication_factor.is_some() {
+        let asked = Topics::Named {
+            names: &[name.to_owned()],
+            may_create: false,
+        };
+        let metadata = client.metadata(asked).await?;
+        let topic = metadata.existing(name)?;
+        if let Some(wanted) = options.partitions {
+            compare(
+                "partitions",
+                &topic.partition_count().to_string(),
+                &wanted.to_string(),
+            );
+        }
+        // A partition that is moving has additional replicas.
+        let factor = topic
+            .partitions
+            .values()
+            .map(|one| one.replicas.len())
+            .min();
+        if let Some((factor, wanted)) = factor.zip(options.replication_factor) {
+            compare(
+                "replication-factor",
+                &factor.to_string(),
+                &wanted.to_string(),
+            );
+        }
+    }
+    if !options.config.is_empty() {
+        let settings = configs::all(client, configs::Kind::Topic, name).await?;
+        for KeyValue { key, value } in &options.config {
+            let actual = settings.iter().find(|(known, _)| known == key);
+            let normalised =
+                topic_keys::find(key).and_then(|entry| entry.key.normalise(value).ok());
+            compare(
+                key,
+                actual.map_or("(none)", |(_, value)| value.as_str()),
+                normalised.as_ref().unwrap_or(value),
+            );
+        }
+    }
+    Ok(found)
 }

@@ -6,6 +6,7 @@ use std::ops::Range;
 use anyhow::Result;
 use ottla_client::{Client, Topics};
 use ottla_telemetry::listing::listed;
+use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use serde::Serialize;
 
@@ -54,6 +55,12 @@ pub(super) async fn grow(
     let mut is_any_valid = false;
     for topic in &answer.decode()?.results {
         let name = topic.name.as_ref();
+        if topic.error_code == ErrorCode::InvalidPartitions
+            && has_partitions(client, name, count).await
+        {
+            outcomes.done(name, "unchanged");
+            continue;
+        }
         if topic.error_code.is_error() {
             outcomes.failed(name, topic.error_code, topic.error_message.as_deref());
             continue;
@@ -89,6 +96,20 @@ pub(super) async fn grow(
         );
     }
     Ok(())
+}
+
+/// Whether the topic is known to have exactly `count` partitions.
+async fn has_partitions(client: &mut Client, name: &str, count: i32) -> bool {
+    let asked = Topics::Named {
+        names: &[name.to_owned()],
+        may_create: false,
+    };
+    let Ok(metadata) = client.metadata(asked).await else {
+        return false;
+    };
+    metadata
+        .existing(name)
+        .is_ok_and(|topic| topic.partition_count() == count.unsigned_abs())
 }
 
 /// The number of partitions of each topic that can grow to `count`, and the groups that read those topics.

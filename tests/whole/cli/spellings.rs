@@ -24,3 +24,21 @@ fn a_topics_settings_are_spelt_like_those_of_groups_and_brokers() {
         assert_eq!(keys, ["retention.bytes", "segment.ms"], "{line}");
     }
 }
+
+#[test]
+fn a_script_for_topics_can_be_repeated_and_reports_differences() {
+    let lab = Lab::start();
+    let create = "topic create t --if-not-exists -p 6 -r 1 -c retention.ms=1d";
+    lab.run(create, "");
+    assert_eq!(lab.try_run(create, "").stderr(), "");
+    assert!(lab.run("topic alter t -p 6", "").contains("unchanged"));
+    assert_eq!(lab.try_run("topic alter t -p 5", "").code(), 1);
+    lab.try_run("topic create t --if-not-exists -p 12 -c retention.ms=5", "")
+        .assert_said(
+            0,
+            &[
+                "partitions=6 instead of 12",
+                "retention.ms=86400000 instead of 5",
+            ],
+        );
+}
