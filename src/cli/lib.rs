@@ -58,6 +58,7 @@ mod txn;
 mod user;
 mod value;
 mod waiting;
+mod watch;
 
 use std::ffi::OsString;
 use std::future::Future;

@@ -3,6 +3,8 @@
 //! - The JSON always has everything; the flags choose among the tables.
 //! - A group that is not there or cannot be asked does not keep the others from being shown.
 
+mod watched;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
@@ -23,6 +25,9 @@ pub(crate) struct Options {
     groups: Vec<String>,
     #[command(flatten)]
     sections: Sections,
+    /// Refresh every second until Ctrl-C; without a terminal, print the tables (or a JSON object) after each change
+    #[arg(short, long)]
+    watch: bool,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -98,6 +103,9 @@ pub(super) struct Progress {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
+    if options.watch {
+        return watched::run(&mut client, &options).await;
+    }
     let mut groups = Vec::new();
     let mut failures = Vec::new();
     let names: BTreeSet<_> = options.groups.iter().collect_tree();
@@ -112,23 +120,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     for group in groups.iter().filter(|one| one.group.members.is_empty()) {
         say(&format!("group {} has no members now", group.group.name));
     }
-    for one in &groups {
-        for topic in one.unassigned_topics() {
-            say(&format!(
-                "warning: group {} subscribes to {topic} but has none of its partitions; check that the topic exists",
-                one.group.name
-            ));
-        }
-        if let Some(count @ 1..) = one.counts.and_then(|it| it.incomplete_letters) {
-            say(&format!(
-                "warning: group {}: the record's value is missing from {count} of its dead \
-                 letters, because the record was too large or had been deleted",
-                one.group.name
-            ));
-        }
-        for problem in &one.problems {
-            say(&format!("warning: group {}: {problem}", one.group.name));
-        }
+    for warning in groups.iter().flat_map(GroupDescription::warnings) {
+        say(&format!("warning: {warning}"));
     }
     if !groups.is_empty() {
         crate::access::note_hidden(&mut client, "topics").await;
@@ -151,6 +144,27 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 impl GroupDescription {
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for topic in self.unassigned_topics() {
+            warnings.push(format!(
+                "group {} subscribes to {topic} but has none of its partitions; check that the topic exists",
+                self.group.name
+            ));
+        }
+        if let Some(count @ 1..) = self.counts.and_then(|it| it.incomplete_letters) {
+            warnings.push(format!(
+                "group {}: the record's value is missing from {count} of its dead \
+                 letters, because the record was too large or had been deleted",
+                self.group.name
+            ));
+        }
+        for problem in &self.problems {
+            warnings.push(format!("group {}: {problem}", self.group.name));
+        }
+        warnings
+    }
+
     /// The topics that the members of a share group wait for. Their clients do not report a topic that is missing.
     fn unassigned_topics(&self) -> BTreeSet<&String> {
         let members = self.group.members.iter().filter(|_| self.group.is_share());

@@ -1,6 +1,13 @@
 //! What is learnt about one command holds for the others, and a script can be run twice.
 
+use std::io::{BufRead as _, BufReader};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::GROUPS;
 use crate::lab::Lab;
+use crate::lab::run::signal;
 
 #[test]
 fn a_topics_settings_are_spelt_like_those_of_groups_and_brokers() {
@@ -41,4 +48,30 @@ fn a_script_for_topics_can_be_repeated_and_reports_differences() {
                 "retention.ms=86400000 instead of 5",
             ],
         );
+}
+
+fn with_group() -> Lab {
+    let lab = Lab::with(GROUPS);
+    lab.run("topic create t", "");
+    lab.run(
+        "group reset-offsets g --topic t --to-earliest --execute",
+        "",
+    );
+    lab
+}
+
+#[test]
+fn the_lag_of_a_group_can_be_watched() {
+    let lab = with_group();
+    assert_eq!(lab.try_run("group describe missing --watch", "").code(), 1);
+    let mut watcher = lab.background("group describe g --watch --json");
+    let lines = BufReader::new(watcher.stdout.take().unwrap()).lines();
+    let reports = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let mut lags = reports.map(|report| report["groups"][0]["lag"].as_i64());
+    let first = lags.next().flatten();
+    lab.run("produce t", "a\n");
+    let second = lags.next().flatten();
+    signal(watcher.id(), Signal::INT);
+    assert!(watcher.wait().unwrap().success());
+    assert_eq!([first, second], [Some(0), Some(1)]);
 }
