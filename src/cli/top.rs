@@ -212,7 +212,20 @@ async fn look(client: &mut Client, options: &Options) -> Result<Top> {
         top.warnings
             .extend(absent_topics(client, &options.names, logs).await?);
     }
+    if options.names.is_empty()
+        && options.reporting.format() == OutputFormat::Table
+        && let Some(rows) = &mut top.partitions
+    {
+        rows.retain(|row| !is_idle_and_internal(row));
+    }
     Ok(top)
+}
+
+/// The two internal topics have a hundred partitions, which would crowd out those of the user.
+fn is_idle_and_internal(row: &LogRow) -> bool {
+    let has_traffic = row.bytes_in + row.bytes_out > 0.0;
+    let has_problem = row.leaderless + row.unreadable > 0;
+    ottla_metadata::is_internal(&row.topic) && !has_traffic && !has_problem
 }
 
 /// The warning that partitions of one kind are missing from the numbers, if some are.

@@ -75,3 +75,12 @@ fn the_lag_of_a_group_can_be_watched() {
     assert!(watcher.wait().unwrap().success());
     assert_eq!([first, second], [Some(0), Some(1)]);
 }
+
+#[test]
+fn top_lists_idle_internal_partitions_only_on_request() {
+    let lab = with_group();
+    let rows = |line| lab.run(line, "").matches("__consumer_offsets").count();
+    assert!(rows("top partitions") <= 1);
+    assert_eq!(rows("top partitions __consumer_offsets"), 4);
+    assert_eq!(rows("top partitions --json"), 4);
+}
