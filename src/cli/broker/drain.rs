@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::assignments;
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined, print};
-use crate::{Reporting, say};
+use crate::{Reporting, say, value};
 
 /// Between two looks at who leads.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -21,6 +21,9 @@ pub(crate) struct Options {
     /// The brokers' ids
     #[arg(required = true, value_name = "ID")]
     brokers: Vec<i32>,
+    /// How long to wait for the leaderships to move [default: --timeout]
+    #[arg(long, value_name = "TIME", value_parser = value::duration)]
+    within: Option<Duration>,
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
@@ -60,7 +63,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .would_succeed(&change, options.reporting.format());
     }
     assignments::set(&mut client, &options.brokers, Some("replicas")).await?;
-    let until = Instant::now() + options.reporting.connect.timeout;
+    let until = Instant::now() + options.within.unwrap_or(options.reporting.connect.timeout);
     let is_drained = |id: &i32| options.brokers.contains(id);
     let is_led_there = |one: &Partition| one.leader.as_ref().is_some_and(is_drained);
     let metadata = loop {

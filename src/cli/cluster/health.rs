@@ -44,7 +44,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N")]
     brokers: Option<usize>,
     /// The maximum time to wait for the cluster
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = value::duration)]
+    #[arg(long, visible_alias = "within", value_name = "TIME", default_value = "60s", value_parser = value::duration)]
     timeout: Duration,
     /// The brokers to contact first; only one of them has to respond
     #[arg(
