@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use clap::Parser as _;
+use clap::FromArgMatches as _;
 use ottla_client::{Relay, if_denied};
 
 use super::{Cli, Denied, message};
@@ -46,7 +46,7 @@ pub async fn run_embedded(
         input,
         outcome: RefCell::default(),
     });
-    let error = match Cli::try_parse_from(std::iter::once("ottla".to_owned()).chain(arguments)) {
+    let error = match parse(arguments, &surroundings) {
         Ok(cli) => match SURROUNDINGS
             .scope(
                 surroundings.clone(),
@@ -72,6 +72,14 @@ pub async fn run_embedded(
         error,
         ..surroundings.outcome.take()
     }
+}
+
+fn parse(arguments: Vec<String>, surroundings: &Surroundings) -> Result<Cli, clap::Error> {
+    let mut root = super::definition();
+    let words = std::iter::once("ottla".to_owned()).chain(arguments);
+    let mut matches = root.try_get_matches_from_mut(words)?;
+    surroundings.outcome.borrow_mut().messages = super::value::notes_on_sizes(&root, &matches);
+    Cli::from_arg_matches_mut(&mut matches)
 }
 
 /// Makes an embedded command use the schema registry at `url`, if there is one, instead of the cluster's own.

@@ -304,11 +304,12 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
         Ok(target) => target,
         Err(error) => return exit_code(Err(error), None),
     };
+    let notes = value::notes_on_sizes(&root, &target.matches);
     drop(root);
     let cli = Cli::from_arg_matches_mut(&mut target.matches)
         .unwrap_or_else(|error| error.format(&mut definition()).exit());
     let early = target.notice.take_if(|_| target.is_destructive);
-    for message in target.warning.iter().chain(&early) {
+    for message in target.warning.iter().chain(&early).chain(&notes) {
         say(message);
     }
     let outcome = match cli.command {

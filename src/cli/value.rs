@@ -72,6 +72,38 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
     number.checked_mul(1 << shift).ok_or_else(expected)
 }
 
+/// A note for each size on a command line that has a decimal unit. Flags read `MB` as MiB, and settings do not.
+pub(crate) fn notes_on_sizes(command: &clap::Command, matches: &clap::ArgMatches) -> Vec<String> {
+    if let Some((name, matches)) = matches.subcommand()
+        && let Some(inner) = command.find_subcommand(name)
+    {
+        return notes_on_sizes(inner, matches);
+    }
+    let takes_size = |argument: &&clap::Arg| {
+        let mut names = argument.get_value_names().into_iter().flatten();
+        names.any(|name| ["SIZE", "SIZE,...", "RATE"].contains(&name.as_str()))
+    };
+    command
+        .get_arguments()
+        .filter(takes_size)
+        .filter_map(|argument| matches.get_raw(argument.get_id().as_str()))
+        .flatten()
+        .filter_map(|text| note_on_size(text.to_str()?))
+        .collect()
+}
+
+fn note_on_size(text: &str) -> Option<String> {
+    let text = text.strip_suffix("/s").unwrap_or(text);
+    let count = size(text).ok()?;
+    let upper = text.to_ascii_uppercase();
+    let amount = upper
+        .strip_suffix('B')
+        .filter(|rest| rest.ends_with(['K', 'M', 'G']))?;
+    Some(format!(
+        "note: {text} is read as {amount}iB, which is {count} bytes"
+    ))
+}
+
 /// Bytes a second.
 pub(crate) fn rate(text: &str) -> Result<u64, String> {
     match size(text.strip_suffix("/s").unwrap_or(text))? {

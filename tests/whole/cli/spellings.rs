@@ -84,3 +84,12 @@ fn top_lists_idle_internal_partitions_only_on_request() {
     assert_eq!(rows("top partitions __consumer_offsets"), 4);
     assert_eq!(rows("top partitions --json"), 4);
 }
+
+#[test]
+fn a_flag_that_reads_megabytes_as_mebibytes_says_so() {
+    let done = Lab::start().try_run("quota set user:a --produce 5MB/s --consume 5MiB", "");
+    assert_eq!(
+        done.stderr(),
+        "note: 5MB is read as 5MiB, which is 5242880 bytes\n"
+    );
+}
