@@ -51,6 +51,9 @@ pub struct AccessStatus {
     pub allows_without_acl: bool,
     /// Whether there were more denials than the node remembers.
     pub has_more_denials: bool,
+    /// Whether `ClusterAction` is reserved for those who prove the cluster secret. Older releases do not report it.
+    #[serde(default)]
+    pub knows_nodes: Option<bool>,
 }
 
 /// One for each node.
@@ -206,7 +209,11 @@ impl Access {
     /// The rules, and the denials that are remembered.
     pub fn status(&self) -> (AccessStatus, Vec<Denial>) {
         let Some(config) = &self.config else {
-            return Default::default();
+            let status = AccessStatus {
+                knows_nodes: Some(self.knows_nodes),
+                ..AccessStatus::default()
+            };
+            return (status, Vec::new());
         };
         let image = self.metadata.load();
         let administrator = image.users().administrator();
@@ -223,6 +230,7 @@ impl Access {
                 .collect(),
             allows_without_acl: config.allows_without_acl,
             has_more_denials: denials.has_overflowed(),
+            knows_nodes: Some(self.knows_nodes),
         };
         (status, denials.remembered().cloned().collect())
     }

@@ -10,7 +10,7 @@ use ottla_metadata::image::AclsImage;
 use ottla_metadata::schemas::topic_of_subject;
 use ottla_security::access::AccessStatus;
 use ottla_security::authorizer::{Resource, Verdict};
-use ottla_security::principal::EVERYBODY;
+use ottla_security::principal::{EVERYBODY, is_node};
 use serde::Serialize;
 
 use super::{Row, Rules, words};
@@ -101,6 +101,24 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let status = access::read(&client.call_any(&access::request()).await?)?;
     let status = status.map_or_else(assumed, |(status, _)| status);
+    if options.operation == Operation::ClusterAction {
+        match status.knows_nodes {
+            Some(true) => {
+                let checked = Checked {
+                    allowed: is_node(&options.principal),
+                    reason: "the nodes have a cluster secret, so this operation is only for nodes"
+                        .into(),
+                    acl: None,
+                    enforced: true,
+                };
+                return checked.finish(&options.reporting);
+            }
+            Some(false) => {}
+            None => say(
+                "warning: this broker does not report whether it has a cluster secret, with which only nodes are allowed",
+            ),
+        }
+    }
     if !status.has_authorizer {
         let checked = Checked {
             allowed: true,
@@ -108,7 +126,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             acl: None,
             enforced: false,
         };
-        return print(&checked, options.reporting.format());
+        return checked.finish(&options.reporting);
     }
     let is_enforced = status.is_enforced;
     let rules = Rules::read(&mut client, status).await?;
@@ -133,11 +151,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
         },
         enforced: is_enforced,
     };
-    print(&checked, options.reporting.format())?;
-    if checked.allowed {
-        Ok(())
-    } else {
-        Err(Denied.into())
+    checked.finish(&options.reporting)
+}
+
+impl Checked<'_> {
+    fn finish(&self, reporting: &Reporting) -> Result<()> {
+        print(self, reporting.format())?;
+        if self.allowed {
+            Ok(())
+        } else {
+            Err(Denied.into())
+        }
     }
 }
 

@@ -165,3 +165,12 @@ fn acls_that_would_do_nothing_are_refused() {
         "{open}"
     );
 }
+
+/// The command allowed what the node refuses even to a super user.
+#[test]
+fn with_a_cluster_secret_no_user_passes_the_check_for_cluster_action() {
+    let lab = secured(&["cluster.secret.file={}/secret.txt"]);
+    let checked = lab.try_admin("acl check admin cluster-action cluster", "");
+    assert_eq!(checked.code(), 1);
+    assert!(checked.stdout().contains("only for nodes"));
+}
