@@ -4,6 +4,7 @@ mod abort;
 mod describe;
 mod hanging;
 mod list;
+mod visibility;
 
 use anyhow::Result;
 

@@ -14,6 +14,7 @@ use ottla_wire::messages::list_transactions::ListTransactionsRequest;
 
 use super::describe::describe;
 use super::list::{Listed, list};
+use super::visibility::require_all_ids;
 use crate::producer::{self, Producer};
 
 /// Those of the topics, or of all if none is named.
@@ -60,6 +61,9 @@ pub(super) async fn owners(client: &mut Client, open: &[Producer]) -> Result<Vec
             listed.producer_id,
             (listed.transactional_id, described.topics),
         );
+    }
+    if open.iter().any(|one| !known.contains_key(&one.id)) {
+        require_all_ids(client).await?;
     }
     let owners = open.iter().map(|one| {
         let (id, topics) = known.get(&one.id)?;

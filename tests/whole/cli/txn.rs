@@ -11,6 +11,7 @@ use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 use rustix::process::Signal;
 use serde_json::json;
 
+use super::secured::{ADMIN, secured};
 use crate::lab::run::{finish, run_against, signal};
 use crate::lab::{IDS, Lab, until_answer};
 
@@ -264,4 +265,33 @@ fn a_new_coordinator_below_its_minimum_isr_lists_its_ids() {
         |listed| listed.contains("first"),
     );
     assert!(listed.contains("second"), "{listed}");
+}
+
+/// The coordinator left the id out of its list, so its healthy transaction was reported as hanging.
+#[test]
+fn a_transaction_whose_id_is_hidden_is_not_called_hanging() {
+    let lab = secured(&[FEW_PARTITIONS]);
+    lab.admin("topic create t");
+    lab.try_admin("user create bob", "password").succeeded();
+    lab.admin("acl add --allow bob --operation read --topic *");
+    let mut producer = lab.background(&format!(
+        "produce t --transactional-id first --transaction-timeout 10m {ADMIN}"
+    ));
+    producer
+        .stdin
+        .as_mut()
+        .unwrap()
+        .write_all(b"open\n")
+        .unwrap();
+    until_answer(
+        || lab.admin("consume t --from-beginning --exit"),
+        |records| records == "open\n",
+    );
+    let search = || lab.try_as(("bob", "password"), "txn list --hanging --topic t", "");
+    search().assert_failed(&["every transactional id"]);
+    lab.admin("acl add --allow bob --operation describe --transactional-id * --cluster");
+    assert_eq!(search().succeeded().lines().count(), 1);
+    lab.admin("acl add --deny bob --operation describe --transactional-id fir --prefixed");
+    search().assert_failed(&["every transactional id"]);
+    finish(producer, b"").succeeded();
 }
