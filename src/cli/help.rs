@@ -1,9 +1,9 @@
-//! Adds examples to the help pages.
+//! Adds examples to the help pages, and keeps the pages compact.
 //!
 //! `help/examples.txt` has one paragraph for each example: a comment, and a shell command of at most 98 columns. An example appears
 //! on the page of the command that it runs. The page of a noun shows the first example of each of its first verbs.
 
-use clap::Command;
+use clap::{Arg, Command};
 
 const EXAMPLES: &str = include_str!("help/examples.txt");
 /// The number of examples on the page of a command that has subcommands.
@@ -24,10 +24,27 @@ fn complete_page(command: Command, name: &str) -> Command {
         Some(notes) => format!("{notes}\n\n{section}"),
         None => section,
     };
-    command.after_help(text).mut_subcommands(|inner| {
+    let command = command.after_help(text).mut_args(with_values_inline);
+    command.mut_subcommands(|inner| {
         let name = format!("{name} {}", inner.get_name());
         complete_page(inner, &name)
     })
+}
+
+/// Moves the descriptions of a flag's values into its help. Otherwise clap gives every flag of the page three lines or more.
+fn with_values_inline(flag: Arg) -> Arg {
+    let mut values = flag.get_possible_values();
+    values.retain(|value| !value.is_hide_set());
+    let is_described = values.iter().any(|value| value.get_help().is_some());
+    let Some(help) = flag.get_help().filter(|_| is_described) else {
+        return flag;
+    };
+    let values = values.iter().map(|value| match value.get_help() {
+        Some(meaning) => format!("{}: {meaning}", value.get_name()),
+        None => value.get_name().to_owned(),
+    });
+    let help = format!("{help} [{}]", values.collect::<Vec<_>>().join("; "));
+    flag.help(help).hide_possible_values(true)
 }
 
 fn examples_of(command: &Command, name: &str) -> Vec<&'static str> {
@@ -57,3 +74,6 @@ fn runs(example: &str, name: &str) -> bool {
         .and_then(|line| line.strip_prefix(name))
         .is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
 }
+
+#[cfg(test)]
+mod tests;
