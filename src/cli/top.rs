@@ -403,6 +403,7 @@ impl Top {
         }
         // While a coordinator moves, two brokers may report a group.
         if let Some(rows) = &mut self.groups {
+            rows.retain(|row| !crate::group::share::is_bookmark(&row.group, &row.kind, &row.state));
             merge(rows, |row| row.group.clone(), |_, _| {});
             sort(rows, |row| {
                 by(row.records_out.unwrap_or(0.0), number(row.lag.unwrap_or(0)))

@@ -36,6 +36,9 @@ pub(crate) struct Options {
     /// Only groups of these types, such as consumer, classic or share
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',', value_parser = group_type)]
     types: Vec<&'static str>,
+    /// Include the groups named QUEUE.redrive, which only record the dead letters that were sent back
+    #[arg(long)]
+    internal: bool,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -68,6 +71,12 @@ struct Listed {
     coordinator: i32,
     /// Over the partitions in which the group has committed offsets; null unless that of each is known.
     lag: Option<i64>,
+}
+
+impl Listed {
+    fn is_bookmark(&self) -> bool {
+        share::is_bookmark(&self.group, &self.group_type, &self.state)
+    }
 }
 
 impl Report for List {
@@ -106,6 +115,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     groups.retain(|one| {
         is_wanted(&options.state, &one.state) && is_wanted(&options.types, &one.group_type)
     });
+    groups.retain(|one| options.internal || !one.is_bookmark());
     groups.sort_by(|a, b| a.group.cmp(&b.group));
     let mut by_coordinator = BTreeMap::<_, Vec<_>>::new();
     for one in groups.iter().filter(|one| one.group_type != share::TYPE) {

@@ -21,6 +21,7 @@ use serde::Serialize;
 
 /// The type of a share group, as `ListGroups` names it.
 pub(super) const TYPE: &str = "share";
+const BOOKMARK_SUFFIX: &str = ".redrive";
 
 /// The records of a share group by state. A count is null if it is unknown, as all of them are with Apache Kafka.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -240,4 +241,14 @@ pub(crate) fn of_another_type(group: &str) -> anyhow::Error {
     anyhow::anyhow!(
         "group {group} exists and is not a share group; choose another name, or read it with `ottla consume --group {group}`"
     )
+}
+
+/// The share group whose start offsets record which dead letters of `group` were sent back.
+pub(crate) fn bookmark_of(group: &str) -> String {
+    format!("{group}{BOOKMARK_SUFFIX}")
+}
+
+/// Whether a listed group only holds the position of a redrive.
+pub(crate) fn is_bookmark(group: &str, group_type: &str, state: &str) -> bool {
+    group_type == TYPE && state == "Empty" && group.ends_with(BOOKMARK_SUFFIX)
 }

@@ -224,3 +224,16 @@ fn an_unusable_topic_is_no_reason_to_give_letters_up() {
         refused("", &format!("ottla topic restore {topic}"));
     }
 }
+
+/// The group that holds the command's position used to look like a second queue.
+#[test]
+fn a_redrive_adds_no_group_to_the_lists() {
+    let lab = queue(true, "");
+    lab.run("produce t", "a\n");
+    work(&lab, "--reject -n 1");
+    lab.run(REDRIVE, "");
+    for line in ["group list", "top groups --once"] {
+        assert!(!lab.run(line, "").contains("g.redrive"), "{line}");
+    }
+    assert!(lab.run("group list --internal", "").contains("g.redrive"));
+}

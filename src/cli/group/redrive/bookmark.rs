@@ -38,7 +38,7 @@ async fn stored(client: &mut Client, name: &str) -> Result<Bookmark> {
 
 impl Bookmark {
     pub(super) async fn load(client: &mut Client, group: &str) -> Result<Self> {
-        stored(client, &format!("{group}.redrive")).await
+        stored(client, &share::bookmark_of(group)).await
     }
 
     /// How many offsets were deleted before any run had read them, in a partition that now begins at `start`.
