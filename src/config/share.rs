@@ -355,9 +355,9 @@ mod tests {
     fn a_groups_settings_keep_to_the_brokers_bounds() {
         let node = ShareGroupConfig::default();
         let own = |key: &str, value: &str| Overrides::from([(key.to_owned(), value.to_owned())]);
-        assert_eq!(node.check(&own("share.delivery.count.limit", "10")), Ok(()));
+        assert_eq!(node.check(&own("share.delivery.count.limit", "25")), Ok(()));
         for (key, value) in [
-            ("share.delivery.count.limit", "11"),
+            ("share.delivery.count.limit", "26"),
             ("share.partition.max.record.locks", "4001"),
             ("share.record.lock.duration.ms", "14999"),
             ("share.auto.offset.reset", "none"),
@@ -372,9 +372,9 @@ mod tests {
             );
         }
         assert_eq!(
-            node.rules(Some(&own("share.delivery.count.limit", "20")))
+            node.rules(Some(&own("share.delivery.count.limit", "30")))
                 .delivery_limit,
-            10
+            25
         );
     }
 }

@@ -1,4 +1,6 @@
 //! The broker settings of share groups, with Kafka 4.4's names, defaults and ranges.
+//!
+//! The longest lock and the highest delivery limit are above Kafka's, so that a queue of slow jobs needs no restart of the brokers.
 
 use crate::declare::{key, keys};
 use crate::key::{ConfigKey, Kind, Valid};
@@ -23,7 +25,7 @@ keys! {
         .default("5000").valid(Valid::AtLeast(1))
         .doc("How often a member of a share group sends a heartbeat.");
     pub(crate) GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT = key("group.share.max.delivery.count.limit", Kind::Int)
-        .default("10").valid(Valid::Between(5, 25))
+        .default("25").valid(Valid::Between(5, 100))
         .doc("The highest `share.delivery.count.limit` that a group may set.");
     pub(crate) GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS = key("group.share.max.heartbeat.interval.ms", Kind::Int)
         .default("15000").valid(Valid::AtLeast(1))
@@ -32,7 +34,7 @@ keys! {
         .default("4000").valid(Valid::Between(2000, 10000))
         .doc("The highest `share.partition.max.record.locks` that a group may set.");
     pub(crate) GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS = key("group.share.max.record.lock.duration.ms", Kind::Int)
-        .default("60000").valid(Valid::Between(30000, 3_600_000))
+        .default("43200000").valid(Valid::AtLeast(30000))
         .doc("The highest `share.record.lock.duration.ms` that a group may set.");
     pub(crate) GROUP_SHARE_MAX_SESSION_TIMEOUT_MS = key("group.share.max.session.timeout.ms", Kind::Int)
         .default("60000").valid(Valid::AtLeast(1))

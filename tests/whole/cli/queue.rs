@@ -107,7 +107,8 @@ fn settings_are_changed_and_a_missing_dead_letter_topic_is_reported() {
     let lab = lab_with_jobs(1);
     let key = "errors.deadletterqueue.topic.name";
     lab.try_run("group config set q share.delivery.count.limit=99", "")
-        .assert_failed(&["2 to 10"]);
+        .assert_failed(&["2 to 25"]);
+    lab.run("group config set q share.record.lock.duration.ms=12h", "");
     let set = lab.try_run(&format!("group config set q {key}=dlq.missing"), "");
     set.succeeded();
     for advice in ["does not exist yet", "may not accept dead letters"] {
