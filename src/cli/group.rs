@@ -11,9 +11,9 @@ mod describe;
 mod export;
 mod inspect;
 mod lag;
-mod list;
+pub(super) mod list;
 mod offsets_file;
-mod redrive;
+pub(super) mod redrive;
 mod reset;
 mod scope;
 pub(super) mod share;
@@ -43,7 +43,7 @@ pub(super) enum Command {
     /// Delete a group's committed offsets for topics that it no longer consumes
     DeleteOffsets(delete_offsets::Options),
     /// Send the dead letters of a share group back to the topics that their records came from
-    Redrive(redrive::Options),
+    Redrive(redrive::GroupOptions),
     /// Show or change the settings of a group, such as the lock duration of a share group
     #[command(subcommand)]
     Config(config::Command),
@@ -58,7 +58,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::ExportOffsets(options) => export::run(options).await,
         Command::ImportOffsets(options) => reset::import::run(options).await,
         Command::DeleteOffsets(options) => delete_offsets::run(options).await,
-        Command::Redrive(options) => Box::pin(redrive::run(options)).await,
+        Command::Redrive(options) => Box::pin(redrive::run_for_group(options)).await,
         Command::Config(command) => config::run(command).await,
     }
 }

@@ -2,11 +2,15 @@
 
 use clap::error::{ContextKind, ContextValue};
 
-const COMMANDS: [(&str, &str); 12] = [
+const COMMANDS: &[(&str, &str)] = &[
     ("cluster config", "broker config"),
     ("cluster info", "cluster status"),
     ("cluster metadata", "cluster status"),
     ("group seek", "group reset-offsets"),
+    ("queue alter", "queue create"),
+    ("queue delete", "group delete"),
+    ("queue receive", "consume TOPIC --queue QUEUE"),
+    ("queue send", "produce"),
     ("security", "acl` or `ottla user"),
     ("start", "node start"),
     ("status", "cluster status"),

@@ -42,6 +42,7 @@ mod problems;
 mod produce;
 mod producer;
 mod profile;
+mod queue;
 mod quorum;
 mod quota;
 mod reassign;
@@ -124,6 +125,9 @@ enum Command {
     /// Manage consumer groups and share groups (queues), with their offsets and settings
     #[command(subcommand)]
     Group(group::Command),
+    /// Create, list and describe work queues, and send their dead letters back
+    #[command(subcommand)]
+    Queue(queue::Command),
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::Command),
@@ -356,6 +360,7 @@ async fn ask_cluster(command: Command) -> anyhow::Result<()> {
         Command::Schema(command) => Box::pin(schema::run(command)).await,
         Command::Top(options) => top::run(options).await,
         Command::Group(command) => group::run(command).await,
+        Command::Queue(command) => Box::pin(queue::run(command)).await,
         Command::Txn(command) => txn::run(command).await,
         Command::Producer(command) => producer::run(command).await,
         Command::User(command) => user::run(command).await,

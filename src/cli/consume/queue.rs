@@ -13,8 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::{At, Client, ClientError, Isolation, Metadata, RETRY_BACKOFF, Said, Topics};
-use ottla_platform::collect::CollectTree as _;
+use ottla_client::{Client, ClientError, Metadata, RETRY_BACKOFF, Topics};
 use ottla_wire::error_code::ErrorCode;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,7 +24,7 @@ use super::Options;
 use super::member::Part;
 use super::patience::Patience;
 use super::printer::Printer;
-use crate::group::share;
+use crate::group::share::{self, Start};
 use crate::stops::Stops;
 use crate::{message, say};
 
@@ -73,7 +72,17 @@ pub(super) async fn run(
     printer: &mut Printer,
 ) -> Result<()> {
     if options.from_beginning {
-        start_at_beginning(&mut client, group, partitions).await?;
+        match share::start_at_beginning(&mut client, group, partitions).await? {
+            Start::Set => {}
+            Start::Kept => say(&format!(
+                "note: --from-beginning has no effect: {}",
+                share::how_to_start_over(group)
+            )),
+            Start::Occupied => bail!(
+                "--from-beginning cannot set the start of group {group} while it has members; leave the flag out, \
+                 after `ottla group config set {group} share.auto.offset.reset=earliest`"
+            ),
+        }
     }
     let mut worker = Worker {
         options,
@@ -106,42 +115,6 @@ pub(super) async fn run(
         outcome = work => outcome,
         () = forced_stop => bail!("stopped without leaving the group; the last records may be delivered again"),
     }
-}
-
-/// Gives the group the oldest record as its start in each partition that it has not started to read.
-async fn start_at_beginning(
-    client: &mut Client,
-    group: &str,
-    mut partitions: Vec<(String, i32)>,
-) -> Result<()> {
-    // The second look finds the offsets of another member that has started at the same time.
-    for _ in 0..2 {
-        let known = share::partitions(client, group).await?;
-        partitions.retain(|key| {
-            known
-                .get(key)
-                .is_none_or(|one| one.start_offset.is_none() && !one.error.is_error())
-        });
-        if partitions.is_empty() {
-            return Ok(());
-        }
-        let starts = client
-            .all_offsets(&partitions, At::Earliest, Isolation::ReadUncommitted)
-            .await?;
-        let starts = starts
-            .into_iter()
-            .map(|(key, start)| (key, start.unwrap_or(0)));
-        let outcomes = share::alter(client, group, &starts.collect_tree()).await?;
-        match outcomes.into_iter().find(|(_, code)| code.is_error()) {
-            None => return Ok(()),
-            Some((_, ErrorCode::NonEmptyGroup)) => {}
-            Some(((topic, partition), code)) => bail!("{topic}-{partition}: {}", Said(code)),
-        }
-    }
-    bail!(
-        "--from-beginning cannot set the start of group {group} while it has members; leave the flag out, \
-         after `ottla group config set {group} share.auto.offset.reset=earliest`"
-    )
 }
 
 impl Worker<'_> {
@@ -336,7 +309,8 @@ impl Worker<'_> {
         if self.last_loan.is_none() && !has_backlog && !idleness.has_explained_start {
             idleness.has_explained_start = true;
             say(&format!(
-                "group {group} has no record for this member now; by default a share group starts at the end of a topic, {}",
+                "group {group} has no record for this member now; a share group starts at the end of a topic \
+                 unless `ottla queue create` made it, {}",
                 share::how_to_move(group)
             ));
         }

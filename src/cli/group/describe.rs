@@ -215,18 +215,7 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
             .flatten()
             .filter_map(|(_, one)| one.problem.clone())
             .collect_tree(),
-        counts: shared.map(|shared| Counts {
-            waiting: share::total(&shared, |one| one.counts.waiting),
-            lent: share::total(&shared, |one| one.counts.lent),
-            dead: share::total_of_started(&shared, |counts| counts.dead),
-            delayed: share::total_of_started(&shared, |counts| counts.delayed),
-            expired: share::total_of_started(&shared, |counts| counts.expired),
-            redelivered: share::total_of_started(&shared, |counts| counts.redelivered),
-            timed_out: share::total_of_started(&shared, |counts| counts.timed_out),
-            incomplete_letters: share::total_of_started(&shared, |counts| {
-                counts.incomplete_letters
-            }),
-        }),
+        counts: shared.as_ref().map(Counts::sum),
         partitions,
         group,
     }))

@@ -10,6 +10,7 @@ use ottla_wire::messages::list_groups::ListGroupsRequest;
 use serde::Serialize;
 
 use super::{lag, share};
+use crate::coordinators::Listing;
 use crate::output::{Report, Table, optional, print};
 use crate::value::one_of;
 use crate::{Reporting, access, coordinators};
@@ -98,7 +99,9 @@ impl Report for List {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    let ask = async |client: &Client, broker: i32| of_broker(client, broker, &options).await;
+    let ask = async |client: &Client, broker: i32| {
+        of_broker(client, broker, &options.state, &options.types).await
+    };
     let listing = coordinators::list(&mut client, GROUP_TOPIC, ask).await?;
     let mut groups = listing.entries;
     access::note_hidden(&mut client, "groups and topics").await;
@@ -137,15 +140,31 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&list, options.reporting.format())
 }
 
+/// The names of the share groups, sorted and without the bookmarks of redrives.
+pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
+    let ask =
+        async |client: &Client, broker: i32| of_broker(client, broker, &[], &[share::TYPE]).await;
+    let listing = coordinators::list(client, GROUP_TOPIC, ask).await?;
+    let groups = listing.entries.into_iter();
+    let queues = groups.filter(|one| one.group_type == share::TYPE && !one.is_bookmark());
+    let mut entries: Vec<_> = queues.map(|one| one.group).collect();
+    entries.sort();
+    Ok(Listing {
+        entries,
+        unavailable: listing.unavailable,
+    })
+}
+
 async fn of_broker(
     client: &Client,
     broker: i32,
-    options: &Options,
+    states: &[&'static str],
+    types: &[&'static str],
 ) -> Result<Vec<Listed>, ClientError> {
     let owned = |filter: &[&'static str]| filter.iter().map(|&one| one.into()).collect();
     let request = ListGroupsRequest {
-        states_filter: owned(&options.state),
-        types_filter: owned(&options.types),
+        states_filter: owned(states),
+        types_filter: owned(types),
     };
     let answer = client.broker(broker)?.call(&request).await?;
     let response = answer.decode()?;

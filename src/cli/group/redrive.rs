@@ -1,4 +1,4 @@
-//! `ottla group redrive`: writes the records of a share group's dead letters to their topics again.
+//! `ottla queue redrive` and `ottla group redrive`: write the records of a share group's dead letters to their topics again.
 //!
 //! - The bookmark passes a letter only after its record is replicated, so a failure can repeat a record but not lose it.
 //! - A run stops at the letters that existed when it began, so a record that dies again does not go round in circles.
@@ -37,13 +37,22 @@ const REMEMBERED_MAX: usize = 100_000;
 const CONSOLE_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
+pub(crate) struct GroupOptions {
+    /// Send the records. Without this flag, the command only shows what it would send
+    #[arg(long, conflicts_with = "dry_run")]
+    execute: bool,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// The share group
+    /// The queue's share group
     #[arg(value_name = "GROUP")]
     group: String,
-    /// Send the records. Without this flag, the command only shows what it would send
+    /// Show what would be sent, without changing anything
     #[arg(long)]
-    execute: bool,
+    dry_run: bool,
     /// Stop after this many records
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     max_messages: Option<u64>,
@@ -76,8 +85,20 @@ struct Redrive<'a> {
     is_stopping: &'a Cell<bool>,
 }
 
-pub(super) async fn run(options: Options) -> Result<()> {
-    let (mut client, group) = (options.reporting.connect.client()?, &options.group);
+pub(super) async fn run_for_group(
+    GroupOptions {
+        execute,
+        mut options,
+    }: GroupOptions,
+) -> Result<()> {
+    options.dry_run = !execute;
+    run(options, "Add --execute").await
+}
+
+/// `how_to_send` tells the user of a dry run how to change the command line.
+pub(crate) async fn run(options: Options, how_to_send: &'static str) -> Result<()> {
+    let mut client = options.reporting.connect.client()?;
+    let group = &options.group;
     let topic = dead_letter_topic(&mut client, &options).await?;
     let is_stopping = Cell::new(false);
     let mut redrive = Redrive {
@@ -86,7 +107,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         bookmark: Bookmark::load(&mut client, group).await?,
         logs: Logs::new(client),
         seen: BTreeSet::new(),
-        report: Redriven::new(group, &topic, options.execute),
+        report: Redriven::new(group, &topic, !options.dry_run, how_to_send),
         is_stopping: &is_stopping,
     };
     let ranges = redrive.logs.ranges(&topic).await?;
@@ -120,7 +141,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         print(&report, options.reporting.format())?;
     }
     outcome?;
-    if options.execute && report.lost > 0 {
+    if !options.dry_run && report.lost > 0 {
         bail!(
             "{} of the letters could not be sent back, because they have no copy and their records are gone; {} others were sent",
             report.lost,
@@ -130,7 +151,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if report.has_more && is_stopping.get() && !embedded::is_inside_node() {
         bail!("interrupted; run the command again to continue");
     }
-    if options.execute && report.deleted > 0 && !embedded::is_inside_node() {
+    if !options.dry_run && report.deleted > 0 && !embedded::is_inside_node() {
         bail!(
             "deleted letters cannot be sent back, and the next run will not report them again; to \
              keep letters longer, raise the retention of {topic}"
@@ -159,8 +180,8 @@ async fn dead_letter_topic(client: &mut Client, options: &Options) -> Result<Str
     };
     if topic.is_empty() {
         bail!(
-            "group {group} has no dead-letter topic, so its dead records were only counted; set \
-             {DEAD_LETTER_TOPIC} to keep future ones, or name a former topic with --from"
+            "group {group} has no dead-letter topic, so its dead records were only counted; run \
+             `ottla queue create {group}` to keep future ones, or name a former topic with --from"
         );
     }
     if options.to.as_ref() == Some(&topic) {
@@ -209,7 +230,7 @@ impl Redrive<'_> {
     }
 
     async fn save(&mut self, place: &Place, offset: i64) -> Result<()> {
-        if self.options.execute {
+        if !self.options.dry_run {
             self.bookmark
                 .save(&mut self.logs.client, place, offset)
                 .await?;
@@ -299,7 +320,7 @@ impl Redrive<'_> {
                 .partition_count(&topic)
                 .await
                 .map_err(UnusableTarget)?;
-        if self.options.execute {
+        if !self.options.dry_run {
             match self.logs.write(&(topic.clone(), index), &record).await {
                 Err(error) if !logs::is_about_the_record(&error) => bail!(UnusableTarget(error)),
                 outcome => outcome?,

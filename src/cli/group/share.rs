@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::{Client, CommitOutcomes, Committed, CommittedOffsets, printable, told};
+use ottla_client::{
+    At, Client, CommitOutcomes, Committed, CommittedOffsets, Isolation, Said, printable, told,
+};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::alter_share_group_offsets::{
@@ -19,23 +21,25 @@ use ottla_wire::messages::describe_share_group_offsets::{
 };
 use serde::Serialize;
 
+use super::inspect::inspect;
+
 /// The type of a share group, as `ListGroups` names it.
 pub(super) const TYPE: &str = "share";
-const BOOKMARK_SUFFIX: &str = ".redrive";
+pub(crate) const BOOKMARK_SUFFIX: &str = ".redrive";
 
 /// The records of a share group by state. A count is null if it is unknown, as all of them are with Apache Kafka.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Counts {
     pub(crate) waiting: Option<i64>,
-    pub(super) lent: Option<i64>,
-    pub(super) dead: Option<i64>,
+    pub(crate) lent: Option<i64>,
+    pub(crate) dead: Option<i64>,
     /// The part of the waiting records whose retry delay has not ended.
     pub(crate) delayed: Option<i64>,
     /// The offsets that were deleted before the group had finished them.
-    pub(super) expired: Option<i64>,
-    pub(super) redelivered: Option<i64>,
+    pub(crate) expired: Option<i64>,
+    pub(crate) redelivered: Option<i64>,
     /// The deliveries whose lock expired.
-    pub(super) timed_out: Option<i64>,
+    pub(crate) timed_out: Option<i64>,
     pub(super) incomplete_letters: Option<i64>,
 }
 
@@ -52,6 +56,21 @@ pub(crate) struct SharePartition {
 }
 
 pub(crate) type SharePartitions = BTreeMap<(String, i32), SharePartition>;
+
+impl Counts {
+    pub(crate) fn sum(partitions: &SharePartitions) -> Self {
+        Self {
+            waiting: total(partitions, |one| one.counts.waiting),
+            lent: total(partitions, |one| one.counts.lent),
+            dead: total_of_started(partitions, |counts| counts.dead),
+            delayed: total_of_started(partitions, |counts| counts.delayed),
+            expired: total_of_started(partitions, |counts| counts.expired),
+            redelivered: total_of_started(partitions, |counts| counts.redelivered),
+            timed_out: total_of_started(partitions, |counts| counts.timed_out),
+            incomplete_letters: total_of_started(partitions, |counts| counts.incomplete_letters),
+        }
+    }
+}
 
 impl SharePartition {
     fn of(found: &DescribeShareGroupOffsetsResponsePartition<'_>) -> Self {
@@ -77,6 +96,14 @@ impl SharePartition {
                 .filter(|text| !text.is_empty() && !found.error_code.is_error())
                 .map(printable),
         }
+    }
+}
+
+/// `None` if no group has this name. A group of another type is an error.
+pub(crate) async fn member_count(client: &mut Client, group: &str) -> Result<Option<usize>> {
+    match inspect(client, group).await? {
+        Some(found) if !found.is_share() => Err(of_another_type(group)),
+        found => Ok(found.map(|it| it.members.len())),
     }
 }
 
@@ -114,10 +141,7 @@ pub(super) fn total(
 }
 
 /// The same for a count of failures, of which there are none in a partition that the group has not started to read.
-pub(super) fn total_of_started(
-    partitions: &SharePartitions,
-    of: fn(&Counts) -> Option<i64>,
-) -> Option<i64> {
+fn total_of_started(partitions: &SharePartitions, of: fn(&Counts) -> Option<i64>) -> Option<i64> {
     let started = partitions
         .values()
         .filter(|it| it.start_offset.is_some() || it.error.is_error());
@@ -194,6 +218,56 @@ pub(crate) async fn alter(
         }
     }
     Ok(outcomes)
+}
+
+/// The outcome of [`start_at_beginning`].
+pub(crate) enum Start {
+    Set,
+    /// The group has already started to read all the partitions.
+    Kept,
+    /// The group has members, so its offsets cannot be changed.
+    Occupied,
+}
+
+/// Gives the group the oldest record as its start in each partition that it has not started to read.
+pub(crate) async fn start_at_beginning(
+    client: &mut Client,
+    group: &str,
+    mut unread: Vec<(String, i32)>,
+) -> Result<Start> {
+    // The second look finds the offsets of another member that has started at the same time.
+    for _ in 0..2 {
+        let known = partitions(client, group).await?;
+        unread.retain(|key| {
+            known
+                .get(key)
+                .is_none_or(|one| one.start_offset.is_none() && !one.error.is_error())
+        });
+        if unread.is_empty() {
+            return Ok(Start::Kept);
+        }
+        let starts = client
+            .all_offsets(&unread, At::Earliest, Isolation::ReadUncommitted)
+            .await?;
+        let starts = starts
+            .into_iter()
+            .map(|(key, start)| (key, start.unwrap_or(0)));
+        let outcomes = alter(client, group, &starts.collect_tree()).await?;
+        match outcomes.into_iter().find(|(_, code)| code.is_error()) {
+            None => return Ok(Start::Set),
+            Some((_, ErrorCode::NonEmptyGroup)) => {}
+            Some(((topic, partition), code)) => bail!("{topic}-{partition}: {}", Said(code)),
+        }
+    }
+    Ok(Start::Occupied)
+}
+
+/// Explains [`Start::Kept`].
+pub(crate) fn how_to_start_over(group: &str) -> String {
+    format!(
+        "group {group} has already started, and keeps its position; to deliver all records, including finished ones, stop its \
+         members and run `ottla group reset-offsets {group} --all-topics --to-earliest --execute`"
+    )
 }
 
 /// Deletes the group's progress in the whole topics of these offsets.

@@ -1,4 +1,4 @@
-//! `consume --queue`, and `ottla group` with share groups.
+//! `ottla queue`, `consume --queue`, and `ottla group` with share groups.
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -92,6 +92,7 @@ fn the_name_of_a_consumer_group_is_refused() {
     lab.run(reset, "");
     for line in [
         "consume jobs --queue g",
+        "queue create g",
         "consume jobs --queue g --from-beginning",
         &format!("{reset} --queue"),
     ] {
@@ -122,4 +123,68 @@ fn settings_are_changed_and_a_missing_dead_letter_topic_is_reported() {
     );
     lab.run(&format!("group config unset q {key}"), "");
     assert!(!lab.run("group config list q", "").contains("dlq.missing"));
+}
+
+/// A queue took five commands, skipped the jobs that were waiting, and wrote letters without their jobs.
+#[test]
+fn one_command_makes_a_queue_that_delivers_waiting_jobs_and_keeps_dead_ones() {
+    let lab = lab_with_jobs(2);
+    lab.run("queue create jobs --lock 5m", "");
+    assert_eq!(lab.json("queue list")["queues"][0]["waiting"], 2);
+    lab.run("consume jobs --queue jobs --reject -n 1", "");
+    assert_eq!(lab.run("consume dlq.jobs --from-beginning -n 1", ""), "0\n");
+    assert_eq!(lab.json("queue redrive jobs --dry-run")["records"], 1);
+    assert_eq!(lab.json("queue describe jobs")["new_dead_letters"], 1);
+    lab.run("queue redrive jobs", "");
+
+    lab.run(
+        "group config set jobs errors.deadletterqueue.copy.record.enable=false",
+        "",
+    );
+    let change = "queue create jobs --max-deliveries 20";
+    assert_eq!(
+        lab.json(change)["settings"],
+        json!({"share.delivery.count.limit": "20"})
+    );
+    assert_eq!(lab.json(change)["queue"]["action"], "keep");
+    let queue = lab.json("queue describe jobs");
+    assert_eq!(queue["new_dead_letters"], 0);
+    assert_eq!(queue["lock_ms"], 300_000);
+    assert_eq!(queue["max_deliveries"], 20);
+    assert_eq!(lab.run("consume jobs --queue jobs -n 2", ""), "1\n0\n");
+    assert!(!lab.run("queue list", "").contains("redrive"));
+}
+
+#[test]
+fn neither_a_dry_run_nor_a_refused_queue_leaves_anything_behind() {
+    let lab = Lab::with(super::GROUPS);
+    lab.run("queue create mail --dry-run", "");
+    for (flags, reason) in [
+        ("--max-deliveries 99", "2 to 25"),
+        ("--dead-letter-topic failed", "must start with `dlq.`"),
+        ("--topic dlq.mail", "cannot hold both"),
+    ] {
+        lab.try_run(&format!("queue create mail {flags}"), "")
+            .assert_failed(&[reason]);
+    }
+    for line in ["topic list", "queue list", "group config list mail"] {
+        assert!(!lab.run(line, "").contains("mail"), "{line}");
+    }
+}
+
+#[test]
+fn a_group_that_has_skipped_jobs_is_told_how_to_get_them() {
+    let lab = lab_with_jobs(1);
+    assert_eq!(lab.run("consume jobs --queue q -e", ""), "");
+    let cure = "group reset-offsets q --all-topics --to-earliest --execute";
+    for line in [
+        "consume jobs --queue q --from-beginning -e",
+        "queue create q",
+    ] {
+        let said = lab.try_run(line, "").stderr();
+        assert!(said.contains(cure), "{said}");
+    }
+    assert_eq!(lab.json("queue describe q")["topics"], json!(["jobs"]));
+    lab.run(cure, "");
+    assert_eq!(lab.run("consume jobs --queue q -n 1", ""), "0\n");
 }

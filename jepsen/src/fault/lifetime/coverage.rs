@@ -13,7 +13,7 @@ const READING: &str = "acl check, acl list, backup list, backup status, backup v
     producer list, profile clear, profile create, profile current, profile delete, profile edit, profile list, profile print, \
     profile set, profile use, quorum status, quota list, reassign plan, reassign status, remote status, schema check, \
     schema diff, schema list, schema show, top, topic deleted, topic describe, topic list, topic offsets, txn describe, \
-    txn list, user list";
+    queue describe, queue list, txn list, user list";
 
 /// The commands that can change a cluster and that no step runs, with the reasons.
 const EXEMPT: &[(&str, &str)] = &[
@@ -34,7 +34,7 @@ const EXEMPT: &[(&str, &str)] = &[
         "The export needs TLS, which a lifetime lacks. The tests of secured standbys use both.",
     ),
     (
-        "group delete, group delete-offsets, group import-offsets, group reset-offsets, group redrive",
+        "group delete, group delete-offsets, group import-offsets, group reset-offsets, group redrive, queue redrive",
         "They skip or repeat records on purpose, and the ledger has no model of that. tests/whole/cli and tests/whole/share cover them.",
     ),
     (
@@ -42,7 +42,7 @@ const EXEMPT: &[(&str, &str)] = &[
         "The ledger's schemas are all compatible and never deleted. tests/whole/cli/schema.rs covers both.",
     ),
     (
-        "broker config set, broker config unset, group config unset",
+        "broker config set, broker config unset, group config unset, queue create",
         "A lifetime fixes these settings at its start, and the ledger relies on them. tests/whole/cli covers changing them.",
     ),
     (

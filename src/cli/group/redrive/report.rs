@@ -17,6 +17,8 @@ pub(super) struct Redriven {
     group: String,
     dead_letter_topic: String,
     executed: bool,
+    #[serde(skip)]
+    how_to_send: &'static str,
     pub(super) records: u64,
     /// The number of records for each topic.
     pub(super) topics: BTreeMap<String, u64>,
@@ -34,11 +36,12 @@ pub(super) struct Redriven {
 }
 
 impl Redriven {
-    pub(super) fn new(group: &str, topic: &str, executed: bool) -> Self {
+    pub(super) fn new(group: &str, topic: &str, executed: bool, how_to_send: &'static str) -> Self {
         Self {
             group: group.to_owned(),
             dead_letter_topic: topic.to_owned(),
             executed,
+            how_to_send,
             ..Self::default()
         }
     }
@@ -82,7 +85,11 @@ impl Report for Redriven {
             writeln!(out, "More letters are left.")?;
         }
         if !self.executed && self.records > 0 {
-            writeln!(out, "Nothing was sent. Add --execute to send the records.")?;
+            writeln!(
+                out,
+                "Nothing was sent. {} to send the records.",
+                self.how_to_send
+            )?;
         }
         Ok(())
     }

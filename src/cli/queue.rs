@@ -1,0 +1,61 @@
+//! `ottla queue`: a share group together with its topics, its settings and its dead-letter topic.
+//!
+//! The cluster stores nothing else about a queue, so every share group is one, however it was created.
+
+mod create;
+mod describe;
+mod list;
+mod summary;
+
+use anyhow::Result;
+use ottla_client::{Client, ClientError, Topics};
+use ottla_wire::error_code::ErrorCode;
+
+use crate::group::redrive;
+
+const LOCK: &str = "share.record.lock.duration.ms";
+const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
+const RETRY_DELAY: &str = "share.retry.delay.ms";
+const COPIES_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Create a queue with its topic and a dead-letter topic, or change the settings of a queue
+    Create(create::Options),
+    /// List the queues with their workers and jobs
+    #[command(visible_alias = "ls")]
+    List(list::Options),
+    /// Show the jobs, dead letters and settings of a queue
+    Describe(describe::Options),
+    /// Send the dead letters of a queue back, so that their jobs are delivered again
+    Redrive(redrive::Options),
+}
+
+pub(super) async fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Create(options) => create::run(options).await,
+        Command::List(options) => list::run(options).await,
+        Command::Describe(options) => describe::run(options).await,
+        Command::Redrive(options) => redrive::run(options, "Leave out --dry-run").await,
+    }
+}
+
+/// All partitions of a topic. It has none if it does not exist.
+async fn partitions_of(client: &mut Client, topic: &str) -> Result<Vec<(String, i32)>> {
+    let names = [topic.to_owned()];
+    let metadata = client
+        .metadata(Topics::Named {
+            names: &names,
+            may_create: false,
+        })
+        .await?;
+    let found = match metadata.existing(topic) {
+        Err(ClientError::Topic {
+            code: ErrorCode::UnknownTopicOrPartition,
+            ..
+        }) => return Ok(Vec::new()),
+        found => found?,
+    };
+    let indexes = found.partitions.keys();
+    Ok(indexes.map(|index| (topic.to_owned(), *index)).collect())
+}
