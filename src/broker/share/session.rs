@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::{GroupId, MemberId};
+use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_replica::Replica;
 use ottla_security::shortened;
@@ -96,6 +97,7 @@ impl Session {
         let (group, member) = name.clone();
         let state = Mutex::new(State {
             epoch: Some(1),
+            borrowed: lenders.keys().copied().collect_tree(),
             lenders,
             hold: Some(holder.hold(Kind::Sessions, Size::one(SESSION_BYTES))),
             ..State::default()

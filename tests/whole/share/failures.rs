@@ -57,6 +57,23 @@ fn a_last_delivery_shares_its_member_with_no_record_of_any_partition() {
     assert!(one.fetch(9, 0).records.is_empty(), "it still holds c");
 }
 
+/// The new session inherited the lock, but did not know of it.
+#[test]
+fn a_last_delivery_stays_alone_when_its_member_opens_a_new_session() {
+    let lab = lab(
+        &[EARLIEST, ("share.delivery.count.limit", "2")],
+        &["a", "b"],
+    );
+    let mut one = Member::join(&lab, 1, "one");
+    one.take(1);
+    one.acknowledge(0, &[RELEASE]);
+    assert_eq!(one.take(1), "a2");
+    one.request.share_session_epoch = 0;
+    assert!(one.fetch(9, 0).records.is_empty());
+    one.acknowledge(0, &[ACCEPT]);
+    assert_eq!(one.take(1), "b1");
+}
+
 /// Each partition used to have one member, whether or not that member fetched.
 #[test]
 fn an_idle_member_gets_the_jobs_of_one_that_hangs_and_they_are_counted() {
