@@ -494,6 +494,10 @@ pub(super) fn check_topic_values(
         return Err(TopicConfigError::ExclusionLevel);
     }
     super::schemas::complete_and_check_topic(image, name, &mut new)?;
+    if super::schemas::validates_dead_letters(&new) && !super::schemas::validates_dead_letters(old)
+    {
+        return Err(TopicConfigError::ValidatedDeadLetters);
+    }
     let was_tiered = Tiering::is_enabled(old);
     if Tiering::is_enabled(&new) && !was_tiered {
         // A separate controller needs no URL of its own once a broker has registered the store.

@@ -1,6 +1,7 @@
 //! The controller's rules for the schema registry: the level that its settings need, and the settings of its topic.
 
-use ottla_config::registry::is_topic_setting;
+use ottla_config::registry::{Strategy, is_topic_setting};
+use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_config::{TopicConfigError, topic_keys};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::schemas::is_managed;
@@ -35,4 +36,12 @@ pub(super) fn complete_and_check_topic(
     is_suitable
         .then_some(())
         .ok_or(TopicConfigError::RegistryTopic)
+}
+
+/// Whether a topic with these settings accepts dead letters, but only with valid schema ids.
+pub(super) fn validates_dead_letters(settings: &Overrides) -> bool {
+    let takes_letters = settings
+        .get(TAKES_DEAD_LETTERS)
+        .is_some_and(|it| it == "true");
+    takes_letters && Strategy::required_by(settings).iter().any(Option::is_some)
 }

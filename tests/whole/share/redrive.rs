@@ -237,3 +237,20 @@ fn a_redrive_adds_no_group_to_the_lists() {
     }
     assert!(lab.run("group list --internal", "").contains("g.redrive"));
 }
+
+/// The setting was accepted, and the first letter then stopped the queue.
+#[test]
+fn a_dead_letter_topic_cannot_require_schema_ids() {
+    let lab = queue(true, "");
+    lab.run(
+        "topic alter t --set confluent.key.schema.validation=true",
+        "",
+    );
+    for line in [
+        "topic alter dlq.t --set confluent.value.schema.validation=true",
+        "topic alter t --set errors.deadletterqueue.group.enable=true",
+    ] {
+        let said = lab.try_run(line, "").stdout();
+        assert!(said.contains("cannot require schema ids"), "{said}");
+    }
+}
