@@ -146,6 +146,18 @@ impl Access {
         })
     }
 
+    /// See [`Authorizer::dead_letter_eavesdropper`].
+    pub fn dead_letter_eavesdropper(
+        &self,
+        group: &str,
+        source: &str,
+        letters: &str,
+    ) -> Option<String> {
+        let image = self.metadata.load();
+        let config = self.config.as_ref().filter(|_| is_enforced(&image))?;
+        authorizer(config, &image).dead_letter_eavesdropper(group, source, letters)
+    }
+
     fn decide(
         &self,
         caller: Caller<'_>,

@@ -5,9 +5,10 @@
 //! 3. An ACL that allows Read, Write, Delete or Alter also allows Describe, and `AlterConfigs` allows `DescribeConfigs`. Denying implies nothing.
 //! 4. A resource that no ACL covers, whoever it is for, is open only with `allow.everyone.if.no.acl.found`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use core::net::IpAddr;
+use core::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use ottla_config::security::AuthorizerConfig;
 use ottla_metadata::acl::{
@@ -153,6 +154,55 @@ impl<'a> Authorizer<'a> {
         })
     }
 
+    /// Finds a principal that may read a share group's dead letters in the topic `letters`, but may not read their `source`. An ACL
+    /// that names `letters` exactly is a deliberate exception, unless the principal can itself choose where the group's letters go.
+    ///
+    /// Only the principals and hosts that the ACLs of these resources name can differ from everybody else, so only they are tried.
+    pub(crate) fn dead_letter_eavesdropper(
+        &self,
+        group: &str,
+        source: &str,
+        letters: &str,
+    ) -> Option<String> {
+        let admitted: Vec<&str> = self
+            .acls
+            .covering(ResourceType::Topic, letters)
+            .flatten()
+            .filter(|acl| acl.pattern_type == PatternType::Literal && acl.name == letters)
+            .filter(|acl| acl.permission == Permission::Allow && decides(acl, Operation::Read))
+            .map(|acl| acl.principal.as_str())
+            .collect();
+        let group = Resource::Group(group);
+        let source = Resource::Topic(source);
+        let letters = Resource::Topic(letters);
+        let mut hosts = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
+        for resource in [group, source, letters] {
+            let (kind, name) = resource.parts();
+            for acl in self.acls.covering(kind, name).flatten() {
+                hosts
+                    .entry(acl.principal.as_str())
+                    .or_default()
+                    .extend(address_in(&acl.host));
+            }
+        }
+        let mut common = hosts.entry(EVERYBODY).or_default().clone();
+        common.insert(Ipv4Addr::UNSPECIFIED.into());
+        for (principal, own) in hosts {
+            let may = |operation: Operation, resource: Resource<'_>| {
+                own.union(&common).any(|&address| {
+                    self.judge(Caller { principal, address }, operation, resource)
+                        .is_allowed()
+                })
+            };
+            let is_admitted = admitted.contains(&principal) || admitted.contains(&EVERYBODY);
+            let is_exception = is_admitted && !may(Operation::AlterConfigs, group);
+            if may(Operation::Read, letters) && !may(Operation::Read, source) && !is_exception {
+                return Some(principal.to_owned());
+            }
+        }
+        None
+    }
+
     fn is_super_user(&self, principal: &str) -> bool {
         principal::is_node(principal)
             || self.config.super_users.contains(principal)
@@ -171,6 +221,14 @@ fn of_caller<'a>(acls: &'a [Acl], caller: Caller<'_>) -> impl Iterator<Item = &'
             from.take_while(move |acl| acl.principal == principal)
         });
     about.filter(move |acl| is_from(&acl.host, caller.address))
+}
+
+/// One of the addresses that an ACL's host stands for, or `None` for the wildcard.
+fn address_in(host: &str) -> Option<IpAddr> {
+    match host.parse::<IpAddr>() {
+        Ok(address) => Some(address.to_canonical()),
+        Err(_) => host.parse::<IpNet>().ok().map(|range| range.network()),
+    }
 }
 
 fn is_from(host: &str, address: IpAddr) -> bool {

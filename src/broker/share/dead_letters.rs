@@ -139,6 +139,12 @@ async fn write_some(
         TopicConfig::resolve(&broker.config_layers(&image, image.topic_overrides(topic.id())));
     let mut source = None;
     if config.copies_record {
+        check_readers(
+            broker,
+            lender.group.as_str(),
+            replica.topic(),
+            &config.topic,
+        )?;
         let unreadable = |code| format!("their records cannot be read ({code})");
         let led = partitions::open_view(cx, replica, LeaderEpoch::ZERO)
             .await
@@ -206,6 +212,20 @@ async fn write_some(
         letters,
         incomplete,
     })
+}
+
+/// The broker copies records with its own permissions, so it must not copy them to where others can read them (A1).
+/// This is checked for each batch of letters, because a group can subscribe to a topic long after its settings were changed.
+fn check_readers(broker: &Broker, group: &str, source: &str, letters: &str) -> Result<(), String> {
+    let access = &broker.security.access;
+    let Some(principal) = access.dead_letter_eavesdropper(group, source, letters) else {
+        return Ok(());
+    };
+    Err(format!(
+        "{} may read topic {letters}, but not topic {source}. Allow it to read {source}, or change the dead-letter topic or its \
+         ACLs so that it cannot read the letters",
+        shortened(&principal)
+    ))
 }
 
 /// Removes all offsets at or above `end` from `letters`.

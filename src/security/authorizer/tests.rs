@@ -9,7 +9,7 @@ use super::*;
 
 const ALICE: Caller<'static> = Caller {
     principal: "User:alice",
-    address: IpAddr::V4(core::net::Ipv4Addr::new(10, 1, 2, 3)),
+    address: IpAddr::V4(Ipv4Addr::new(10, 1, 2, 3)),
 };
 
 /// About a topic, for alice from anywhere. A name that ends with a dash is a prefix.
@@ -161,4 +161,47 @@ fn a_producer_id_needs_one_topic_that_is_not_denied() {
         acl(Deny, All, "eu-")
     ]));
     assert!(!may_write(&[acl(Allow, Write, "t"), acl(Deny, Write, "*")]));
+}
+
+#[test]
+fn whoever_reads_dead_letters_must_be_allowed_to_read_their_source() {
+    let directs = Acl {
+        resource_type: ResourceType::Group,
+        ..acl(Allow, AlterConfigs, "g")
+    };
+    let directs_from_office = Acl {
+        host: "10.1.0.0/16".to_owned(),
+        ..directs.clone()
+    };
+    let reads_letters = acl(Allow, Read, "dlq-t");
+    let reads_prefix = acl(Allow, Read, "dlq-");
+    let all_read_everything = Acl {
+        principal: EVERYBODY.to_owned(),
+        ..acl(Allow, Read, "*")
+    };
+    let reads_source = acl(Allow, Read, "t");
+    let is_denied_source = acl(Deny, Read, "t");
+    for (acls, is_found) in [
+        (vec![&directs], false),
+        (vec![&reads_prefix], true),
+        (vec![&reads_letters], false),
+        (vec![&directs, &reads_letters], true),
+        (vec![&directs_from_office, &reads_letters], true),
+        (vec![&directs, &reads_letters, &reads_source], false),
+        (vec![&directs, &all_read_everything], false),
+        (
+            vec![&directs, &all_read_everything, &is_denied_source],
+            true,
+        ),
+    ] {
+        let acls: Vec<_> = acls.into_iter().cloned().collect();
+        let found = with(&AuthorizerConfig::default(), &acls, |rules| {
+            rules.dead_letter_eavesdropper("g", "t", "dlq-t")
+        });
+        assert_eq!(
+            found.as_deref(),
+            is_found.then_some(ALICE.principal),
+            "{acls:?}"
+        );
+    }
 }

@@ -254,3 +254,30 @@ fn a_dead_letter_topic_cannot_require_schema_ids() {
         assert!(said.contains("cannot require schema ids"), "{said}");
     }
 }
+
+/// A user who could change a group's settings could have its jobs copied to a topic of their own.
+#[test]
+fn a1_dead_letters_copy_no_job_for_a_user_who_may_not_read_it() {
+    let lab = queue(true, "");
+    for rule in [
+        "ANONYMOUS --operation all --group g --topic t --topic dlq.t",
+        "eve --operation alter-configs --group g",
+        "eve --operation read --topic dlq.t",
+    ] {
+        lab.run(&format!("acl add --allow User:{rule}"), "");
+    }
+    lab.run("produce t", "secret\n");
+    lab.run("consume t --queue g --reject -n 1", "");
+    until_answer(
+        || {
+            assert_eq!(lab.run("consume dlq.t --from-beginning --exit", ""), "");
+            lab.try_run("group describe g", "").stderr()
+        },
+        |said| said.contains("User:eve may read topic dlq.t"),
+    );
+    lab.run("acl add --allow User:eve --operation read --topic t", "");
+    assert_eq!(
+        lab.run("consume dlq.t --from-beginning -n 1", ""),
+        "secret\n"
+    );
+}
