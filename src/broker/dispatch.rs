@@ -587,6 +587,7 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             body,
             delete_share_group_offsets::DeleteShareGroupOffsetsRequest
         ),
+        ApiKey::TakeShareTurn => handle!(cx, body, take_share_turn::TakeShareTurnRequest),
         ApiKey::InspectSharePartitions => handle!(
             cx,
             body,

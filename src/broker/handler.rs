@@ -95,6 +95,7 @@ pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
 pub(crate) mod store_share_state;
 pub(crate) mod sync_group;
+pub(crate) mod take_share_turn;
 mod telemetry;
 mod topic_view;
 mod transaction;

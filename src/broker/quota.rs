@@ -75,7 +75,10 @@ struct CachedLimits {
 
 /// Whether brokers send this API for many clients at once, so that no quota applies to it.
 pub(super) fn is_unmetered(api: ApiKey) -> bool {
-    matches!(api, ApiKey::WriteTxnMarkers | ApiKey::StoreShareState)
+    matches!(
+        api,
+        ApiKey::WriteTxnMarkers | ApiKey::StoreShareState | ApiKey::TakeShareTurn
+    )
 }
 
 impl Quotas {

@@ -7,6 +7,7 @@
 //! Locks are taken in this order: the sessions, one session, the lenders, one lender, an inbox. None is held during I/O.
 
 pub(crate) mod acknowledge;
+pub(crate) mod bidding;
 mod dead_letters;
 mod downloads;
 mod driver;
@@ -18,6 +19,7 @@ mod log;
 pub(crate) mod problems;
 pub(crate) mod session;
 pub(crate) mod store;
+mod turns;
 mod unattended;
 mod warnings;
 
@@ -29,6 +31,7 @@ use std::time::Duration;
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::group::names::GroupId;
+use ottla_metadata::BrokerId;
 use ottla_metadata::feature::Feature;
 use ottla_platform::sync::Mutex;
 use ottla_replica::{Replica, ReplicaKey};
@@ -60,6 +63,8 @@ pub(crate) struct Shares {
     /// The serial number of the last `Claim` with which a lender on this broker loaded its progress.
     claims: AtomicI64,
     warned: Mutex<warnings::Recent>,
+    /// When each broker last left a bid unanswered.
+    silent_brokers: Mutex<BTreeMap<BrokerId, MonoMillis>>,
     downloads: Mutex<downloads::Waits>,
 }
 

@@ -112,6 +112,8 @@ features! {
     WriteAheadLog: 23, "the write-ahead log", blocked by [], loses [];
     /// The controller removes the throttle of a move when the move is over.
     MoveThrottles: 24, "throttles that end with their moves", blocked by [], loses [];
+    /// Brokers take turns to lend records to a member of a share group.
+    ShareTurns: 24, "turns of a share group's leaders", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one declared first is reported.
@@ -278,6 +280,7 @@ mod tests {
                 (Feature::HttpProduce, 22),
                 (Feature::WriteAheadLog, 23),
                 (Feature::MoveThrottles, 24),
+                (Feature::ShareTurns, 24),
             ]
         );
         for (feature, constant, level) in released {

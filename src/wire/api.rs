@@ -177,6 +177,7 @@ apis! {
         StoreShareState 31020 0..=0 flexible 0,
         InspectSharePartitions 31021 0..=0 flexible 0,
         CallRegistry 31022 0..=0 flexible 0,
+        TakeShareTurn 31023 0..=0 flexible 0,
     }
 }
 

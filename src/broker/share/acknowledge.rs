@@ -55,6 +55,7 @@ impl Requested {
             let Some(first) = acks.first_offset() else {
                 return Ok(None);
             };
+            session.with_turns(|turns| turns.acknowledged(now, rules.lock_duration));
             let lender = cx
                 .broker
                 .shares

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ottla_config::share::ShareRules;
 use ottla_coordinator::share::{Appetite, Lent, Revision};
+use ottla_metadata::feature::Feature;
 use ottla_replica::view::Led;
 use ottla_security::shortened;
 use ottla_storage::time::MonoMillis;
@@ -18,8 +19,9 @@ use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
 use super::lender::{Availability, Lender};
-use super::session::{Holding, Session};
-use super::{Key, Refusal, downloads, find_readable, log};
+use super::session::Session;
+use super::turns::{Holding, Turns};
+use super::{Key, Refusal, bidding, downloads, find_readable, log};
 use crate::context::Context;
 use crate::partitions::Missing;
 use crate::reply::FileSlice;
@@ -30,8 +32,8 @@ const LOADING_WAIT_MIN: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The longest time between two passes of a fetch that is waiting for `min_bytes`.
 const MIN_BYTES_PAUSE: Duration = Duration::from_millis(250);
-/// Each broker delays a record's last delivery by a different multiple of this time. Otherwise two records that failed in one poll
-/// would return from their leaders at the same moment, and the client would put them into one poll again.
+/// Until the feature level lets brokers take turns, each delays a record's last delivery by a different multiple of this time. Otherwise
+/// two records that failed in one poll would return from their leaders at the same moment, and share a poll again.
 const STAGGER: Duration = Duration::from_millis(40);
 const STAGGER_STEPS: usize = 6;
 /// A pass yields to the core's other connections after this many partitions.
@@ -72,6 +74,8 @@ enum Again {
     Later,
     Soon,
     Now,
+    /// There are records, but it is another broker's turn to serve the member.
+    NextTurn,
 }
 
 pub(crate) struct Gathering<'a> {
@@ -112,7 +116,7 @@ impl<'a> Gathering<'a> {
                 .await_save(loan.reservation.unwrap_or_default(), deadline)
                 .await;
         }
-        if self.is_last_delivery {
+        if self.is_last_delivery && !self.cx.broker.metadata.load().supports(Feature::ShareTurns) {
             let broker = &self.cx.broker;
             let rank = broker
                 .metadata
@@ -125,6 +129,7 @@ impl<'a> Gathering<'a> {
         }
         let refusals = std::mem::take(&mut self.refusals).into_iter();
         let mut deliveries: Vec<_> = refusals.map(|(key, refusal)| (key, Err(refusal))).collect();
+        let mut highest_count: Option<i8> = None;
         for (key, loan) in &mut self.loans {
             let lent = self.session.while_open(|| {
                 let reservation = loan.reservation.take()?;
@@ -134,11 +139,16 @@ impl<'a> Gathering<'a> {
             });
             if let Some(lent) = lent.filter(|lent| !lent.is_empty()) {
                 self.session.note_loan(*key);
+                highest_count = highest_count.max(lent.iter().map(|it| it.delivery_count).max());
                 let traffic = loan.lender.replica.traffic();
                 traffic.add(|flows| &flows.fetches, 1);
                 traffic.consumed(loan.records.len.into());
                 deliveries.push((*key, Ok((loan.records.clone(), lent))));
             }
+        }
+        if let Some(count) = highest_count {
+            self.session
+                .with_turns(|turns| turns.lent(clock::mono(), count > 1));
         }
         deliveries
     }
@@ -174,12 +184,19 @@ impl<'a> Gathering<'a> {
             {
                 return;
             }
+            if again < Again::Now {
+                self.session.with_turns(Turns::withdraw);
+            }
             let until = match again {
                 Again::Never => patience,
                 Again::Later => {
                     patience.min(waited + (max_wait / 4).clamp(RETRY_PAUSE, MIN_BYTES_PAUSE))
                 }
                 Again::Soon => patience.min(waited + RETRY_PAUSE),
+                Again::NextTurn => {
+                    self.must_drain = self.session.holding() != Holding::Nothing;
+                    patience.min(waited + self.session.with_turns(|turns| turns.pause()))
+                }
                 Again::Now => {
                     tokio::task::yield_now().await;
                     continue;
@@ -237,6 +254,7 @@ impl<'a> Gathering<'a> {
                 Err(refusal) => drop(self.refusals.insert(key, refusal)),
             }
             if self.must_drain
+                || again == Again::NextTurn
                 || (!self.loans.is_empty()
                     && (self.limits.appetite.records <= 0 || self.limits.max_bytes == 0))
             {
@@ -308,12 +326,18 @@ impl<'a> Gathering<'a> {
             }
             return Ok(Again::Now);
         }
-        if lender.with_window(|window, _| window.is_next_alone(&rules)) == Some(true)
+        if lender.peek(|window, _| window.is_next_alone(&rules)) == Some(true)
             && self.session.holding() != Holding::Nothing
         {
             self.session.inbox.repeat_turn();
             self.must_drain = true;
             return Ok(Again::Now);
+        }
+        let is_rationed = lender.peek(|window, _| window.is_next_rationed(&rules)) == Some(true);
+        if self.loans.is_empty() && !bidding::take_turn(&cx.broker, self.session, is_rationed).await
+        {
+            self.session.inbox.repeat_turn();
+            return Ok(Again::NextTurn);
         }
         let wanted = log::Wanted {
             from,
@@ -343,8 +367,12 @@ impl<'a> Gathering<'a> {
             return Ok(Again::Never);
         }
         let extents = found.extents();
-        let reserved =
-            lender.change(|window, _| window.reserve(from, &extents, limits.appetite, &rules));
+        // The window may have changed meanwhile, and a turn for ordinary records does not cover rationed ones.
+        let appetite = Appetite {
+            has_records: limits.appetite.has_records || !is_rationed,
+            ..limits.appetite
+        };
+        let reserved = lender.change(|window, _| window.reserve(from, &extents, appetite, &rules));
         if let Some(reserved) = reserved.flatten() {
             let records = found.slice(&reserved.offsets);
             limits.appetite.records -= reserved.count;
@@ -375,6 +403,7 @@ impl<'a> Gathering<'a> {
 
 impl Drop for Gathering<'_> {
     fn drop(&mut self) {
+        self.session.with_turns(Turns::withdraw);
         self.wake_next();
     }
 }

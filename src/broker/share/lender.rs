@@ -185,6 +185,15 @@ impl Lender {
         }
     }
 
+    /// Reads the window without waking anybody. Returns `None` if the lender is still loading or has ended.
+    pub(super) fn peek<T>(&self, read: impl FnOnce(&Window, &ShareRules) -> T) -> Option<T> {
+        let state = self.state.lock();
+        let Phase::Serving(_, window) = &state.phase else {
+            return None;
+        };
+        Some(read(window, &state.rules))
+    }
+
     /// Runs `act` on the window without waking the driver. Returns `None` if the lender is still loading or has ended.
     pub(super) fn with_window<T>(
         &self,

@@ -17,6 +17,7 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::inbox::Inbox;
 use super::lender::Lender;
+use super::turns::{Answer, Bid, Holding, Turns};
 use super::{Key, Refusal};
 use crate::context::Context;
 
@@ -57,16 +58,30 @@ struct State {
     lenders: BTreeMap<Key, Arc<Lender>>,
     /// The partitions in which the member may hold records.
     borrowed: BTreeSet<Key>,
+    turns: Turns,
     /// The session's entry in the ledger of clients' state. `None` once the session has ended.
     hold: Option<Hold>,
 }
 
-/// Which records a member has locked on this broker. A *lone record* is one that had to be delivered alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Holding {
-    Nothing,
-    Records,
-    LoneRecord,
+impl State {
+    /// A member with a lone record holds no others, so the first partition with locks decides.
+    fn holding(&mut self, member: &MemberId) -> Holding {
+        while let Some(key) = self.borrowed.first().copied() {
+            let is_alone = self.lenders.get(&key).and_then(|lender| {
+                lender.peek(|window, rules| {
+                    window
+                        .has_lent_to(member)
+                        .then(|| window.isolates(member, rules))
+                })
+            });
+            match is_alone.flatten() {
+                Some(true) => return Holding::LoneRecord,
+                Some(false) => return Holding::Records,
+                None => self.borrowed.remove(&key),
+            };
+        }
+        Holding::Nothing
+    }
 }
 
 /// Closes a session when its connection ends.
@@ -261,24 +276,24 @@ impl Session {
         self.state.lock().borrowed.insert(key);
     }
 
-    /// Which records the member has locked. A member with a lone record holds no others, so the first partition with locks decides.
+    /// Which records the member has locked.
     pub(super) fn holding(&self) -> Holding {
+        self.state.lock().holding(&self.member)
+    }
+
+    pub(super) fn with_turns<T>(&self, act: impl FnOnce(&mut Turns) -> T) -> T {
+        act(&mut self.state.lock().turns)
+    }
+
+    /// Whether the broker that has sent `bid` must wait before it lends records to this member.
+    pub(super) fn objects_to(&self, bid: Bid) -> bool {
         let mut state = self.state.lock();
-        while let Some(key) = state.borrowed.first().copied() {
-            let is_alone = state.lenders.get(&key).and_then(|lender| {
-                lender.with_window(|window, rules| {
-                    window
-                        .has_lent_to(&self.member)
-                        .then(|| window.isolates(&self.member, rules))
-                })
-            });
-            match is_alone.flatten() {
-                Some(true) => return Holding::LoneRecord,
-                Some(false) => return Holding::Records,
-                None => state.borrowed.remove(&key),
-            };
+        let holding = state.holding(&self.member);
+        let answer = state.turns.answer(bid, holding);
+        if answer == Answer::Outbid {
+            self.inbox.interrupt();
         }
-        Holding::Nothing
+        answer != Answer::Agreed
     }
 
     /// Runs `act` unless the session has ended. The session cannot end while `act` runs.

@@ -437,6 +437,12 @@ impl Window {
         next.is_some_and(|run| ration(run.failures, rules) == Some(1))
     }
 
+    /// Whether the record at [`Window::next_offset`] has failed so often that it is lent alone or with few others.
+    pub fn is_next_rationed(&self, rules: &ShareRules) -> bool {
+        let next = self.runs.iter().find(|run| run.state == State::Available);
+        next.is_some_and(|run| ration(run.failures, rules).is_some())
+    }
+
     /// Whether the reservation contains a record on its last permitted delivery.
     pub fn is_last_delivery(&self, reservation: Revision, rules: &ShareRules) -> bool {
         self.runs.iter().any(|run| {

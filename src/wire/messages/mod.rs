@@ -182,6 +182,8 @@ pub mod store_share_state;
 #[rustfmt::skip]
 pub mod sync_group;
 #[rustfmt::skip]
+pub mod take_share_turn;
+#[rustfmt::skip]
 pub mod transfer_quorum;
 #[rustfmt::skip]
 pub mod txn_offset_commit;

@@ -96,6 +96,7 @@ const fn is_administrative(api: ApiKey) -> bool {
         // The registry records those of its calls that change something.
         | A::CallRegistry
         | A::StoreShareState
+        | A::TakeShareTurn
         | A::DescribeShareGroupOffsets
         | A::ShareAcknowledge
         | A::ShareFetch

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::member::{Member, beat, configure};
 use super::{ACCEPT, DEAD_LETTERS, EARLIEST, REJECT, RELEASE, await_counts, lab, write};
-use crate::lab::{Lab, PATIENCE, until_answer};
+use crate::lab::{Lab, PATIENCE, until, until_answer};
 
 #[track_caller]
 fn await_figures(lab: &Lab, expected: &Value) {
@@ -72,6 +72,39 @@ fn a_last_delivery_stays_alone_when_its_member_opens_a_new_session() {
     assert!(one.fetch(9, 0).records.is_empty());
     one.acknowledge(0, &[ACCEPT]);
     assert_eq!(one.take(1), "b1");
+}
+
+/// The Java client fetches from all leaders at once. Each of them lent it records, whose locks expired before the worker saw them.
+#[test]
+fn a_new_member_gets_the_records_of_one_broker_at_a_time() {
+    let lab = Lab::start_three();
+    lab.run("cluster health --wait --brokers 3", "");
+    lab.run("topic create t -p 2 -r 1", "");
+    configure(
+        &lab,
+        &[EARLIEST, ("share.record.lock.duration.ms", "60000")],
+    );
+    let topic = lab.json("topic describe t");
+    let [mut first, mut second] = [0_u8, 1].map(|index| {
+        let leader = &topic["topics"][0]["partitions"][usize::from(index)]["leader"];
+        let mut member = Member::join(&lab, leader.as_i64().unwrap().try_into().unwrap(), "one");
+        member.request.topics[0].partitions[0].partition_index = index.into();
+        member
+    });
+    lab.run("produce t -p 0", "a\n");
+    lab.run("produce t -p 1", "b\n");
+    assert_eq!(second.take(1), "b1");
+    second.acknowledge(0, &[ACCEPT]);
+    assert_eq!(first.take(1), "a1");
+    // A broker whose answer is late counts as agreeing, which can happen on a busy machine.
+    until("the second broker waits for its turn", || {
+        lab.run("produce t -p 1", "c\n");
+        // A new session has no history of quick fetches.
+        second.request.share_session_epoch = 0;
+        second.fetch(1, 100).records.is_empty()
+    });
+    first.acknowledge(0, &[ACCEPT]);
+    assert_eq!(second.take(1), "c1");
 }
 
 /// Each partition used to have one member, whether or not that member fetched.

@@ -258,6 +258,7 @@ dispatch! {
             AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
         DeleteShareGroupOffsets delete_share_group_offsets
             DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
+        TakeShareTurn take_share_turn TakeShareTurnRequest TakeShareTurnResponse,
         StoreShareState store_share_state
             StoreShareStateRequest StoreShareStateResponse,
         InspectSharePartitions inspect_share_partitions

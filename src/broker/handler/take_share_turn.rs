@@ -1,0 +1,24 @@
+//! `TakeShareTurn`: another broker asks whether it may lend records to a member of a share group.
+
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::take_share_turn::{TakeShareTurnRequest, TakeShareTurnResponse};
+
+use crate::authorize::{Operation, Resource, authorize};
+use crate::context::Context;
+use crate::share::bidding;
+
+#[allow(clippy::unused_async, reason = "every handler is called the same way")]
+pub(crate) async fn handle(
+    cx: &Context,
+    request: TakeShareTurnRequest<'_>,
+) -> TakeShareTurnResponse {
+    let answer = if authorize(cx, Operation::ClusterAction, Resource::Cluster) {
+        bidding::must_wait(&cx.broker, &request)
+    } else {
+        Err(ErrorCode::ClusterAuthorizationFailed)
+    };
+    TakeShareTurnResponse {
+        error_code: answer.err().unwrap_or(ErrorCode::None),
+        must_wait: answer == Ok(true),
+    }
+}

@@ -1,0 +1,83 @@
+//! Carries the bids of [`super::turns`] between the brokers.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::{BrokerId, MetadataImage};
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::take_share_turn::{TakeShareTurnRequest, TakeShareTurnResponse};
+
+use super::session::{Name, Session};
+use super::turns::{Bid, Care};
+use crate::Broker;
+
+/// A broker that is silent for this long counts as agreeing, so that it cannot stop the partitions of the others.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// Such a broker is then not asked for this long, so that it does not delay every fetch.
+const SKIP_FOR: Duration = Duration::from_secs(5);
+
+/// Tries to get this broker the turn to lend records to the session's member.
+pub(super) async fn take_turn(broker: &Broker, session: &Session, is_rationed: bool) -> bool {
+    let Some(bid) = session.with_turns(|turns| turns.bid(broker.id.get(), is_rationed)) else {
+        return true;
+    };
+    let mut others = others(&broker.metadata.load(), broker.id);
+    others.retain(|other| !is_skipped(broker, *other));
+    let calls = others
+        .into_iter()
+        .map(|other| objects(broker, other, session, bid));
+    let has_objection = join_all(calls).await.contains(&true);
+    session.with_turns(|turns| turns.conclude(has_objection))
+}
+
+/// A leader does not know the member's other topics, so any broker may be serving it.
+fn others(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
+    if !image.supports(Feature::ShareTurns) {
+        return Vec::new();
+    }
+    let running = image.brokers().iter().filter(|it| !it.is_fenced);
+    running.map(|it| it.id).filter(|id| *id != own).collect()
+}
+
+async fn objects(broker: &Broker, other: BrokerId, session: &Session, bid: Bid) -> bool {
+    let request = TakeShareTurnRequest {
+        group_id: session.group.to_string().into(),
+        member_id: session.member.to_string().into(),
+        broker_id: bid.broker,
+        last_turn: bid.last_turn,
+        care: bid.care as i8,
+    };
+    let read = |response: TakeShareTurnResponse| response.must_wait;
+    let call = broker.ask_peer(other, request, |_| true, read);
+    let Ok(answer) = tokio::time::timeout(ANSWER_TIMEOUT, call).await else {
+        broker
+            .shares
+            .silent_brokers
+            .lock()
+            .insert(other, clock::mono());
+        return false;
+    };
+    answer == Ok(true)
+}
+
+fn is_skipped(broker: &Broker, other: BrokerId) -> bool {
+    let timed_out = broker.shares.silent_brokers.lock().get(&other).copied();
+    timed_out.is_some_and(|at| clock::mono().since(at) < SKIP_FOR)
+}
+
+/// Answers the bid of another broker.
+pub(crate) fn must_wait(
+    broker: &Broker,
+    request: &TakeShareTurnRequest<'_>,
+) -> Result<bool, ErrorCode> {
+    let bid = Bid {
+        last_turn: request.last_turn,
+        broker: request.broker_id,
+        care: Care::from_code(request.care).ok_or(ErrorCode::InvalidRequest)?,
+    };
+    let name: Name = ((&*request.group_id).into(), (&*request.member_id).into());
+    let session = broker.shares.sessions.lock().get(&name).cloned();
+    Ok(session.is_some_and(|it| it.objects_to(bid)))
+}

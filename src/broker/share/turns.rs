@@ -1,0 +1,305 @@
+//! Decides whether it is this broker's turn to lend records to a member. Pure.
+//!
+//! Some clients fetch from all leaders at once and merge the responses. Locks then run while their records wait in the client, and a
+//! record that one broker lends alone shares its poll after all. So before a broker lends, it sends a *bid* to the others.
+//!
+//! - A broker objects while the member is busy with its records, or if it is waiting itself and had its last turn earlier.
+//! - A waiting broker that lets another one go first has to bid again. Two conflicting bids therefore never both succeed.
+//! - Nobody bids for a member that keeps finishing its records quickly, so a fast queue pays nothing.
+//! - A turn is not stored or given back. Lost messages can cost a repeated job, but cannot block a member.
+
+use std::time::Duration;
+
+use ottla_storage::time::MonoMillis;
+
+/// After this many consecutive fetches without a slow or a repeated record, a broker stops bidding.
+const SMOOTH_FETCHES: u32 = 8;
+/// A fetch is slow if its acknowledgement takes more than the lock's duration divided by this.
+const SLOW_DIVISOR: u32 = 100;
+/// Each consecutive failed bid adds this much to the pause before the next one, for up to [`PAUSE_STEPS`] bids.
+const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_STEPS: u32 = 25;
+
+/// Which records a member has locked on this broker. A *lone record* is one that had to be delivered alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Holding {
+    Nothing,
+    Records,
+    LoneRecord,
+}
+
+/// How strictly the records of a fetch are kept apart from those of other brokers. Between two fetches, the stricter value applies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Care {
+    #[default]
+    Together = 0,
+    /// The later fetch waits for an acknowledgement of the earlier one. A renewal counts, so a member can work on many long jobs.
+    InTurn = 1,
+    /// The later fetch waits until the member holds no records of the other broker.
+    Isolated = 2,
+}
+
+impl Care {
+    pub(super) fn from_code(code: i8) -> Option<Self> {
+        [Self::Together, Self::InTurn, Self::Isolated]
+            .into_iter()
+            .find(|care| *care as i8 == code)
+    }
+}
+
+/// The lower bid goes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Bid {
+    pub(super) last_turn: i64,
+    pub(super) broker: i32,
+    pub(super) care: Care,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    Agreed,
+    /// The member is busy with this broker's records.
+    Busy,
+    /// This broker goes first, and should bid again now.
+    Outbid,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Phase {
+    #[default]
+    Idle,
+    Waiting {
+        bid: Bid,
+        has_yielded: bool,
+    },
+    Lending(Care),
+}
+
+/// One broker's state for one member.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    phase: Phase,
+    /// A logical time, which is above that of every bid that this broker had seen before its turn.
+    last_turn: i64,
+    highest_seen: i64,
+    /// Whether another broker has asked for care since this one last won a bid.
+    is_contested: bool,
+    failed_bids: u32,
+    smooth_fetches: u32,
+    /// These three describe the latest fetch that got records.
+    lent_with: Care,
+    lent_at: MonoMillis,
+    awaits_acknowledgement: bool,
+}
+
+impl Turns {
+    /// Returns the bid to send, or `None` if this broker may lend without asking.
+    pub(super) fn bid(&mut self, broker: i32, is_rationed: bool) -> Option<Bid> {
+        let care = if is_rationed {
+            Care::Isolated
+        } else if self.smooth_fetches < SMOOTH_FETCHES {
+            Care::InTurn
+        } else {
+            Care::Together
+        };
+        if matches!(self.phase, Phase::Lending(won) if won >= care) {
+            return None;
+        }
+        if care == Care::Together && !self.is_contested {
+            self.phase = Phase::Lending(care);
+            return None;
+        }
+        let bid = Bid {
+            last_turn: self.last_turn,
+            broker,
+            care,
+        };
+        self.phase = Phase::Waiting {
+            bid,
+            has_yielded: false,
+        };
+        Some(bid)
+    }
+
+    /// Takes the outcome of the bid, and returns whether this broker may lend.
+    pub(super) fn conclude(&mut self, has_objection: bool) -> bool {
+        match self.phase {
+            Phase::Waiting { bid, has_yielded } if !has_yielded && !has_objection => {
+                self.phase = Phase::Lending(bid.care);
+                self.last_turn = self.last_turn.max(self.highest_seen).saturating_add(1);
+                self.is_contested = false;
+                self.failed_bids = 0;
+                true
+            }
+            _ => {
+                self.failed_bids = PAUSE_STEPS.min(self.failed_bids + 1);
+                false
+            }
+        }
+    }
+
+    /// How long to wait after a failed bid.
+    pub(super) fn pause(&self) -> Duration {
+        PAUSE * self.failed_bids
+    }
+
+    /// The fetch is over, or has nothing to lend.
+    pub(super) fn withdraw(&mut self) {
+        self.phase = Phase::Idle;
+    }
+
+    pub(super) fn answer(&mut self, other: Bid, holding: Holding) -> Answer {
+        self.highest_seen = self.highest_seen.max(other.last_turn);
+        self.is_contested |= other.care > Care::Together;
+        let is_busy = match (holding, self.lent_with.max(other.care)) {
+            (Holding::Nothing, _) | (Holding::Records, Care::Together) => false,
+            (Holding::Records, Care::InTurn) => self.awaits_acknowledgement,
+            (Holding::Records, Care::Isolated) | (Holding::LoneRecord, _) => true,
+        };
+        if is_busy {
+            return Answer::Busy;
+        }
+        let conflicts = |own: Care| own.max(other.care) > Care::Together;
+        match self.phase {
+            Phase::Lending(own) if conflicts(own) => Answer::Busy,
+            Phase::Waiting { bid, .. } if conflicts(bid.care) && bid < other => Answer::Outbid,
+            Phase::Waiting { bid, .. } if conflicts(bid.care) => {
+                self.phase = Phase::Waiting {
+                    bid,
+                    has_yielded: true,
+                };
+                Answer::Agreed
+            }
+            _ => Answer::Agreed,
+        }
+    }
+
+    /// The fetch has handed its records over.
+    pub(super) fn lent(&mut self, now: MonoMillis, has_repeats: bool) {
+        if let Phase::Lending(care) = self.phase {
+            self.lent_with = care;
+        }
+        self.lent_at = now;
+        self.awaits_acknowledgement = true;
+        self.smooth_fetches = if has_repeats {
+            0
+        } else {
+            self.smooth_fetches.saturating_add(1)
+        };
+    }
+
+    pub(super) fn acknowledged(&mut self, now: MonoMillis, lock_duration: Duration) {
+        self.awaits_acknowledgement = false;
+        if now.since(self.lent_at) > lock_duration / SLOW_DIVISOR {
+            self.smooth_fetches = 0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOCK: Duration = Duration::from_secs(30);
+
+    /// Serves one fetch without an objection, and returns whether it needed a bid.
+    fn serve(turns: &mut Turns, has_repeats: bool) -> bool {
+        let has_bid = turns.bid(1, false).is_some();
+        assert!(!has_bid || turns.conclude(false));
+        turns.lent(MonoMillis::ZERO, has_repeats);
+        turns.withdraw();
+        has_bid
+    }
+
+    fn smooth() -> Turns {
+        let mut turns = Turns::default();
+        for _ in 0..SMOOTH_FETCHES {
+            assert!(serve(&mut turns, false));
+        }
+        assert!(!serve(&mut turns, false));
+        turns
+    }
+
+    fn rival(care: Care) -> Bid {
+        Bid {
+            last_turn: 0,
+            broker: 2,
+            care,
+        }
+    }
+
+    #[test]
+    fn bids_resume_after_a_slow_fetch_a_repeated_record_or_another_brokers_bid() {
+        let mut slow = smooth();
+        slow.acknowledged(MonoMillis::from_millis(1000), LOCK);
+        let mut failing = smooth();
+        serve(&mut failing, true);
+        let mut contested = smooth();
+        contested.answer(rival(Care::InTurn), Holding::Nothing);
+        for mut turns in [slow, failing, contested] {
+            assert!(serve(&mut turns, false));
+        }
+        assert!(smooth().bid(1, true).is_some());
+    }
+
+    #[test]
+    fn a_broker_objects_while_the_member_is_busy_with_its_records() {
+        for (holding, is_acknowledged, care, expected) in [
+            (Holding::Nothing, false, Care::Isolated, Answer::Agreed),
+            (Holding::Records, false, Care::Together, Answer::Agreed),
+            (Holding::Records, false, Care::InTurn, Answer::Busy),
+            (Holding::Records, true, Care::InTurn, Answer::Agreed),
+            (Holding::Records, true, Care::Isolated, Answer::Busy),
+            (Holding::LoneRecord, true, Care::Together, Answer::Busy),
+        ] {
+            let mut turns = smooth();
+            if is_acknowledged {
+                turns.acknowledged(MonoMillis::ZERO, LOCK);
+            }
+            assert_eq!(
+                turns.answer(rival(care), holding),
+                expected,
+                "{holding:?} {care:?}"
+            );
+        }
+    }
+
+    /// Each broker has three steps: it bids, the other one answers, and it concludes. The bits of `order` choose who is next.
+    #[test]
+    fn exactly_one_of_two_bids_succeeds_in_every_order() {
+        for order in (0..64_usize).filter(|it| it.count_ones() == 3) {
+            let mut brokers = [Turns::default(), Turns::default()];
+            let mut bids = [None; 2];
+            let mut answers = [None; 2];
+            let mut winners = 0;
+            for at in (0..6_u32).map(|step| (order >> step) & 1) {
+                match (bids[at], answers[at]) {
+                    (None, _) => bids[at] = brokers[at].bid(at.try_into().unwrap(), false),
+                    (Some(bid), None) => {
+                        answers[at] = Some(brokers[1 - at].answer(bid, Holding::Nothing))
+                    }
+                    (_, answer) => {
+                        winners += u32::from(brokers[at].conclude(answer != Some(Answer::Agreed)))
+                    }
+                }
+            }
+            assert_eq!(winners, 1, "{order:06b}");
+        }
+    }
+
+    #[test]
+    fn the_broker_that_had_the_last_turn_goes_last() {
+        let mut turns = Turns::default();
+        turns.bid(1, false);
+        assert_eq!(
+            turns.answer(rival(Care::InTurn), Holding::Nothing),
+            Answer::Outbid
+        );
+        serve(&mut turns, false);
+        turns.bid(1, false);
+        assert_eq!(
+            turns.answer(rival(Care::InTurn), Holding::Nothing),
+            Answer::Agreed
+        );
+    }
+}
