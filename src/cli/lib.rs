@@ -115,7 +115,7 @@ enum Command {
     Produce(produce::Options),
     /// Read records from topics and print them
     Consume(consume::Options),
-    /// Search a topic by key, text or JSON field, newest records first
+    /// Search a topic by key, text, header or field, newest records first
     Find(consume::find::Options),
     /// List, register, check, compare and delete the schemas of a schema registry
     #[command(subcommand)]

@@ -91,6 +91,32 @@ impl Avro {
             _ => vec![root.name.clone()],
         }
     }
+
+    pub(crate) fn decimal_fields(&self) -> Vec<String> {
+        let decimals = self
+            .fields()
+            .filter(|(_, field)| self.holds_decimals(field.id));
+        decimals.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The fields of all records.
+    fn fields(&self) -> impl Iterator<Item = (&String, &Field)> {
+        let records = self.types.iter().filter_map(|item| match &item.kind {
+            Kind::Record(fields) => Some(fields),
+            _ => None,
+        });
+        records.flatten()
+    }
+
+    /// Only a record can contain itself, so the recursion ends.
+    fn holds_decimals(&self, id: usize) -> bool {
+        let item = &self.types[id];
+        match &item.kind {
+            Kind::Array(inner) | Kind::Map(inner) => self.holds_decimals(*inner),
+            Kind::Union(branches) => branches.values().any(|id| self.holds_decimals(*id)),
+            _ => matches!(item.logical, Some(Logical::Decimal { .. })),
+        }
+    }
 }
 
 fn primitive(name: &str) -> Option<Kind> {

@@ -2,11 +2,13 @@
 //!
 //! A [`Value`] holds a number as a 64-bit integer or as a double, so it cannot hold 90071992547409.93.
 
+use std::cmp::Ordering;
+
 use serde_json::Value;
 
 use crate::digits::{Digits, is_rounded, quote};
 use crate::number::Exact;
-use crate::{Format, Message, RecordError, Schema};
+use crate::{Format, Message, Parsed, RecordError, Schema};
 
 /// Like [`Schema::encode`], but it judges each number as it is written. With JSON Schema, the payload is the given text.
 ///
@@ -48,6 +50,20 @@ pub fn is_same_number(one: &Value, other: &Value) -> bool {
     first == second
         || (one.is_string() && first.is_print_of(other))
         || (other.is_string() && second.is_print_of(one))
+}
+
+/// Compares two numbers in JSON's syntax with all their digits. Returns `None` if either text is not a number.
+pub fn compare(one: &str, other: &str) -> Option<Ordering> {
+    Some(Exact::parse(one)?.cmp(&Exact::parse(other)?))
+}
+
+/// The names of the fields that hold decimals, which [`Schema::decode`] returns as strings.
+pub fn decimal_fields(schema: &Schema) -> Vec<String> {
+    match &schema.parsed {
+        Parsed::Avro(schema) => schema.decimal_fields(),
+        Parsed::Protobuf(schema) => schema.decimal_fields(),
+        Parsed::Json(_) => Vec::new(),
+    }
 }
 
 fn number(value: &Value) -> Option<Exact> {

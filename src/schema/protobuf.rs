@@ -100,6 +100,22 @@ impl Protobuf {
             .collect()
     }
 
+    pub(crate) fn decimal_fields(&self) -> Vec<String> {
+        let is_decimal = |field: &Field| field.type_name.strip_prefix('.') == Some(DECIMAL);
+        let mut names = Vec::new();
+        let mut messages: Vec<_> = self.files.iter().flat_map(|file| &file.messages).collect();
+        while let Some(message) = messages.pop() {
+            messages.extend(&message.messages);
+            for field in &message.fields {
+                let entry = self.map_entry(field);
+                if is_decimal(field) || entry.is_some_and(|it| it.fields.iter().any(is_decimal)) {
+                    names.push(field.name.clone());
+                }
+            }
+        }
+        names
+    }
+
     fn file(&self) -> &File {
         &self.files[self.own]
     }

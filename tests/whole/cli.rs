@@ -18,6 +18,7 @@ mod elect;
 mod fake;
 mod group;
 mod health;
+mod inputs;
 mod login;
 mod look;
 mod member;

@@ -4,6 +4,8 @@ mod cache;
 mod pasted;
 mod waiting;
 
+use std::sync::Arc;
+
 use ottla_client::Client;
 use ottla_metadata::schemas::TOPIC;
 use ottla_schema::id::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
@@ -16,11 +18,12 @@ pub(super) use self::waiting::Waiting;
 use super::format::Shown;
 use crate::produce::Raw;
 use crate::registry::{Location, Registry};
-use crate::{embedded, say, top};
+use crate::{Connect, embedded, say, top};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DecodeFlags {
-    /// Show keys and values that carry a schema id as JSON; --decode=false overrides a profile
+    /// Show keys and values that carry a schema id as JSON, which `find` does by default if the
+    /// topic has a subject; --decode=false overrides that and a profile
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     decode: Option<bool>,
     #[command(flatten)]
@@ -32,6 +35,33 @@ impl DecodeFlags {
     pub(super) fn location(&self) -> Option<&Location> {
         (self.decode == Some(true)).then_some(&self.location)
     }
+
+    /// Whether the user has said whether to decode.
+    pub(super) fn is_chosen(&self) -> bool {
+        self.decode.is_some()
+    }
+
+    /// The registry to search a topic with. Unless the user has chosen, that depends on whether the topic has a subject.
+    pub(super) async fn registry_for(
+        &self,
+        topic: &str,
+        connect: &Connect,
+    ) -> anyhow::Result<Option<Registry>> {
+        let decodes = match self.decode {
+            Some(chosen) => chosen,
+            // If the registry does not answer, the decoder reports the records that needed it.
+            None => !matches!(
+                self.location.typed_sides(topic, connect).await,
+                Ok([false, false])
+            ),
+        };
+        decodes.then(|| self.location.open(connect)).transpose()
+    }
+}
+
+/// Whether the record's value seems to name a schema without which it is unreadable.
+pub(super) fn needs_decoding(record: &Shown<'_>) -> bool {
+    Framed::of(record, Side::Value).is_some_and(|framed| !framed.payload.starts_with(b"{\""))
 }
 
 /// Warns about the topics that a mirror fills while the cluster has a registry of its own, in which their ids can mean other schemas.
@@ -141,6 +171,8 @@ pub(super) struct Reading {
     pub(super) json: Option<Value>,
     /// The text of a JSON record, if `json` holds some of its numbers as strings to keep their digits.
     exact: Option<String>,
+    /// The fields in which `json` has decimals as strings.
+    pub(super) decimal_fields: Arc<[String]>,
     /// Why there is no JSON. In the console there may be both, and this then says why the JSON is doubtful.
     pub(super) problem: Option<String>,
 }
@@ -152,7 +184,7 @@ impl Reading {
             format: Some(format),
             problem: decoded.as_ref().err().map(ToString::to_string),
             json: decoded.ok(),
-            exact: None,
+            ..Self::default()
         }
     }
 

@@ -2,8 +2,11 @@
 //!
 //! A search ends after a time, and says where it can be resumed. Its memory is bounded by what it prints.
 
+mod comparison;
+mod condition;
 mod decoder;
 mod filter;
+mod path;
 mod results;
 
 use std::collections::BTreeMap;
@@ -26,6 +29,7 @@ use self::decoder::{Decoder, Undecoded};
 use self::filter::Filter;
 use self::results::{Match, Range, Results, Scan};
 use super::DecodeFlags;
+use super::decoding::needs_decoding;
 use super::format::Shown;
 use super::position::{Bounds, StartAt};
 use super::printer::bytes_of;
@@ -108,6 +112,11 @@ struct Found {
     /// Records that did not match, but might have if they could have been decoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     undecoded: Option<Undecoded>,
+    /// Why the search may not be the one that the user meant, such as a field that no record has.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+    #[serde(skip)]
+    lacks_decoder: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -126,15 +135,16 @@ enum Fetched {
 }
 
 pub(crate) async fn run(options: Options) -> Result<()> {
-    let deadline = Instant::now() + options.within;
     let filter = Filter::new(&options.filter)?;
     let mut client = options.reporting.connect.client()?;
-    let location = options.decoding.location();
-    let decoder = location
-        .map(|it| Decoder::new(it.open(&options.reporting.connect)?))
-        .transpose()?;
     let metadata = client.metadata(options.topics()).await?;
     let (led, leaderless) = partitions(&options, &metadata)?;
+    let registry = options
+        .decoding
+        .registry_for(&options.topic, &options.reporting.connect)
+        .await?;
+    let decoder = registry.map(Decoder::new).transpose()?;
+    let deadline = Instant::now() + options.within;
     let uncommitted = uncommitted(&mut client, &options, &led).await?;
     let scans = scans(&mut client, &options, &led).await?;
     let results = Results::new(scans, options.max_messages.into(), options.offset.is_some());
@@ -147,6 +157,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         deadline,
         results,
         searched: 0,
+        encoded: 0,
         obstacles: BTreeMap::new(),
     };
     // In turns, so that a search that runs out of time has seen the near end of every partition.
@@ -165,6 +176,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
+    search.filter.check_understood()?;
     let open = search.results.open();
     search
         .obstacles
@@ -178,6 +190,8 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         .await;
     }
     let found = Found {
+        warnings: search.warnings(),
+        lacks_decoder: search.lacks_decoder(),
         searched: search.searched,
         timed_out,
         has_more: search.results.has_more(),
@@ -224,8 +238,11 @@ impl Found {
             say(&format!(
                 "stopped after {searched} records: {longer}continue with --resume {resume}"
             ));
-        } else if self.records.is_empty() && !self.is_obstructed() {
+        } else if self.records.is_empty() && !self.is_obstructed() && !self.lacks_decoder {
             say(&format!("no match in {searched} records"));
+        }
+        for warning in &self.warnings {
+            say(&format!("warning: {warning}"));
         }
         for Obstacle {
             partition,
@@ -380,11 +397,29 @@ struct Search<'a> {
     deadline: Instant,
     results: Results,
     searched: u64,
+    /// The searched records that seem to need a decoder, if there is none.
+    encoded: u64,
     /// Where the latest step in each partition got stuck, if it did.
     obstacles: BTreeMap<i32, Obstacle>,
 }
 
 impl Search<'_> {
+    fn lacks_decoder(&self) -> bool {
+        self.encoded > 0 && !self.options.decoding.is_chosen()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.filter.doubts();
+        if self.lacks_decoder() {
+            warnings.push(format!(
+                "{} of the records seem to be encoded with a schema, but only their bytes were \
+                 searched; add --decode, and --registry if the schemas are in an outside registry",
+                self.encoded
+            ));
+        }
+        warnings
+    }
+
     /// Searches the next range of offsets of a partition.
     async fn step(&mut self, partition: i32) -> Result<()> {
         let Some(mut range) = self.results.next_range(partition) else {
@@ -458,13 +493,14 @@ impl Search<'_> {
                     is_late = self.decoder.is_some() && Instant::now() >= self.deadline;
                     let verdict = match &mut self.decoder {
                         Some(_) if is_late => return Ok(false),
-                        Some(decoder) => decoder.judge(record, &self.filter),
+                        Some(decoder) => decoder.judge(record, &mut self.filter),
                         None => Ok(self.filter.matches(record).then(Default::default)),
                     };
                     let Ok(readings) = verdict.inspect_err(|id| missing = Some(*id)) else {
                         return Ok(false);
                     };
                     self.searched += 1;
+                    self.encoded += u64::from(self.decoder.is_none() && needs_decoding(record));
                     range.saw(record.timestamp_ms);
                     if let Some(readings) = readings {
                         range.push(Match::of(record)?.with(readings));

@@ -6,18 +6,22 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_client::ClientError;
 use ottla_config::security::Lookup;
 use ottla_config::tls::{Store, TlsConfig};
 use ottla_platform::collect::CollectTree as _;
 use ottla_security::files::read_secret;
 
-use super::Registry;
 use super::outside::{Login, Outside, urls};
+use super::{Refusal, Registry, UNEXPECTED, escaped};
 use crate::{Connect, embedded};
 
 const HEADING: &str = "Outside schema registry";
+/// How long a command that can do without the registry waits for it.
+const LOOKUP_WITHIN: Duration = Duration::from_secs(3);
 const URL: &str = "schema.registry.url";
 
 #[derive(Debug, Default, clap::Args)]
@@ -49,6 +53,18 @@ pub(crate) fn check_url(list: &str) -> Result<()> {
     Ok(())
 }
 
+/// Whether the cluster has no registry, or the registry is turned off or refuses this user.
+fn is_not_served(error: &anyhow::Error) -> bool {
+    let is_refused = error
+        .downcast_ref::<Refusal>()
+        .is_some_and(|it| it.status < 500);
+    is_refused
+        || matches!(
+            error.downcast_ref(),
+            Some(ClientError::NoCommonVersion { .. })
+        )
+}
+
 impl Location {
     pub(crate) fn open(&self, connect: &Connect) -> Result<Registry> {
         if embedded::is_inside_node() {
@@ -66,6 +82,25 @@ impl Location {
             }
         }
         self.open_with(&file, connect)
+    }
+
+    /// Whether the topic has a subject for its keys, and one for its values. Without a registry that this user may use, it has none.
+    pub(crate) async fn typed_sides(&self, topic: &str, connect: &Connect) -> Result<[bool; 2]> {
+        let Ok(mut registry) = self.open(connect) else {
+            return Ok([false; 2]);
+        };
+        // Unlike a question about one subject, a list is not denied to a user who may not see it.
+        let target = format!("/subjects?subjectPrefix={}-", escaped(topic));
+        let answer = tokio::time::timeout(LOOKUP_WITHIN, Box::pin(registry.get(&target))).await;
+        let subjects: Vec<String> = match answer
+            .ok()
+            .context("the schema registry did not answer in time")?
+        {
+            Ok(list) => serde_json::from_value(list).context(UNEXPECTED)?,
+            Err(error) if is_not_served(&error) => Vec::new(),
+            Err(error) => return Err(error),
+        };
+        Ok(["key", "value"].map(|side| subjects.contains(&format!("{topic}-{side}"))))
     }
 
     fn open_with(&self, file: &BTreeMap<String, String>, connect: &Connect) -> Result<Registry> {

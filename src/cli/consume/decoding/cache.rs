@@ -1,10 +1,11 @@
 //! The schemas that a command has fetched, and the ids for which it got none. The oldest entries make room for new ones.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_schema::Schema;
 use ottla_schema::id::SchemaId;
+use ottla_schema::{Schema, exact};
 use tokio::time::Instant;
 
 use super::{Framed, Reading, Side};
@@ -21,6 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The outcome of asking for one id.
 pub(crate) struct Entry {
     schema: Result<Schema, String>,
+    decimal_fields: Arc<[String]>,
     bytes: usize,
     fetched_at: Instant,
     /// Whether the failure would be the same for every id.
@@ -48,6 +50,7 @@ pub(crate) async fn fetch(registry: &mut Registry, id: SchemaId) -> Entry {
         .is_err_and(|error| error.downcast_ref().is_none_or(is_general));
     let (schema, bytes) = fetched.unwrap_or_else(|error| (Err(error), 0));
     Entry {
+        decimal_fields: schema.iter().flat_map(exact::decimal_fields).collect(),
         schema: schema.map_err(|error| format!("{:.500}", message(&error))),
         bytes,
         fetched_at: Instant::now(),
@@ -99,17 +102,19 @@ impl Cache {
         };
         let id = framed.id;
         let mut known = self.entries.get(&id).into_iter().chain(&self.outage);
-        Ok(
-            match &known.find(|entry| entry.is_fresh()).ok_or(id)?.schema {
-                Ok(schema) => Reading::new(Some(id), schema.format(), framed.decode(schema))
-                    .with_numbers_of(framed.payload),
-                Err(reason) => Reading {
-                    id: Some(id),
-                    problem: Some(format!("schema {id} is not available: {reason}")),
-                    ..Reading::default()
-                },
+        let entry = known.find(|entry| entry.is_fresh()).ok_or(id)?;
+        Ok(match &entry.schema {
+            Ok(schema) => Reading {
+                decimal_fields: Arc::clone(&entry.decimal_fields),
+                ..Reading::new(Some(id), schema.format(), framed.decode(schema))
+                    .with_numbers_of(framed.payload)
             },
-        )
+            Err(reason) => Reading {
+                id: Some(id),
+                problem: Some(format!("schema {id} is not available: {reason}")),
+                ..Reading::default()
+            },
+        })
     }
 }
 
@@ -124,6 +129,7 @@ mod tests {
             for id in 0..10_000 {
                 let entry = Entry {
                     schema: Err(String::new()),
+                    decimal_fields: Arc::default(),
                     bytes,
                     fetched_at: Instant::now(),
                     is_outage: false,

@@ -95,10 +95,10 @@ impl Pasted {
             id: reading.id,
             format: Some(format),
             json: Some(json),
-            exact: None,
             problem: reading
                 .problem
                 .map(|it| format!("the format is a guess, because {it}")),
+            ..Reading::default()
         }
     }
 }

@@ -56,12 +56,15 @@ impl Decoder {
     pub(super) fn judge(
         &mut self,
         record: &Shown<'_>,
-        filter: &Filter,
+        filter: &mut Filter,
     ) -> Result<Option<[Reading; 2]>, SchemaId> {
+        if !filter.has_headers(record) {
+            return Ok(None);
+        }
         let key = self.read(record, Side::Key)?;
         let problem = if filter.has_key(record, key.json.as_ref()) {
             let value = self.read(record, Side::Value)?;
-            if filter.has_content(record, [key.json.as_ref(), value.json.as_ref()]) {
+            if filter.has_content(record, &key, &value) {
                 return Ok(Some([key, value]));
             }
             value

@@ -7,15 +7,17 @@ use ottla_schema::exact;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
+use super::comparison::Literal;
+use super::condition::{FieldCondition, HeaderCondition};
+use crate::consume::decoding::Reading;
 use crate::consume::format::Shown;
-use crate::value::KeyValue;
 
 /// A larger value is not parsed, and so has no fields: its tree would take many times its size.
 const JSON_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Flags {
-    /// Match records that have exactly this key; with --decode, also a key that decodes to this
+    /// Match records that have exactly this key, or a key that decodes to this
     /// JSON, or whose only field has this value
     #[arg(short, long, value_name = "KEY")]
     key: Option<String>,
@@ -26,10 +28,14 @@ pub(super) struct Flags {
     /// Match records that contain this text in the key, the value or a header, ignoring case
     #[arg(short, long, value_name = "TEXT")]
     text: Option<String>,
-    /// Match JSON values in which this field has this value, such as user.id=7 or items.0.name=tea
+    /// Match values in which a field meets this condition, such as user.id=7, 'total>=100' or
+    /// 'items.*.name!=tea' (repeatable)
+    #[arg(short, long, value_name = "CONDITION")]
+    field: Vec<FieldCondition>,
+    /// Match records that have this header, or whose header meets a condition such as source=shop
     /// (repeatable)
-    #[arg(short, long, value_name = "PATH=VALUE")]
-    field: Vec<KeyValue>,
+    #[arg(short = 'H', long, value_name = "NAME[=VALUE]")]
+    header: Vec<HeaderCondition>,
 }
 
 /// Bytes that were given as hexadecimal digits, with or without spaces.
@@ -53,11 +59,10 @@ impl FromStr for Hex {
 pub(super) struct Filter {
     /// A record needs one of these keys, unless there are none.
     keys: Vec<Vec<u8>>,
-    /// `--key` as text, and as JSON if it is that.
-    decoded_key: Option<(String, Option<Value>)>,
+    decoded_key: Option<Literal>,
     text: Option<Regex>,
-    /// Each with its value as JSON, if it is that.
-    fields: Vec<(KeyValue, Option<Value>)>,
+    fields: Vec<FieldCondition>,
+    headers: Vec<HeaderCondition>,
 }
 
 impl Filter {
@@ -71,21 +76,51 @@ impl Filter {
         let binary_keys = flags.key_hex.iter().map(|key| key.0.clone());
         Ok(Self {
             keys: binary_keys.chain(text_key).collect(),
-            decoded_key: flags
-                .key
-                .as_ref()
-                .map(|key| (key.clone(), exact::parse(key.as_bytes()))),
+            decoded_key: flags.key.as_deref().map(Literal::new),
             text: text.transpose().context("--text is too long")?,
-            fields: flags
-                .field
-                .iter()
-                .map(|field| (field.clone(), exact::parse(field.value.as_bytes())))
-                .collect(),
+            fields: flags.field.clone(),
+            headers: flags.header.clone(),
         })
     }
 
-    pub(super) fn matches(&self, record: &Shown<'_>) -> bool {
-        self.has_key(record, None) && self.has_content(record, [None, None])
+    /// Judges a record by its stored bytes.
+    pub(super) fn matches(&mut self, record: &Shown<'_>) -> bool {
+        let stored = Reading::default();
+        self.has_headers(record)
+            && self.has_key(record, None)
+            && self.has_content(record, &stored, &stored)
+    }
+
+    /// Fails if a condition has made sense neither by its syntax nor for any record.
+    pub(super) fn check_understood(&self) -> Result<()> {
+        match self.fields.iter().find_map(FieldCondition::refusal) {
+            Some(refusal) => anyhow::bail!("{refusal}"),
+            None => Ok(()),
+        }
+    }
+
+    /// The conditions that are probably mistaken, judging by the records so far.
+    pub(super) fn doubts(&self) -> Vec<String> {
+        let is_narrowed = !self.keys.is_empty() || !self.headers.is_empty() || self.wants_text();
+        let scope = if is_narrowed {
+            "among those that match by key, text and headers, "
+        } else {
+            ""
+        };
+        let of_fields = self.fields.iter().filter_map(FieldCondition::doubt);
+        let of_headers = self.headers.iter().filter_map(HeaderCondition::doubt);
+        of_headers
+            .chain(of_fields.map(|doubt| format!("{scope}{doubt}")))
+            .collect()
+    }
+
+    /// Every condition sees the record, even after one has failed, so that its doubt is right.
+    pub(super) fn has_headers(&mut self, record: &Shown<'_>) -> bool {
+        let mut are_met = true;
+        for condition in &mut self.headers {
+            are_met &= condition.check(&record.headers);
+        }
+        are_met
     }
 
     pub(super) fn wants_text(&self) -> bool {
@@ -93,14 +128,14 @@ impl Filter {
     }
 
     pub(super) fn has_key(&self, record: &Shown<'_>, decoded: Option<&Value>) -> bool {
-        let is_decoded = |(json, (text, parsed)): (&Value, &(String, Option<Value>))| {
+        let is_decoded = |(json, wanted): (&Value, &Literal)| {
             let only = json
                 .as_object()
                 .filter(|fields| fields.len() == 1)
                 .and_then(|fields| fields.values().next());
             only.into_iter()
                 .chain([json])
-                .any(|found| is_wanted(found, text, parsed.as_ref()))
+                .any(|found| wanted.equals(found))
         };
         self.keys.is_empty()
             || self
@@ -114,10 +149,16 @@ impl Filter {
 
     /// Checks the text and the fields. A decoded key or value counts instead of its bytes.
     pub(super) fn has_content(
-        &self,
+        &mut self,
         record: &Shown<'_>,
-        [key, value]: [Option<&Value>; 2],
+        key: &Reading,
+        value: &Reading,
     ) -> bool {
+        self.has_text(record, key.json.as_ref(), value.json.as_ref())
+            && self.has_fields(record, value)
+    }
+
+    fn has_text(&self, record: &Shown<'_>, key: Option<&Value>, value: Option<&Value>) -> bool {
         let has_text = |text: &Regex| {
             let headers = record
                 .headers
@@ -141,27 +182,23 @@ impl Filter {
                 })
         };
         self.text.as_ref().is_none_or(has_text)
-            && (self.fields.is_empty()
-                || match value {
-                    Some(json) => self.has_fields(json),
-                    None => record
-                        .value
-                        .and_then(json_in)
-                        .is_some_and(|json| self.has_fields(&json)),
-                })
     }
 
-    fn has_fields(&self, json: &Value) -> bool {
-        self.fields.iter().all(|(wanted, parsed)| {
-            field(json, &wanted.key)
-                .is_some_and(|found| is_wanted(found, &wanted.value, parsed.as_ref()))
-        })
+    fn has_fields(&mut self, record: &Shown<'_>, value: &Reading) -> bool {
+        if self.fields.is_empty() {
+            return true;
+        }
+        let stored = record
+            .value
+            .filter(|_| value.json.is_none())
+            .and_then(json_in);
+        let json = value.json.as_ref().or(stored.as_ref());
+        let mut are_met = true;
+        for condition in &mut self.fields {
+            are_met &= condition.check(json, &value.decimal_fields);
+        }
+        are_met
     }
-}
-
-/// `7` is the number and the string.
-fn is_wanted(found: &Value, text: &str, parsed: Option<&Value>) -> bool {
-    found.as_str() == Some(text) || parsed.is_some_and(|it| is_same(found, it))
 }
 
 /// Parses JSON, which may follow a byte-order mark or the five bytes of a schema registry's header.
@@ -180,34 +217,6 @@ fn has_string(json: &Value, text: &Regex) -> bool {
             .any(|(name, it)| text.is_match(name.as_bytes()) || has_string(it, text)),
         _ => false,
     }
-}
-
-/// Compares numbers by their exact values, because a double cannot tell large ids or amounts apart.
-fn is_same(one: &Value, other: &Value) -> bool {
-    match (one, other) {
-        (Value::Array(one), Value::Array(other)) => {
-            one.len() == other.len() && one.iter().zip(other).all(|(a, b)| is_same(a, b))
-        }
-        (Value::Object(one), Value::Object(other)) => {
-            one.len() == other.len()
-                && one
-                    .iter()
-                    .all(|(name, a)| other.get(name).is_some_and(|b| is_same(a, b)))
-        }
-        _ => one == other || exact::is_same_number(one, other),
-    }
-}
-
-/// A name may itself hold dots.
-fn field<'a>(json: &'a Value, path: &str) -> Option<&'a Value> {
-    let child = |name: &str| {
-        json.get(name)
-            .or_else(|| json.get(name.parse::<usize>().ok()?))
-    };
-    child(path).or_else(|| {
-        let (first, rest) = path.split_once('.')?;
-        field(child(first)?, rest)
-    })
 }
 
 #[cfg(test)]
@@ -244,6 +253,7 @@ mod tests {
             let flags = Flags {
                 key: key.map(str::to_owned),
                 key_hex: Vec::new(),
+                header: Vec::new(),
                 text: text.map(str::to_owned),
                 field: field
                     .into_iter()
@@ -309,8 +319,8 @@ mod tests {
             key_hex: vec!["0000002A".parse().unwrap(), "ff 00".parse().unwrap()],
             ..Flags::default()
         };
-        let filter = Filter::new(&flags).unwrap();
-        let matches = |key: Option<&'static [u8]>| {
+        let mut filter = Filter::new(&flags).unwrap();
+        let mut matches = |key: Option<&'static [u8]>| {
             filter.matches(&Shown {
                 key,
                 ..crate::consume::format::tests::record()

@@ -89,7 +89,7 @@ export interface Reports {
   "topic deleted": { topics: DeletedTopic[] };
   "topic describe": { topics: [Description, ...Description[]] };
   find: {
-    records: Message[]; searched: number; timed_out: boolean; has_more: boolean; resume: string;
+    records: Message[]; searched: number; timed_out: boolean; has_more: boolean; resume: string; warnings?: string[];
     leaderless: number[]; unreadable: { partition: number; offset: number; reason: string }[]; uncommitted: number[]; undecoded?: { records: number; reason: string };
   };
   produce: { partitions: { partition: number; first_offset: number | null }[] };

@@ -19,7 +19,8 @@ const TAIL_MAX = 200;
  * Says which parts of the topic the search could not read. It is empty if there are none.
  * @param {Reports["find"]} found
  */
-const unsearched = ({ leaderless, unreadable, undecoded }) => [
+const unsearched = ({ leaderless, unreadable, undecoded, warnings = [] }) => [
+  ...warnings.map((warning) => `Check the search: ${warning}.`),
   undecoded && `A match may be missing, because ${count(undecoded.records)} of the messages could not be decoded with certainty: ${undecoded.reason}.`,
   leaderless.length > 0 && `Partitions without a leader were not searched: ${leaderless.join(", ")}.`,
   ...unreadable.map(({ partition, offset, reason: why }) => `Partition ${partition} could not be read at offset ${offset}: ${why}.`),

@@ -28,7 +28,7 @@ export function searchForm(query, buttons, schema) {
   const folded = h("div", { class: "row ends filters" },
     select("Start at", "from", [["", "Newest"], ["start", "Oldest"], ["offset", "Offset"], ["time", "Timestamp"]]), offset, moment,
     input("Partition", "partition", { placeholder: "All", pattern: "\\d+(,\\d+)*", title: "A number, or several such as 0,3" }),
-    input("JSON field", "field", { placeholder: "user.id=7", pattern: ".+=.*", title: "PATH=VALUE" }),
+    input("JSON field", "field", { placeholder: "user.id=7", pattern: ".+[=<>].*", title: "A condition such as user.id=7 or total>=100" }),
     select("Transactions", "isolation", [["", "All messages"], ["read_committed", "Committed only"]]),
     select("Max results", "limit", [["", String(PAGE)], ["100", "100"], ["1000", "1,000"]]),
     formatField, schema);
