@@ -1,6 +1,7 @@
 //! `ottla produce`: lines become records.
 
 mod decoder;
+mod dry_run;
 mod exchange;
 mod framing;
 mod input;
@@ -15,7 +16,9 @@ mod schemas;
 mod sender;
 mod start;
 mod transaction;
+mod unencoded;
 
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,9 +39,10 @@ pub(super) use self::schemas::Encoder;
 use self::schemas::Schemas;
 pub(super) use self::sender::{Sender, Sending, Source};
 use self::transaction::Terms;
+use super::dry_run::DryRun;
 use super::output::{OutputFormat, print};
 use super::value::{Bytes, duration, escaped_bytes, size};
-use super::{Reporting, say};
+use super::{Reporting, embedded, say};
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "a flag each")]
@@ -107,6 +111,8 @@ pub(super) struct Options {
     /// The brokers abort the transaction if it stays open longer than this
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = duration, requires = "transactional_id")]
     transaction_timeout: Duration,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Print nothing on success
     #[arg(short, long)]
     quiet: bool,
@@ -167,16 +173,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let parsing = options.parsing()?;
     let client = options.reporting.connect.client()?;
     let schemas = Box::pin(options.schemas.load(&options.reporting.connect, &parsing)).await?;
+    if options.dry_run.is_on {
+        return Box::pin(dry_run::run(&options, client, parsing, schemas)).await;
+    }
     let mut sender = Sender::start(client, options.sending()).await?;
-    let decoding = options.decoding(&parsing, sender.partition_count()?, schemas);
-    let mut lines = Lines {
-        progress: Progress::of(&options.files),
-        input: input::read(options.files.clone(), parsing.ends, decoding),
-        parsing,
-        headers: options.headers(),
-        placement: options.placement(),
-        failure: None,
-    };
+    let mut lines = options
+        .lines(parsing, sender.partition_count()?, schemas)
+        .await;
     let outcome = sender.run(&mut lines).await;
     lines.progress.finish();
     let count = sender.summary().read_count();
@@ -210,6 +213,29 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 impl Options {
+    /// Starts to read the input.
+    async fn lines(
+        &self,
+        parsing: Parsing,
+        partition_count: u32,
+        schemas: Option<Schemas>,
+    ) -> Lines {
+        let unencoded = self
+            .schemas
+            .watch(&self.topic, &self.reporting.connect)
+            .await;
+        let decoding = self.decoding(&parsing, partition_count, schemas);
+        Lines {
+            progress: Progress::of(&self.files),
+            input: input::read(self.files.clone(), parsing.ends, decoding),
+            parsing,
+            headers: self.headers(),
+            unencoded,
+            placement: self.placement(),
+            failure: None,
+        }
+    }
+
     fn parsing(&self) -> Result<Parsing> {
         let ends = match self.delimiter.as_ref().map(|given| given.0.as_slice()) {
             None => Ends::Line,
@@ -244,6 +270,8 @@ impl Options {
         };
         Decoding {
             format: self.input.or(implied),
+            // Scripts that rely on the guess stay quiet.
+            warns_of_guess: std::io::stderr().is_terminal() && !embedded::is_inside_node(),
             default_key: parsing.fixed_key.clone(),
             has_key_separator: parsing.key_separator.is_some(),
             is_empty_null: parsing.is_empty_null,

@@ -4,6 +4,14 @@
 
 use crate::{Parsed, Schema, SchemaError};
 
+/// A warning about a schema that clients accept, but probably do not read as its author intends.
+pub fn doubt(schema: &Schema) -> Option<String> {
+    match &schema.parsed {
+        Parsed::Avro(schema) => schema.ignored_logical_type(),
+        _ => None,
+    }
+}
+
 /// The reason why clients could not use this schema, so that it should not be registered as a new one.
 pub fn flaw(schema: &Schema) -> Option<&SchemaError> {
     match &schema.parsed {

@@ -21,12 +21,25 @@ pub fn encode(
     message: &Message,
     json: &[u8],
 ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
+    encode_with_doubt(schema, message, json, &mut None)
+}
+
+/// Like [`encode`], but it also puts a warning into an empty `doubt` if a number is an unlikely date or time.
+///
+/// # Errors
+/// The same as for [`encode`].
+pub fn encode_with_doubt(
+    schema: &Schema,
+    message: &Message,
+    json: &[u8],
+    doubt: &mut Option<String>,
+) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
     let invalid = |error: serde_json::Error| RecordError::new(format!("invalid JSON: {error}"));
     let text = str::from_utf8(json).map_err(|_| RecordError::new("the JSON is not UTF-8 text"))?;
     let value: Value = serde_json::from_str(text).map_err(invalid)?;
     let mut digits = Digits::default();
     digits.add(text, &value).map_err(invalid)?;
-    let (indexes, payload) = schema.encode_with_digits(message, &value, &digits)?;
+    let (indexes, payload) = schema.encode_with_digits(message, &value, &digits, doubt)?;
     if schema.format() == Format::Json {
         return Ok((indexes, json.trim_ascii().to_vec()));
     }

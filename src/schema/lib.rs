@@ -202,7 +202,7 @@ impl Schema {
         message: &Message,
         value: &Value,
     ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
-        self.encode_with_digits(message, value, &Digits::default())
+        self.encode_with_digits(message, value, &Digits::default(), &mut None)
     }
 
     fn encode_with_digits(
@@ -210,10 +210,11 @@ impl Schema {
         message: &Message,
         value: &Value,
         digits: &Digits,
+        doubt: &mut Option<String>,
     ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
         limits::check_value(value, 0, &mut limits::Budget::default())?;
         match &self.parsed {
-            Parsed::Avro(schema) => Ok((Vec::new(), schema.encode(value, digits)?)),
+            Parsed::Avro(schema) => Ok((Vec::new(), schema.encode(value, digits, doubt)?)),
             Parsed::Protobuf(schema) => schema.encode(message, value, digits),
             Parsed::Json(schema) => Ok((Vec::new(), schema.encode(value, digits)?)),
         }

@@ -40,6 +40,8 @@ pub(super) enum Format {
 pub(super) struct Decoding {
     /// `None` if the input decides.
     pub(super) format: Option<Format>,
+    /// Whether to warn if input that could also be values is taken for records.
+    pub(super) warns_of_guess: bool,
     pub(super) default_key: Option<Vec<u8>>,
     pub(super) has_key_separator: bool,
     pub(super) is_empty_null: bool,
@@ -71,6 +73,8 @@ enum Doubt {
     TextFlags,
     ReplacedBytes,
     DecodedFields,
+    UnlikelyTime,
+    GuessedRecords,
 }
 
 #[derive(Debug)]
@@ -103,7 +107,7 @@ impl Decoder {
     }
 
     pub(super) fn may_be_json(&self) -> bool {
-        self.format != Some(Format::Text)
+        self.format != Some(Format::Text) || self.decoding.schemas.is_some()
     }
 
     /// Whether the last line left a JSON object or array open.
@@ -176,7 +180,13 @@ impl Decoder {
         });
         self.framer = Framer::default();
         let spans_lines = text.trim_ascii().contains(&b'\n');
-        if !is_record && is_json && (spans_lines || text.trim_ascii() == b"[]") {
+        if is_record && likeness == Some(Likeness::Written) && self.decoding.warns_of_guess {
+            self.warn(Doubt::GuessedRecords, || {
+                format!("the input is read as JSON records, because its first object looks like one: {CHOICE}")
+            });
+        }
+        let is_unchanged = !is_record && self.decoding.schemas.is_none();
+        if is_unchanged && is_json && (spans_lines || text.trim_ascii() == b"[]") {
             let line = first.map_or(1, |frame| frame.line);
             self.warn(Doubt::SentAsText, || sent_as_text(line));
         }
@@ -202,17 +212,47 @@ impl Decoder {
                 self.warn(Doubt::SentAsText, || sent_as_text(number));
             }
         }
-        if let Some(schemas) = &self.decoding.schemas {
-            let given = schemas
-                .line(&line)
-                .with_context(|| format!("line {number}"))?;
-            self.decoded
-                .entries
-                .extend(given.map(|given| Entry::Record(Box::new(given))));
-        } else {
-            self.decoded.entries.push(Entry::Text(line));
+        if let Some(schemas) = self.decoding.schemas.clone() {
+            return self.values(&schemas, &line, number);
         }
+        self.decoded.entries.push(Entry::Text(line));
         Ok(())
+    }
+
+    /// Encodes the line as one value, or else the objects that end in it.
+    fn values(&mut self, schemas: &Schemas, line: &[u8], number: usize) -> Result<()> {
+        if !self.framer.is_open() {
+            let whole = self.value(schemas, line, number);
+            if whole.is_ok() || !schemas.may_start_values(line) {
+                return whole;
+            }
+            self.framer = Framer::after(number - 1);
+        }
+        let mut frames = Vec::new();
+        let fed = self.framer.feed(line, &mut frames);
+        for frame in frames {
+            let text = Raw::parse(&frame.text, frame.line)?.text()?;
+            self.value(schemas, text.as_bytes(), frame.line)?;
+        }
+        fed
+    }
+
+    fn value(&mut self, schemas: &Schemas, text: &[u8], line: usize) -> Result<()> {
+        let mut doubt = None;
+        let given = schemas
+            .line(text, &mut doubt)
+            .with_context(|| format!("line {line}"))?;
+        self.warn_of_time(doubt, line);
+        self.decoded
+            .entries
+            .extend(given.map(|given| Entry::Record(Box::new(given))));
+        Ok(())
+    }
+
+    fn warn_of_time(&mut self, doubt: Option<String>, line: usize) {
+        if let Some(doubt) = doubt {
+            self.warn(Doubt::UnlikelyTime, || format!("line {line}: {doubt}"));
+        }
     }
 
     fn record(&mut self, frame: &Frame) -> Result<()> {
@@ -289,10 +329,13 @@ impl Decoder {
                 )
             });
         }
-        match &self.decoding.schemas {
-            Some(schemas) => schemas.encode(given, Some(fields)),
-            None => Ok(given),
-        }
+        let Some(schemas) = &self.decoding.schemas else {
+            return Ok(given);
+        };
+        let mut doubt = None;
+        let given = schemas.encode(given, Some(fields), &mut doubt)?;
+        self.warn_of_time(doubt, line);
+        Ok(given)
     }
 
     fn check_partition(&self, given: &Given) -> Result<()> {
@@ -421,6 +464,16 @@ mod tests {
             assert_eq!(decoded.entries, expected, "{text:?}");
             assert_eq!(decoded.warnings, [""; 0], "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_person_is_warned_of_the_guess() {
+        let decoding = Decoding {
+            warns_of_guess: true,
+            ..Decoding::default()
+        };
+        let decoded = decode_with(decoding, ONE).unwrap();
+        assert!(decoded.warnings.concat().contains("read as JSON records"));
     }
 
     #[test]

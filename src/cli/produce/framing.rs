@@ -45,6 +45,14 @@ struct Open {
 }
 
 impl Framer {
+    /// A framer whose first line follows `line` other lines.
+    pub(super) fn after(line: usize) -> Self {
+        Self {
+            line,
+            ..Self::default()
+        }
+    }
+
     /// Whether an object or an array is incomplete.
     pub(super) fn is_open(&self) -> bool {
         self.object.is_some() || self.array.is_some()

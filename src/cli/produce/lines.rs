@@ -10,6 +10,7 @@ use super::input::{Chunk, Parsing};
 use super::json::Header;
 use super::progress::Progress;
 use super::sender::{Sender, Source};
+use super::unencoded::Unencoded;
 use crate::say;
 
 pub(super) struct Lines {
@@ -18,6 +19,7 @@ pub(super) struct Lines {
     /// Added to every record.
     pub(super) headers: Vec<Header>,
     pub(super) progress: Progress,
+    pub(super) unencoded: Unencoded,
     pub(super) placement: Placement,
     /// Why the input ended early. The records that were read before are still sent, so that the user can tell where to go on.
     pub(super) failure: Option<anyhow::Error>,
@@ -44,9 +46,7 @@ impl Source for Lines {
     }
 
     fn feed(&mut self, chunk: Chunk, sender: &mut Sender) -> Result<()> {
-        for warning in &chunk.decoded.warnings {
-            say(&format!("warning: {warning}"));
-        }
+        self.review(&chunk);
         let (now, timestamp) = (clock::mono(), clock::wall());
         let common: Vec<_> = self.headers.iter().map(borrowed).collect();
         for entry in &chunk.decoded.entries {
@@ -84,7 +84,6 @@ impl Source for Lines {
                 }
             }
         }
-        self.progress.read(chunk.bytes);
         Ok(())
     }
 
@@ -99,6 +98,16 @@ impl Source for Lines {
 }
 
 impl Lines {
+    /// Prints the warnings about a chunk, and counts it as read.
+    pub(super) fn review(&mut self, chunk: &Chunk) {
+        for warning in &chunk.decoded.warnings {
+            say(&format!("warning: {warning}"));
+        }
+        self.unencoded
+            .check(&chunk.decoded.entries, &self.parsing, &self.headers);
+        self.progress.read(chunk.bytes);
+    }
+
     /// Fails if the input could not be read to its end. `sent` records came before that point.
     pub(super) fn ending(&mut self, sent: usize) -> Result<()> {
         let ending = self.failure.take().map_or(Ok(()), Err);

@@ -2,13 +2,15 @@
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use ottla_schema::id::{KEY_HEADER, SchemaId, VALUE_HEADER};
-use ottla_schema::{Format, Message, Schema, exact, indexes};
+use ottla_schema::{Format, Message, Schema, admission, exact, indexes};
 use serde::de::IgnoredAny;
 
+use super::framing::is_blank;
 use super::input::Parsing;
 use super::json::{Fields, Given};
+use super::unencoded::Unencoded;
 use crate::registry::{Location, Registry, UNEXPECTED, Version};
-use crate::{Connect, say};
+use crate::{Connect, embedded, say};
 
 const HEADING: &str = "Encoding by schema";
 /// The tree of a JSON text takes many times its size.
@@ -39,6 +41,24 @@ pub(super) struct Flags {
 }
 
 impl Flags {
+    /// Looks up which schemas the topic's consumers expect.
+    pub(super) async fn watch(&self, topic: &str, connect: &Connect) -> Unencoded {
+        // The console's dialog offers the schemas itself.
+        let typed = if embedded::is_inside_node() {
+            [false; 2]
+        } else {
+            let found = self.location.typed_sides(topic, connect).await;
+            found.unwrap_or_else(|error| {
+                say(&format!(
+                    "note: cannot check whether topic {topic} has a schema: {}",
+                    crate::message(&error)
+                ));
+                [false; 2]
+            })
+        };
+        Unencoded::new(topic, typed)
+    }
+
     /// Returns `None` if no schema is named.
     pub(super) async fn load(
         &self,
@@ -121,7 +141,8 @@ impl Encoder {
             "only a Protobuf schema has messages to choose from"
         );
         let message = message.map_or(Message::First, Message::Named);
-        if let Some(doubt) = indexes::doubt(&schema, &message) {
+        if let Some(doubt) = indexes::doubt(&schema, &message).or_else(|| admission::doubt(&schema))
+        {
             say(&format!("warning: {doubt}"));
         }
         Ok(Some(Self {
@@ -133,6 +154,10 @@ impl Encoder {
     }
 
     pub(crate) fn encode(&self, json: &[u8]) -> Result<Vec<u8>> {
+        self.encode_with_doubt(json, &mut None)
+    }
+
+    fn encode_with_doubt(&self, json: &[u8], doubt: &mut Option<String>) -> Result<Vec<u8>> {
         ensure!(
             json.len() <= JSON_BYTES_MAX,
             "it has more than {JSON_BYTES_MAX} bytes"
@@ -144,7 +169,7 @@ impl Encoder {
         let (indexes, payload) = if self.is_rest {
             ottla_schema::rest::encode(&self.schema, &self.message, json)?
         } else {
-            exact::encode(&self.schema, &self.message, json)?
+            exact::encode_with_doubt(&self.schema, &self.message, json, doubt)?
         };
         Ok([&[0][..], &self.id.to_be_bytes(), &indexes, &payload].concat())
     }
@@ -159,7 +184,7 @@ pub(super) struct Schemas {
 
 impl Schemas {
     /// Returns `None` for a blank line, unless that stands for a null.
-    pub(super) fn line(&self, text: &[u8]) -> Result<Option<Given>> {
+    pub(super) fn line(&self, text: &[u8], doubt: &mut Option<String>) -> Result<Option<Given>> {
         let line = self.parsing.line(text);
         if text.trim_ascii().is_empty() && line.value.is_some() {
             return Ok(None);
@@ -169,7 +194,21 @@ impl Schemas {
             value: line.value.map(<[u8]>::to_vec),
             ..Given::default()
         };
-        self.encode(given, None).map(Some)
+        self.encode(given, None, doubt).map(Some)
+    }
+
+    /// Whether a line that is no value by itself may be a comment, or start a longer object or an array of values.
+    pub(super) fn may_start_values(&self, line: &[u8]) -> bool {
+        let [_, Some(encoder)] = &self.encoders else {
+            return false;
+        };
+        match line.trim_ascii_start() {
+            _ if self.parsing.key_separator.is_some() => false,
+            [b'{', ..] => true,
+            // If the schema takes an array, this one may be a single value.
+            [b'[', ..] => encoder.encode(b"[]").is_err(),
+            _ => is_blank(line),
+        }
     }
 
     /// Whether keys, and whether values, are encoded.
@@ -178,7 +217,12 @@ impl Schemas {
     }
 
     /// `fields` are those of the JSON record from which `given` was made. A null stays a null.
-    pub(super) fn encode(&self, mut given: Given, fields: Option<&Fields<'_>>) -> Result<Given> {
+    pub(super) fn encode(
+        &self,
+        mut given: Given,
+        fields: Option<&Fields<'_>>,
+        doubt: &mut Option<String>,
+    ) -> Result<Given> {
         let sides = [
             ("key", KEY_HEADER, &mut given.key),
             ("value", VALUE_HEADER, &mut given.value),
@@ -188,7 +232,7 @@ impl Schemas {
                 .and_then(|fields| fields.json_to_encode(side))
                 .or(bytes.as_deref());
             if let (Some(encoder), Some(json)) = (encoder, json) {
-                *bytes = Some(encoder.encode(json).with_context(|| {
+                *bytes = Some(encoder.encode_with_doubt(json, doubt).with_context(|| {
                     format!("cannot encode the {side} with schema {}", encoder.id)
                 })?);
                 // Readers would prefer the id in this header to the new one.

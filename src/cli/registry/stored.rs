@@ -6,7 +6,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, Error, Result, ensure};
 use ottla_schema::id::SchemaId;
 use ottla_schema::limits::IMPORTS_MAX;
-use ottla_schema::{Format, Import, Schema};
+use ottla_schema::{Format, Import, Schema, admission};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -171,6 +171,17 @@ impl Registry {
             .get(&format!("/subjects/{}/versions", segment(subject)?))
             .await?;
         serde_json::from_value(answer).context(UNEXPECTED)
+    }
+
+    /// Warns if the schema probably does not mean what its author thinks. Its errors are left to the call that uses it.
+    pub(crate) async fn warn_of_doubt(&mut self, stored: &Stored) {
+        if stored.schema.contains("logicalType")
+            && let Ok(imports) = self.imports(stored).await
+            && let Ok(schema) = imports.parse(stored)
+            && let Some(doubt) = admission::doubt(&schema)
+        {
+            crate::say(&format!("warning: {doubt}"));
+        }
     }
 
     /// The name and text of each schema that `root` needs, with dependencies first.

@@ -37,6 +37,7 @@ pub(super) struct Checked {
 pub(super) async fn run(options: Options) -> Result<()> {
     let (schema, name) = (options.flags.read(&options.file)?, options.file.display());
     let (mut registry, subject) = (options.common.registry()?, &options.subject);
+    registry.warn_of_doubt(&schema).await;
     let checked = check(
         &mut registry,
         subject,

@@ -50,6 +50,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     }
     let mut registry = options.common.registry()?;
+    registry.warn_of_doubt(&schema).await;
     if options.dry_run.is_on {
         let change = plan(&mut registry, &schema, &options).await?;
         return options

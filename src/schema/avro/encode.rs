@@ -12,8 +12,13 @@ use crate::{RecordError, scalar};
 type Encoded = Result<(), RecordError>;
 
 impl Avro {
-    pub(crate) fn encode(&self, value: &Value, digits: &Digits) -> Result<Vec<u8>, RecordError> {
-        self.encode_as(value, digits, false)
+    pub(crate) fn encode(
+        &self,
+        value: &Value,
+        digits: &Digits,
+        doubt: &mut Option<String>,
+    ) -> Result<Vec<u8>, RecordError> {
+        self.encode_as(value, digits, false, doubt)
     }
 
     /// Encodes a value that is in the JSON encoding of Avro's specification, which rounds floating-point numbers.
@@ -22,7 +27,7 @@ impl Avro {
         value: &Value,
         digits: &Digits,
     ) -> Result<Vec<u8>, RecordError> {
-        self.encode_as(value, digits, true)
+        self.encode_as(value, digits, true, &mut None)
     }
 
     fn encode_as(
@@ -30,6 +35,7 @@ impl Avro {
         value: &Value,
         digits: &Digits,
         is_standard: bool,
+        doubt: &mut Option<String>,
     ) -> Result<Vec<u8>, RecordError> {
         let mut encoder = Encoder {
             types: &self.types,
@@ -38,6 +44,7 @@ impl Avro {
             budget: Budget::default(),
             in_default: false,
             is_standard,
+            doubt,
         };
         let root = &self.types[self.root];
         // Confluent's serializers write a record of type `bytes` without its length.
@@ -58,6 +65,8 @@ struct Encoder<'a> {
     in_default: bool,
     /// The whole value has its bytes in the form of a default, and its floating-point numbers may be rounded.
     is_standard: bool,
+    /// A warning about the first number that is an unlikely date or time.
+    doubt: &'a mut Option<String>,
 }
 
 impl Encoder<'_> {
@@ -127,6 +136,13 @@ impl Encoder<'_> {
                 };
                 if matches!(item.kind, Kind::Int) && i32::try_from(number).is_err() {
                     return Err(mismatch());
+                }
+                if let Some(Logical::Time(time)) = item.logical
+                    && value.is_number()
+                    && !self.in_default
+                    && self.doubt.is_none()
+                {
+                    *self.doubt = time.doubt(number);
                 }
                 write_signed(number, &mut self.out);
             }
@@ -277,6 +293,7 @@ impl Encoder<'_> {
             .flat_map(|turn| (0..branches.len()).filter(move |&index| rank(index) == Some(turn)));
         let named = tagged(branches, value).filter(|_| !in_default);
         let start = self.out.len();
+        let had_doubt = self.doubt.is_some();
         let mut deepest: Option<RecordError> = None;
         for (index, value) in named.into_iter().chain(plain.map(|index| (index, value))) {
             write_length(index, &mut self.out);
@@ -285,6 +302,7 @@ impl Encoder<'_> {
             };
             self.budget.spend(Budget::VALUE_BYTES)?;
             self.out.truncate(start);
+            self.doubt.take_if(|_| !had_doubt);
             deepest = deepest
                 .filter(|earlier| earlier.depth() >= error.depth())
                 .or(Some(error));

@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::Kind;
+use super::{Avro, Kind, Notes};
 use crate::scalar::DIGITS_MAX;
 
 #[derive(Clone, Copy)]
@@ -66,7 +66,76 @@ impl Logical {
     }
 }
 
+impl Avro {
+    pub(crate) fn ignored_logical_type(&self) -> Option<String> {
+        let misplaced = self.fields().find_map(|(name, field)| {
+            let logical = declared(&field.notes).filter(|_| self.types[field.id].logical.is_none())?;
+            Some(format!(
+                "clients ignore the logicalType {logical} on the field {name}; put it inside the field's type"
+            ))
+        });
+        misplaced.or_else(|| {
+            self.types.iter().find_map(|item| {
+                let is_ignored = matches!(
+                    item.logical,
+                    None | Some(Logical::Decimal {
+                        is_valid: false,
+                        ..
+                    })
+                );
+                let logical = declared(&item.notes).filter(|_| is_ignored)?;
+                let needs = match logical.as_str() {
+                    "decimal" => {
+                        "the type bytes or fixed, a precision, and a scale of at most that \
+                         precision, both as numbers without quotes"
+                    }
+                    "date" | "time-millis" => "the type int",
+                    "time-micros"
+                    | "timestamp-millis"
+                    | "timestamp-micros"
+                    | "timestamp-nanos"
+                    | "local-timestamp-millis"
+                    | "local-timestamp-micros"
+                    | "local-timestamp-nanos" => "the type long",
+                    _ => return None,
+                };
+                Some(format!(
+                    "clients read a {logical} of this schema as plain {}, because it needs {needs}",
+                    item.name
+                ))
+            })
+        })
+    }
+}
+
+/// The `logicalType` that the author wrote, whether or not it is valid.
+fn declared(notes: &Notes) -> Option<String> {
+    let properties: Value = serde_json::from_str(&notes.properties).ok()?;
+    Some(properties.get("logicalType")?.as_str()?.to_owned())
+}
+
 impl Time {
+    /// A warning if the count probably has another unit, or is a date such as 20260301.
+    pub(super) fn doubt(self, count: i64) -> Option<String> {
+        /// Smaller counts are placeholders, and not times in another unit.
+        const COUNT_MIN: i64 = 10_000_000;
+        /// The years 1971 to 9999.
+        const LIKELY_SECONDS: std::ops::Range<i128> = 31_536_000..253_402_300_800;
+        const EXAMPLE_NANOSECONDS: i64 = 1_772_323_200_000_000_000;
+        let is_time_of_day = !self.prefix.is_empty();
+        let seconds = i128::from(count) * i128::from(self.nanoseconds) / 1_000_000_000;
+        if is_time_of_day || count < COUNT_MIN || LIKELY_SECONDS.contains(&seconds) {
+            return None;
+        }
+        let meaning = self
+            .show(count)
+            .unwrap_or_else(|| "a day after the year 9999".to_owned());
+        let example = self.show(EXAMPLE_NANOSECONDS / self.nanoseconds)?;
+        Some(format!(
+            "in the unit of its field, the number {count} means {meaning}; if you mean another time, write it like {example:?}"
+        ))
+    }
+
     pub(super) fn show(self, count: i64) -> Option<String> {
         let nanoseconds = i128::from(count) * i128::from(self.nanoseconds);
         let time = Timestamp::new(

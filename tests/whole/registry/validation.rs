@@ -52,8 +52,11 @@ fn a_topic_takes_only_the_ids_of_its_subject() {
         "topic alter t --set confluent.key.schema.validation=true",
         "",
     );
-    lab.try_run("produce t --key k", &value(3))
-        .assert_failed(&["The key has no schema id"]);
+    let refused = lab.try_run("produce t --key k", &value(3));
+    let said = refused.stderr();
+    assert_eq!(refused.code(), 1, "{said}");
+    assert!(said.contains("The key has no schema id"), "{said}");
+    assert!(said.contains("add `--key-schema t-key`"), "{said}");
     // A record without a key needs no id there. This batch is too large for a data core to look into.
     let large = "x".repeat(600_000);
     lab.run("produce t --compression zstd", &(value(3) + &large));
