@@ -3,6 +3,7 @@
 mod calls;
 mod cursor;
 mod decoding;
+mod discovery;
 mod fetch;
 pub(super) mod find;
 mod format;
@@ -26,6 +27,7 @@ use ottla_client::{Client, Isolation, Topics};
 
 pub(crate) use self::decoding::DecodeFlags;
 use self::decoding::Waiting;
+use self::discovery::Discovery;
 use self::format::{DIRECTIVES, RecordFormat};
 use self::position::StartAt;
 use self::printer::{Printer, Style};
@@ -42,8 +44,8 @@ pub(super) struct Options {
     /// The topics to read
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Treat each TOPIC as a regular expression that must match the whole name; internal topics are
-    /// not matched
+    /// Treat each TOPIC as a regular expression that must match the whole name; this includes topics
+    /// that are created later, but no internal ones
     #[arg(short, long)]
     regex: bool,
     /// Consume as a member of this group: resume from its committed offsets, share partitions with
@@ -61,6 +63,9 @@ pub(super) struct Options {
     /// With --queue, reject the printed records instead of accepting them
     #[arg(long)]
     reject: bool,
+    /// With --group, print the group's unread records without joining it or committing
+    #[arg(long, conflicts_with = "queue")]
+    dry_run: bool,
     /// Read only these partitions
     #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
     partition: Vec<i32>,
@@ -112,6 +117,10 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         bail!("--release and --reject apply only to share groups; add --queue GROUP");
     }
     let mut client = options.connect.client()?;
+    let follows_topics = options.regex && !options.exit && options.until.is_none();
+    let discovery = follows_topics
+        .then(|| Discovery::new(&options.topics, &options.partition))
+        .transpose()?;
     if options.regex {
         options.topics = matching(&mut client, &options.topics, Internal::Hidden).await?;
     }
@@ -129,8 +138,10 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     }
     let skips_stored =
         options.exit && options.offset.is_none() && options.start_at() == StartAt::End;
-    if let Some(group) = &options.group {
-        group::run(&options, group, (client, metadata), &mut printer).await?;
+    if let Some(group) = &options.group
+        && !options.dry_run
+    {
+        group::run(&options, group, (client, metadata), discovery, &mut printer).await?;
         if skips_stored && !printer.has_printed() {
             say(&format!(
                 "note: group {group} has no unread record for this member; a new group starts at \
@@ -146,6 +157,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
             group,
             (client, metadata),
             partitions,
+            discovery,
             &mut printer,
         )
         .await;
@@ -157,8 +169,12 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
             .or_else(|| options.exit.then_some(StartAt::End)),
         isolation: options.isolation,
     };
-    let cursors = range.cursors(&mut client, partitions).await?;
-    if skips_stored {
+    let mut cursors = range.cursors(&mut client, partitions).await?;
+    if let Some(group) = &options.group {
+        // A dry run refuses the same positions as a member does.
+        options.reset()?;
+        group::resume(&mut client, group, &mut cursors).await?;
+    } else if skips_stored {
         say(
             "note: nothing is printed, because reading starts at the end of the topic and --exit \
              stops there; add --from-beginning, or `--offset -10` for the last 10 records of each \
@@ -166,7 +182,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         );
     }
     let reader = Reader::new(client, options.level(), metadata, cursors);
-    reader.run(&mut printer).await
+    reader.with_discovery(discovery).run(&mut printer).await
 }
 
 /// Which records of a topic another command wants.
@@ -220,6 +236,9 @@ impl Options {
         let mut printer = Printer::new(style, self.max_messages);
         if self.isolation.is_none() {
             printer.warn_of_aborts();
+        }
+        if !self.decoding.is_chosen() {
+            printer.suggest_decoding();
         }
         printer
     }

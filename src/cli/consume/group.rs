@@ -2,10 +2,14 @@
 //!
 //! However reading ends, what was printed is committed and the group is left; a second signal gives that up.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail};
-use ottla_client::{At, Client, Metadata};
+use ottla_client::{At, Client, Isolation, Metadata, Said};
 
 use super::Options;
+use super::cursor::{Cursor, Key};
+use super::discovery::Discovery;
 use super::position::StartAt;
 use super::printer::Printer;
 use super::reader::{Progress, Reader, pause};
@@ -15,7 +19,7 @@ use crate::{message, say};
 
 impl Options {
     /// Where the group starts in partitions that it has no offset in.
-    fn reset(&self) -> Result<At> {
+    pub(super) fn reset(&self) -> Result<At> {
         match self.start_at() {
             StartAt::Start => Ok(At::Earliest),
             StartAt::End => Ok(At::Latest),
@@ -32,6 +36,7 @@ pub(super) async fn run(
     options: &Options,
     group: &str,
     (client, metadata): (Client, Metadata),
+    discovery: Option<Discovery>,
     printer: &mut Printer,
 ) -> Result<()> {
     let terms = Terms {
@@ -41,7 +46,8 @@ pub(super) async fn run(
         isolation: options.level(),
         is_bounded: options.exit,
     };
-    let mut reader = Reader::of_member(client, options.level(), metadata, terms.reset);
+    let mut reader =
+        Reader::of_member(client, options.level(), metadata, terms.reset).with_discovery(discovery);
     let mut session = Session::new(options.connect.client()?, terms);
     let mut signals = Stops::listen()?;
     let outcome = read(&mut reader, &mut session, printer, &mut signals).await;
@@ -57,6 +63,36 @@ pub(super) async fn run(
         }
         (outcome, finished) => outcome.and(finished),
     }
+}
+
+/// Moves the cursors to where the group would continue, without joining it. An offset outside of the log counts as none.
+pub(super) async fn resume(
+    client: &mut Client,
+    group: &str,
+    cursors: &mut BTreeMap<Key, Cursor>,
+) -> Result<()> {
+    let keys: Vec<_> = cursors
+        .keys()
+        .map(|(topic, index)| (topic.to_string(), *index))
+        .collect();
+    let committed = client.committed(group).await?;
+    let level = Isolation::ReadUncommitted;
+    let starts = client.all_offsets(&keys, At::Earliest, level).await?;
+    let ends = client.all_offsets(&keys, At::Latest, level).await?;
+    for (key, cursor) in keys.iter().zip(cursors.values_mut()) {
+        let offset = match committed.get(key) {
+            Some(Ok(Some(committed))) => committed.offset,
+            Some(Err(code)) => bail!("{}-{}: {}", key.0, key.1, Said(*code)),
+            Some(Ok(None)) | None => continue,
+        };
+        if let Some(Some(start)) = starts.get(key)
+            && let Some(Some(end)) = ends.get(key)
+            && (*start..=*end).contains(&offset)
+        {
+            cursor.position = offset;
+        }
+    }
+    Ok(())
 }
 
 async fn read(

@@ -9,10 +9,14 @@ use super::fetch::Wanted;
 /// Metadata, and the client that knows their brokers.
 pub(super) type Listed = Result<(Client, Metadata), ClientError>;
 
-pub(super) async fn list(mut client: Client, names: Vec<String>) -> Listed {
-    let topics = Topics::Named {
-        names: &names,
-        may_create: false,
+/// Lists the named topics, or all if `names` is `None`.
+pub(super) async fn list(mut client: Client, names: Option<Vec<String>>) -> Listed {
+    let topics = match &names {
+        Some(names) => Topics::Named {
+            names,
+            may_create: false,
+        },
+        None => Topics::All,
     };
     let metadata = client.metadata(topics).await?;
     Ok((client, metadata))

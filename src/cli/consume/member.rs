@@ -95,6 +95,11 @@ impl Member {
         self.says = Says::Everything;
     }
 
+    /// The next heartbeat has to carry a new subscription.
+    pub(super) fn resubscribe(&mut self) {
+        self.says = Says::Everything;
+    }
+
     /// The coordinator does not know the member any more: others may read what it held.
     pub(super) fn fenced(&mut self) {
         *self = Self::new();

@@ -40,6 +40,8 @@ pub(super) struct Asking {
     pub(super) speaker: Speaker,
     /// Where to start without a committed offset.
     pub(super) reset: At,
+    /// The topics to which `reset` applies. Others appeared while the command ran, and are read from their start.
+    pub(super) first_topics: Vec<String>,
     pub(super) isolation: Isolation,
     pub(super) is_bounded: bool,
 }
@@ -77,8 +79,13 @@ impl Asking {
                 Some(Err(code)) => return Err(*code),
                 None => None,
             };
+            let reset = if self.first_topics.contains(&key.0) {
+                self.reset
+            } else {
+                At::Earliest
+            };
             Ok(Place {
-                position: position(committed, log, self.reset),
+                position: position(committed, log, reset),
                 committed,
                 until: self.is_bounded.then_some(log.stable_end),
             })

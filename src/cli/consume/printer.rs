@@ -7,7 +7,7 @@ use ottla_wire::messages::fetch::PartitionData;
 use ottla_wire::messages::share_fetch;
 use ottla_wire::records::Records;
 
-use super::decoding::{Reading, Side, Waiting};
+use super::decoding::{Reading, Side, Waiting, needs_decoding};
 use super::fetch::Wanted;
 use super::format::{RecordFormat, Shown};
 use super::json::{write_decoded_json, write_json, write_lent_json};
@@ -22,6 +22,8 @@ pub(super) struct Printer {
     has_printed: bool,
     /// Whether the user has yet to learn that the output includes aborted records.
     warns_of_aborts: bool,
+    /// Whether the user has yet to learn of `--decode`.
+    suggests_decoding: bool,
     decoder: Option<Waiting>,
 }
 
@@ -40,6 +42,7 @@ impl Printer {
             left: limit,
             has_printed: false,
             warns_of_aborts: false,
+            suggests_decoding: false,
             decoder: None,
         }
     }
@@ -47,6 +50,12 @@ impl Printer {
     /// Makes the printer warn once when it passes the end of an aborted transaction.
     pub(super) fn warn_of_aborts(&mut self) {
         self.warns_of_aborts = true;
+    }
+
+    /// Makes the printer point to `--decode` once when it prints an encoded value as it is.
+    pub(super) fn suggest_decoding(&mut self) {
+        self.suggests_decoding =
+            matches!(&self.style, Style::Format(format) if format.decodes(Side::Value));
     }
 
     pub(super) fn decode_with(&mut self, decoder: Waiting) {
@@ -140,6 +149,13 @@ impl Printer {
     }
 
     fn record(&mut self, record: &Shown<'_>, delivery_count: Option<i16>) -> Result<()> {
+        if self.suggests_decoding && needs_decoding(record) {
+            self.suggests_decoding = false;
+            say(&format!(
+                "note: values of topic {} seem to be encoded with a schema; add --decode to print them as JSON",
+                record.topic
+            ));
+        }
         let mut readings = None;
         if let Some(decoder) = &mut self.decoder {
             let mut read = |side| match &self.style {

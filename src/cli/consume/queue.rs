@@ -21,6 +21,7 @@ use self::membership::Membership;
 use self::receipt::Verdict;
 use self::session::Session;
 use super::Options;
+use super::discovery::{self, Discovery};
 use super::member::Part;
 use super::patience::Patience;
 use super::printer::Printer;
@@ -54,6 +55,8 @@ struct Worker<'a> {
     options: &'a Options,
     client: Client,
     metadata: Metadata,
+    discovery: Option<Discovery>,
+    refreshed_at: Instant,
     membership: Membership,
     sessions: BTreeMap<i32, Session>,
     /// The most records of the next fetch.
@@ -69,6 +72,7 @@ pub(super) async fn run(
     group: &str,
     (mut client, metadata): (Client, Metadata),
     partitions: Vec<(String, i32)>,
+    discovery: Option<Discovery>,
     printer: &mut Printer,
 ) -> Result<()> {
     if options.from_beginning {
@@ -88,6 +92,8 @@ pub(super) async fn run(
         options,
         client,
         metadata,
+        discovery,
+        refreshed_at: Instant::now(),
         membership: Membership::new(group),
         sessions: BTreeMap::new(),
         appetite: if options.release {
@@ -168,9 +174,11 @@ impl Worker<'_> {
 
     /// Fetches once from each leader, and returns whether any had records. A leader that fails does not exclude the others.
     async fn round(&mut self, printer: &mut Printer, wait: Duration) -> Result<bool> {
-        self.membership
-            .keep(&mut self.client, &self.options.topics)
-            .await?;
+        if self.discovery.is_some() && self.refreshed_at.elapsed() >= discovery::INTERVAL {
+            self.refresh().await?;
+        }
+        let topics: Vec<_> = self.metadata.topics.keys().cloned().collect();
+        self.membership.keep(&mut self.client, &topics).await?;
         let (mut leaders, mut failure) = (BTreeMap::<i32, Vec<Part>>::new(), None);
         for &part in self.membership.assignment() {
             match self.leader_of(part) {
@@ -255,21 +263,27 @@ impl Worker<'_> {
         outcome.map(|()| has_records)
     }
 
-    /// Looks the leaders up again. Fails if a topic has been deleted.
+    /// Looks the topics and their leaders up again. Fails if a topic that the user has named is deleted.
     async fn refresh(&mut self) -> Result<()> {
+        self.refreshed_at = Instant::now();
         let names = &self.options.topics;
-        match self
-            .client
-            .metadata(Topics::Named {
+        let topics = match self.discovery {
+            Some(_) => Topics::All,
+            None => Topics::Named {
                 names,
                 may_create: false,
-            })
-            .await
-        {
-            Ok(metadata) => self.metadata = metadata,
-            Err(error) if error.is_transient() => {}
+            },
+        };
+        let metadata = match self.client.metadata(topics).await {
+            Ok(metadata) => metadata,
+            Err(error) if error.is_transient() => return Ok(()),
             Err(error) => return Err(error.into()),
+        };
+        if let Some(discovery) = &self.discovery {
+            self.metadata = discovery.select(&self.metadata, metadata);
+            return Ok(());
         }
+        self.metadata = metadata;
         for name in names {
             self.metadata.existing(name)?;
         }
@@ -290,7 +304,7 @@ impl Worker<'_> {
             Err(error) if exits => return Err(error),
             found => found.unwrap_or_default(),
         };
-        partitions.retain(|(topic, _), _| self.options.topics.contains(topic));
+        partitions.retain(|(topic, _), _| self.metadata.topics.contains_key(topic));
         let idle_for = self.last_loan.unwrap_or(idleness.began).elapsed();
         // Such records count as waiting, but no member receives them.
         let problem = partitions.values().find_map(|one| one.problem.clone());

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use ottla_client::{At, Client, Isolation, Metadata, RETRY_BACKOFF, Said};
@@ -20,6 +21,7 @@ use ottla_wire::messages::fetch::{FetchResponse, FetchableTopicResponse, Partiti
 use tokio::task::JoinSet;
 
 use super::cursor::{Cursor, Key, Span, Wait};
+use super::discovery::{self, Discovery};
 use super::fetch::{Fetched, Wanted, fetch};
 use super::format::Shown;
 use super::lookup::{self, Listed};
@@ -66,6 +68,8 @@ pub(crate) struct Reader {
     rounds: u64,
     /// Where to start when the first position is outside of the log; none if that is an error.
     start_over: Option<At>,
+    /// Present if the topics are chosen anew from time to time.
+    discovery: Option<Discovery>,
 }
 
 impl Reader {
@@ -88,6 +92,7 @@ impl Reader {
             busy: Vec::new(),
             rounds: 0,
             start_over: None,
+            discovery: None,
         }
     }
 
@@ -102,6 +107,18 @@ impl Reader {
             start_over: Some(start_over),
             ..Self::new(client, isolation, metadata, BTreeMap::new())
         }
+    }
+
+    pub(super) fn with_discovery(mut self, discovery: Option<Discovery>) -> Self {
+        if discovery.is_some() {
+            self.list_within(discovery::INTERVAL);
+        }
+        self.discovery = discovery;
+        self
+    }
+
+    pub(super) fn topics(&self) -> &[String] {
+        &self.names
     }
 
     /// Prints records until the end that was asked for, the printer's limit, or a signal.
@@ -139,7 +156,7 @@ impl Reader {
 
     /// There is nothing to read.
     pub(super) fn is_idle(&self) -> bool {
-        self.cursors.is_empty()
+        self.cursors.is_empty() && self.discovery.is_none()
     }
 
     /// When there is something to ask for, if nothing comes.
@@ -183,8 +200,12 @@ impl Reader {
     /// The metadata lack something, or are wrong. They are asked for again after a moment, not at once: what they lack may
     /// take its time.
     pub(super) fn want_metadata(&mut self) {
-        let soon = || clock::mono().saturating_add(RETRY_BACKOFF);
-        self.metadata_at.get_or_insert_with(soon);
+        self.list_within(RETRY_BACKOFF);
+    }
+
+    fn list_within(&mut self, wait: Duration) {
+        let latest = clock::mono().saturating_add(wait);
+        self.metadata_at = Some(self.metadata_at.map_or(latest, |at| at.min(latest)));
     }
 
     /// Asks for what is due.
@@ -193,7 +214,8 @@ impl Reader {
         if is_due && !self.is_listing {
             self.metadata_at = None;
             self.is_listing = true;
-            let listed = lookup::list(self.client.clone(), self.names.clone());
+            let names = self.discovery.is_none().then(|| self.names.clone());
+            let listed = lookup::list(self.client.clone(), names);
             self.in_flight
                 .spawn(async move { Came::Listed(listed.await) });
         }
@@ -427,20 +449,9 @@ impl Reader {
             }
             Err(error) => return Err(error.into()),
         };
-        for name in &self.names {
-            // A topic that is gone will not come back under its id.
-            let id = metadata.existing(name)?.id;
-            // Its group decides what a member reads. Other readers have only their positions in the old topic.
-            let is_member = self.start_over.is_some();
-            if !is_member && self.id_of(name).is_some_and(|old| old != id) {
-                bail!(
-                    "the topic {name} was deleted while it was being read, and another one has its name; run the command again"
-                );
-            }
-        }
+        self.metadata = self.follow_topics(metadata)?;
         self.unlisted.over();
         self.client = client;
-        self.metadata = metadata;
         for cursor in self.cursors.values_mut() {
             cursor.waits_for = cursor.waits_for.filter(|wait| *wait != Wait::Metadata);
         }
@@ -457,6 +468,30 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// Adapts to created and deleted topics, and returns the metadata to keep. Fails if a topic that the user has named is gone.
+    fn follow_topics(&mut self, metadata: Metadata) -> Result<Metadata> {
+        // Its group decides what a member reads. Other readers have only their positions in the old topic.
+        let is_member = self.start_over.is_some();
+        if let Some(discovery) = &mut self.discovery {
+            let selected = discovery.select(&self.metadata, metadata);
+            if !is_member {
+                discovery.adjust(&mut self.cursors, &self.metadata, &selected);
+            }
+            self.names = selected.topics.keys().cloned().collect();
+            self.list_within(discovery::INTERVAL);
+            return Ok(selected);
+        }
+        for name in &self.names {
+            let id = metadata.existing(name)?.id;
+            if !is_member && self.id_of(name).is_some_and(|old| old != id) {
+                bail!(
+                    "the topic {name} was deleted while it was being read, and another one has its name; run the command again"
+                );
+            }
+        }
+        Ok(metadata)
     }
 
     /// It may pass: the partition is asked for again when there are new metadata.
@@ -503,8 +538,6 @@ pub(super) async fn pause(until: MonoMillis) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use ottla_client::Topic;
 
     use super::*;

@@ -59,6 +59,8 @@ pub(super) struct Terms {
 
 pub(super) struct Session {
     terms: Terms,
+    /// The topics of `terms`, until the reader discovers others.
+    subscription: Vec<String>,
     client: Client,
     member_id: String,
     member: Member,
@@ -101,6 +103,7 @@ impl Session {
     pub(super) fn new(client: Client, terms: Terms) -> Self {
         let now = clock::mono();
         Self {
+            subscription: terms.topics.clone(),
             terms,
             client,
             member_id: Uuid::new_v4().to_string(),
@@ -144,6 +147,11 @@ impl Session {
         if self.coordinator.is_none() {
             self.find();
             return;
+        }
+        // A member cannot join without topics.
+        if !reader.topics().is_empty() && self.subscription != reader.topics() {
+            self.subscription = reader.topics().to_vec();
+            self.member.resubscribe();
         }
         self.drop_replaced(reader);
         self.release(reader);
@@ -291,7 +299,7 @@ impl Session {
         };
         let link = coordinator.link.clone();
         let says = self.member.heartbeat();
-        let names = || self.terms.topics.iter().map(|name| name.clone().into());
+        let names = || self.subscription.iter().map(|name| name.clone().into());
         let request = ConsumerGroupHeartbeatRequest {
             group_id: self.terms.group.clone().into(),
             member_id: self.member_id.clone().into(),
@@ -380,6 +388,7 @@ impl Session {
             link,
             speaker: self.speaker(),
             reset: self.terms.reset,
+            first_topics: self.terms.topics.clone(),
             isolation: self.terms.isolation,
             is_bounded: self.terms.is_bounded,
         };

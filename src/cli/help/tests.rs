@@ -35,8 +35,7 @@ const EXEMPT: &[&str] = &[
     "ottla node start",
     "ottla node config",
     "ottla dev",
-    // Without `--group` and `--queue`, consuming changes nothing.
-    "ottla consume",
+    // This reads without a group.
     "ottla bench consume",
     // The user's editor makes the change.
     "ottla profile edit",

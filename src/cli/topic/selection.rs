@@ -37,7 +37,7 @@ impl Internal {
     }
 }
 
-pub(super) fn compile(expression: &str) -> Result<Pattern> {
+pub(crate) fn compile(expression: &str) -> Result<Pattern> {
     Pattern::new(expression)
         .map_err(|error| anyhow!("`{expression}` is not a regular expression: {}", error.0))
 }

@@ -1,7 +1,10 @@
 //! Commands say so when an input has no effect, creates something, or is probably not what the user meant.
 
+use rustix::process::Signal;
 use serde_json::json;
 
+use super::GROUPS;
+use super::member::Consumer;
 use crate::lab::Lab;
 
 const ORDER: &str = r#"{"id":1,"total":"1250.50","day":"2026-03-01","at":1772323200000}"#;
@@ -114,4 +117,50 @@ fn a_dry_run_of_produce_checks_the_input_and_changes_nothing() {
         .assert_said(1, &["does not exist", "line 1"]);
     assert_eq!(count(&lab, "t"), 1);
     assert!(!lab.run("topic list", "").contains("new"));
+}
+
+#[test]
+fn consume_points_to_the_flag_that_decodes() {
+    let lab = typed();
+    let plain = lab.try_run("consume t -o start -e", "");
+    plain.assert_said(0, &["--decode"]);
+    assert_eq!(
+        lab.try_run("consume t -o start -e --decode=false", "")
+            .stderr(),
+        ""
+    );
+}
+
+/// The expression was evaluated only at the start, and a deleted topic ended the command.
+#[test]
+fn an_expression_follows_new_and_deleted_topics() {
+    let lab = Lab::with(GROUPS);
+    lab.run("produce log-a", "old");
+    lab.run(
+        "group reset-offsets g --topic log-a --to-earliest --execute",
+        "",
+    );
+    lab.run("group config set q share.auto.offset.reset=earliest", "");
+    let mut consumers = ["-o -1", "--group g", "--queue q"]
+        .map(|flags| Consumer::of(lab.background(&format!("consume -r log-.* {flags}"))));
+    for consumer in &mut consumers {
+        assert_eq!(consumer.line(), "old\n");
+    }
+    lab.run("produce other", "unwanted");
+    lab.run("produce log-b", "first\nsecond");
+    lab.run("topic delete log-a --yes", "");
+    for mut consumer in consumers {
+        assert_eq!(consumer.line(), "first\n");
+        assert_eq!(consumer.line(), "second\n");
+        assert_eq!(consumer.end(Signal::TERM), "");
+    }
+}
+
+#[test]
+fn a_dry_run_of_a_group_commits_nothing() {
+    let lab = Lab::with(GROUPS);
+    lab.run("produce t", "a\nb\n");
+    lab.run("consume t --group g -o start -n 1", "");
+    assert_eq!(lab.run("consume t --group g -e --dry-run", ""), "b\n");
+    assert_eq!(lab.run("consume t --group g -e", ""), "b\n");
 }
