@@ -13,6 +13,7 @@ use std::io::{self, Write};
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{At, Client, CommittedOffsets, Isolation, ListedOffsets, Metadata, Topics};
 use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -46,21 +47,29 @@ pub(crate) struct Options {
 }
 
 #[derive(Debug, clap::Args)]
-#[group(required = true, multiple = false)]
+#[group(multiple = false)]
 struct ScopeFlags {
     /// A topic, or some of its partitions (repeatable)
     #[arg(long = "topic", value_name = "TOPIC[:N,...]")]
     topics: Vec<TopicScope>,
-    /// All topics in which the group has committed offsets
+    /// All topics in which the group has committed offsets; not needed if there is only one
     #[arg(long)]
     all_topics: bool,
+}
+
+/// The group whose offsets are to change.
+#[derive(Clone, Copy, Debug)]
+struct Target {
+    /// Whether it is a share group, or will be created as one.
+    is_share: bool,
+    exists: bool,
 }
 
 #[derive(Debug, Serialize)]
 struct Reset {
     group: String,
     #[serde(skip)]
-    is_share: bool,
+    target: Target,
     executed: bool,
     /// The moment that was understood, where one was asked for.
     time: Option<String>,
@@ -114,13 +123,13 @@ type Partitions = Vec<(String, i32)>;
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let goal = options.goal.goal()?;
-    let is_share = check_group(&mut client, &options.group, options.queue).await?;
-    let committed = offsets(&mut client, &options.group, is_share).await?;
+    let target = check_group(&mut client, &options.group, options.queue).await?;
+    let committed = offsets(&mut client, &options.group, target.is_share).await?;
     let partitions = partitions(&mut client, &options, &committed).await?;
     let goals = partitions.into_iter().map(|key| (key, goal)).collect_tree();
     let reset = Reset {
         group: options.group,
-        is_share,
+        target,
         executed: options.execute,
         time: goal.time(),
         partitions: plan(&mut client, &goals, &committed).await?,
@@ -130,6 +139,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
 /// Shows a planned reset, and carries it out unless it is a dry run.
 async fn conclude(client: &mut Client, mut reset: Reset, format: OutputFormat) -> Result<()> {
+    if !reset.target.exists {
+        let verb = if reset.executed {
+            "creates"
+        } else {
+            "would create"
+        };
+        say(&format!(
+            "warning: group {} does not exist, so this {verb} it; `ottla group list` shows the existing groups",
+            reset.group
+        ));
+    }
     if let Some(time) = &reset.time {
         say(&format!("to the first record at or after {time}"));
     }
@@ -151,8 +171,8 @@ async fn conclude(client: &mut Client, mut reset: Reset, format: OutputFormat) -
     }
 }
 
-/// Refuses a group that has members, and returns whether the group is a share group or will be created as one.
-async fn check_group(client: &mut Client, group: &str, wants_share: bool) -> Result<bool> {
+/// Refuses a group that has members.
+async fn check_group(client: &mut Client, group: &str, wants_share: bool) -> Result<Target> {
     let found = inspect(client, group).await;
     match found.with_context(|| format!("group {group}"))? {
         Some(found) if !found.is_idle() => {
@@ -164,8 +184,14 @@ async fn check_group(client: &mut Client, group: &str, wants_share: bool) -> Res
             )
         }
         Some(found) if wants_share && !found.is_share() => Err(share::of_another_type(group)),
-        Some(found) => Ok(found.is_share()),
-        None => Ok(wants_share),
+        Some(found) => Ok(Target {
+            is_share: found.is_share(),
+            exists: true,
+        }),
+        None => Ok(Target {
+            is_share: wants_share,
+            exists: false,
+        }),
     }
 }
 
@@ -176,7 +202,8 @@ async fn partitions(
     committed: &CommittedOffsets,
 ) -> Result<Partitions> {
     let group = &options.group;
-    let names: BTreeSet<&String> = if options.scope.all_topics {
+    let wants_all = options.scope.all_topics || options.scope.topics.is_empty();
+    let names: BTreeSet<&String> = if wants_all {
         committed.keys().map(|(topic, _)| topic).collect_tree()
     } else {
         options
@@ -188,9 +215,20 @@ async fn partitions(
     };
     if names.is_empty() {
         let finding = format!("group {group} has no offsets");
-        return Err(crate::access::no_offsets(client, &finding, "name a topic with --topic").await);
+        return Err(crate::access::no_offsets(
+            client,
+            &finding,
+            "check its name, or name a topic with --topic",
+        )
+        .await);
     }
-    if options.scope.all_topics {
+    if wants_all && !options.scope.all_topics && names.len() > 1 {
+        bail!(
+            "group {group} has offsets in the topics {}: choose with --topic, or add --all-topics",
+            listed(&names)
+        );
+    }
+    if wants_all {
         crate::access::note_hidden(client, "topics").await;
     }
     let names: Vec<String> = names.into_iter().cloned().collect();
@@ -199,7 +237,7 @@ async fn partitions(
         may_create: false,
     };
     let metadata = client.metadata(asked).await?;
-    let chosen = if options.scope.all_topics {
+    let chosen = if wants_all {
         of_all_topics(committed, &metadata)
     } else {
         of_scopes(&options.scope.topics, &metadata)?
@@ -302,7 +340,7 @@ async fn execute(client: &mut Client, reset: &mut Reset) -> Result<()> {
         .partitions
         .iter()
         .map(|one| ((one.topic.clone(), one.partition), one.after));
-    let outcomes = if reset.is_share {
+    let outcomes = if reset.target.is_share {
         share::alter(client, &reset.group, &offsets.collect_tree()).await?
     } else {
         client.commit(&reset.group, &offsets.collect_tree()).await?

@@ -34,7 +34,7 @@ fn a_wrong_command_line_is_exit_code_two() {
         &["produce", "t", "--acks", "2"],
         &["group", "describe"],
         &["group", "list", "--state", "asleep"],
-        &["group", "reset-offsets", "g", "--to-latest"],
+        &["group", "reset-offsets", "g"],
         &["group", "reset-offsets", "g", "--all-topics"],
         &[
             "group",

@@ -164,3 +164,22 @@ fn a_dry_run_of_a_group_commits_nothing() {
     assert_eq!(lab.run("consume t --group g -e --dry-run", ""), "b\n");
     assert_eq!(lab.run("consume t --group g -e", ""), "b\n");
 }
+
+/// The reset of a misspelt group looked like a success.
+#[test]
+fn a_reset_says_that_it_creates_a_group() {
+    let lab = Lab::with(GROUPS);
+    lab.run("produce t", "a\nb\n");
+    let reset = |flags: &str| lab.try_run(&format!("group reset-offsets g {flags}"), "");
+    reset("--topic t --to-latest --dry-run").assert_said(0, &["would create it"]);
+    reset("--topic t --to-latest --execute").assert_said(0, &["creates it"]);
+    assert!(
+        !reset("--to-time -1h --execute")
+            .stderr()
+            .contains("warning")
+    );
+    lab.run("topic create u", "");
+    reset("--topic u --to-latest --execute").succeeded();
+    reset("--to-latest --execute").assert_said(1, &["t, u", "--all-topics"]);
+    assert!(lab.run("group export-offsets g", "").contains("t,0,0"));
+}

@@ -21,8 +21,8 @@ pub(super) struct GoalFlags {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
     /// Reset to the first record at or after this time: RFC 3339, a date (UTC if it has no time
-    /// zone), or milliseconds since 1970
-    #[arg(long, value_name = "TIME", value_parser = moment_ms, allow_hyphen_values = true)]
+    /// zone), milliseconds since 1970, or a time before now such as -15m
+    #[arg(long, visible_alias = "to-time", value_name = "TIME", value_parser = moment_ms, allow_hyphen_values = true)]
     to_datetime: Option<i64>,
     /// Move the current offset forwards by N, or backwards if N is negative
     #[arg(long, value_name = "N", allow_hyphen_values = true)]

@@ -43,7 +43,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         say(remark);
     }
     let mut client = options.reporting.connect.client()?;
-    let is_share = check_group(&mut client, &group, options.queue).await?;
+    let target = check_group(&mut client, &group, options.queue).await?;
     let mut names: Vec<_> = file.offsets.keys().map(|key| key.0.clone()).collect();
     names.dedup();
     let asked = Topics::Named {
@@ -57,11 +57,11 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     let partitions = of_scopes(&scopes.collect::<Vec<_>>(), &client.metadata(asked).await?)
         .with_context(|| format!("nothing was imported from {name}"))?;
     let goals = file.offsets.values().map(|offset| Goal::Offset(*offset));
-    let committed = inspect::offsets(&mut client, &group, is_share).await?;
+    let committed = inspect::offsets(&mut client, &group, target.is_share).await?;
     let goals = partitions.into_iter().zip(goals).collect_tree();
     let reset = Reset {
         group,
-        is_share,
+        target,
         executed: options.execute,
         time: None,
         partitions: plan(&mut client, &goals, &committed).await?,
