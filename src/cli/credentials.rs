@@ -24,6 +24,9 @@ use ottla_security::client::Login;
 use ottla_security::files::read_secret;
 use ottla_security::node_secret::NodeSecret;
 use ottla_security::tls::ClientTls;
+use ottla_telemetry::listing::listed;
+
+use crate::say;
 
 pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 pub(super) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
@@ -138,13 +141,29 @@ pub(super) fn properties_leaving(
     static FIRST: OnceLock<(PathBuf, Vec<(String, String)>)> = OnceLock::new();
     let pairs = match FIRST.get() {
         Some((read, pairs)) if read == path => pairs.clone(),
-        _ => file::read_client(path)?,
+        _ => file::read_client(path).inspect(|pairs| warn_of_quotes(path, pairs))?,
     };
     FIRST.get_or_init(|| (path.to_owned(), pairs.clone()));
     let wanted = pairs.into_iter().filter(|(key, _)| is_wanted(key));
     let env = Sources::with_process_env(Vec::new(), None).env;
     providers::resolve_leaving(&wanted.collect_tree(), &env, stays)
         .map_err(|error| anyhow!("{}: {error}", path.display()))
+}
+
+/// Kafka's clients keep the quotes around a value too, and a password may really have them.
+fn warn_of_quotes(path: &Path, pairs: &[(String, String)]) {
+    const QUOTES: [char; 6] = ['"', '\'', '\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}'];
+    let quoted = pairs
+        .iter()
+        .filter(|(_, value)| value.starts_with(QUOTES) && value.trim_end().ends_with(QUOTES));
+    let keys: Vec<_> = quoted.map(|(key, _)| key).collect();
+    if !keys.is_empty() {
+        say(&format!(
+            "warning: {}: quotes are part of a value in a properties file; remove them from {}",
+            path.display(),
+            listed(keys)
+        ));
+    }
 }
 
 pub(super) fn protocol(settings: &Lookup<'_>) -> Result<SecurityProtocol, String> {
@@ -208,6 +227,13 @@ impl Credentials {
             protocol.has_tls() || self.tls || self.tls_ca.is_some() || self.tls_cert.is_some();
         let tls = has_tls.then(|| self.encryption(&settings)).transpose()?;
         let logins = self.logins(protocol.has_sasl().then_some(&settings), has_tls)?;
+        let has_password = ["sasl.jaas.config", "sasl.password"]
+            .into_iter()
+            .any(|key| settings.text(key).is_some());
+        if has_password && logins.is_empty() {
+            let unused = "its password is not used, because security.protocol is neither SASL_SSL nor SASL_PLAINTEXT";
+            say(&format!("warning: {}", self.in_file(&unused)));
+        }
         Ok(Security::new(tls, logins))
     }
 

@@ -183,3 +183,14 @@ fn a_reset_says_that_it_creates_a_group() {
     reset("--to-latest --execute").assert_said(1, &["t, u", "--all-topics"]);
     assert!(lab.run("group export-offsets g", "").contains("t,0,0"));
 }
+
+#[test]
+fn quotes_and_an_unused_password_in_a_login_file_are_named() {
+    let lab = Lab::start();
+    let list = |file: &str| {
+        lab.write("login", file);
+        lab.try_run("topic list --command-config login", "")
+    };
+    list("security.protocol=\"PLAINTEXT\"").assert_said(1, &["quotes", "from security.protocol"]);
+    list("sasl.username=a\nsasl.password=b").assert_said(0, &["password is not used"]);
+}

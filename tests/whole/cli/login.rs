@@ -94,7 +94,8 @@ fn what_is_wrong_or_missing_is_named_with_its_flag() {
         "--command-config bare.properties",
         "--command-config bare.properties --tls-ca ca.pem",
     ] {
-        assert_refused(&lab, flags, &["set security.protocol"]);
+        lab.try_run(&format!("topic list {flags}"), "")
+            .assert_said(1, &["password is not used", "set security.protocol"]);
     }
     assert_refused(&lab, "--tls-ca gone.pem", &["gone.pem"]);
     assert_refused(&lab, "--tls-ca ca.pem --user admin", &["--password-file"]);
