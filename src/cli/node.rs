@@ -70,7 +70,7 @@ pub(super) struct Start {
     /// (cluster.secret.file)
     #[arg(long, value_name = "FILE")]
     secret_file: Option<String>,
-    /// A file with the password of the user `admin`, which is created if the cluster has no users
+    /// A file with the password of the first administrator, `admin`, who is created only once
     /// (admin.password.file)
     #[arg(long, value_name = "FILE")]
     admin_password_file: Option<String>,

@@ -47,7 +47,7 @@ keys! {
     pub(super) static SECURITY_KEYS: &[ConfigKey];
 
     pub(crate) ADMIN_PASSWORD = key("admin.password", Kind::Password)
-        .doc("The password of the first administrator, who is created if the cluster has no user.");
+        .doc("The password of the first administrator, who is created once, when the cluster is created or secured.");
     pub(crate) ADMIN_PASSWORD_FILE = key("admin.password.file", Kind::String)
         .doc("A file that contains the password of the first administrator.");
     pub(crate) ADMIN_USER = key("admin.user", Kind::String).default("admin")

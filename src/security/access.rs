@@ -260,3 +260,25 @@ fn authorizer<'a>(config: &'a AuthorizerConfig, image: &'a MetadataImage) -> Aut
 pub fn is_enforced(image: &MetadataImage) -> bool {
     !image.needs_upgrade_for(Feature::Security)
 }
+
+/// The reason why a node does not ask for `user` as the first administrator, if there is one.
+///
+/// Beside other users, it asks only while anonymous clients may do everything, as in the first step of securing a cluster. Otherwise
+/// an upgrade or the deletion of a user could turn a forgotten password into that of a super user.
+pub fn obstacle_to_administrator(
+    user: &str,
+    authorizer: Option<&AuthorizerConfig>,
+    image: &MetadataImage,
+) -> Option<&'static str> {
+    let is_open = authorizer.is_some_and(|it| {
+        it.super_users
+            .iter()
+            .any(|name| name == principal::ANONYMOUS)
+    });
+    let is_managed = !is_open && !image.users().is_empty();
+    image.obstacle_to_administrator(user).or_else(|| {
+        is_managed.then_some(
+            "the cluster already has users, and super.users does not include User:ANONYMOUS",
+        )
+    })
+}

@@ -5,7 +5,7 @@ use ottla_config::{
     LiveConfig, NodeConfig, Overrides, Tiering, TopicConfig, broker_keys, topic_keys,
 };
 use ottla_metadata::MetadataImage;
-use ottla_security::access::is_enforced;
+use ottla_security::access::{is_enforced, obstacle_to_administrator};
 use ottla_telemetry::problems::{Code, Problem};
 
 use crate::Broker;
@@ -98,6 +98,21 @@ fn overruled(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
             "authorizer.class.name",
             "authorizer.class.name has no effect at the cluster's feature level, so every user may do everything",
             "run `ottla cluster upgrade`; its --dry-run lists who would be denied",
+        ));
+    }
+    if let Some(user) = config
+        .security
+        .administrator
+        .as_ref()
+        .map(|it| it.user.as_str())
+        && image.users().administrator() != Some(user)
+        && let Some(obstacle) =
+            obstacle_to_administrator(user, config.security.authorizer.as_ref(), image)
+    {
+        found.push(unused(
+            "admin.password",
+            &format!("the initial password of the administrator {user} has no effect, because {obstacle}"),
+            "remove admin.password and admin.password.file; to get an administrator, add a user to super.users",
         ));
     }
     let agreed = image.cluster_overrides();

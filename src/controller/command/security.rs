@@ -8,7 +8,7 @@ use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
 #[derive(Clone, Debug, Default)]
 pub struct AlterCredentials {
     pub changes: Vec<CredentialChange>,
-    /// Whether the changes create the first administrator. They are then ignored if the cluster has a user or ever had that administrator.
+    /// Whether the changes create the first administrator. They are then ignored if the image names an obstacle to that.
     pub is_first_administrator: bool,
     /// Whether the changes create the initial users from a node's environment. This happens only once, and never overwrites a user.
     pub are_first_users: bool,

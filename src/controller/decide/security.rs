@@ -69,7 +69,7 @@ pub(super) fn alter_credentials(
         check_level(image)?;
         let (user, hash) = (&change.user, change.hash);
         if command.is_first_administrator {
-            if !users.is_empty() || image.has_mark(HAD_FIRST_ADMINISTRATOR) {
+            if image.obstacle_to_administrator(user).is_some() {
                 return Ok(());
             }
             if records.is_empty() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::credential::{Credential, ScramHash};
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
+use crate::image::{HAD_FIRST_ADMINISTRATOR, MetadataImage};
 
 /// Credentials by user and mechanism. A user exists as long as it has at least one credential.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -13,6 +14,33 @@ pub struct UsersImage {
     administrator: Option<Arc<str>>,
     /// The digest of `credentials`. It does not cover `administrator`.
     digest: u64,
+}
+
+impl MetadataImage {
+    /// The reason why `user` is not to be created as the first administrator, if there is one.
+    pub fn obstacle_to_administrator(&self, user: &str) -> Option<&'static str> {
+        let users = self.users();
+        if users.administrator().is_some() {
+            return Some("the cluster already has a first administrator");
+        }
+        if self.has_mark(HAD_FIRST_ADMINISTRATOR) {
+            return Some("the first administrator was deleted and is not created again");
+        }
+        if users.is_empty() {
+            return None;
+        }
+        if ScramHash::ALL
+            .into_iter()
+            .any(|hash| users.find(user, hash).is_some())
+        {
+            return Some("an ordinary user has that name");
+        }
+        // Somebody manages the access to such a cluster, and a forgotten setting must not add a super user to it.
+        if self.acls().iter().next().is_some() {
+            return Some("the cluster already has users and ACLs");
+        }
+        self.read_only().map(|_| "the cluster is read-only")
+    }
 }
 
 impl UsersImage {
@@ -30,7 +58,7 @@ impl UsersImage {
         self.credentials.len() == 0
     }
 
-    /// The administrator that was created at the cluster's first start. This user is a super user until it is deleted.
+    /// The administrator that was created from the nodes' settings. This user is a super user until it is deleted.
     pub fn administrator(&self) -> Option<&str> {
         self.administrator.as_deref()
     }

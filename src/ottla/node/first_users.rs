@@ -20,9 +20,9 @@ use crate::config::{Secret, SecurityConfig};
 use crate::metadata::MetadataImage;
 use crate::metadata::credential::ScramHash;
 use crate::metadata::feature::Feature;
-use crate::metadata::image::{HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
+use crate::metadata::image::HAD_FIRST_USERS;
 use crate::security::scram::{ITERATIONS, SaltedPassword};
-use crate::security::{files, nonce, principal};
+use crate::security::{access, files, nonce, principal};
 use crate::wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
@@ -38,7 +38,7 @@ struct Wanted {
     /// Tells the controller which kind of users they are.
     principal: &'static str,
     request: AlterUserScramCredentialsRequest<'static>,
-    is_settled: fn(&MetadataImage) -> bool,
+    is_settled: Box<dyn Fn(&MetadataImage) -> bool + Send>,
 }
 
 /// Creates the first users, and waits a limited time for that. If the feature level does not support users yet, this returns at once, and a
@@ -93,14 +93,21 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
     Ok(())
 }
 
-/// Lists the users that still have to be created. The administrator comes first, because only a cluster without users gets one.
+/// Lists the users that still have to be created. The administrator comes first, so that no other user takes its name.
 fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>, StartError> {
     let mut wanted = Vec::new();
-    let is_settled = |image: &MetadataImage| {
-        !image.users().is_empty() || image.has_mark(HAD_FIRST_ADMINISTRATOR)
-    };
-    match &config.administrator {
-        Some(administrator) if !is_settled(image) => {
+    if let Some(administrator) = &config.administrator
+        && image.users().administrator() != Some(administrator.user.as_str())
+    {
+        let user = administrator.user.clone();
+        if let Some(obstacle) =
+            access::obstacle_to_administrator(&user, config.authorizer.as_ref(), image)
+        {
+            tracing::warn!(
+                "the initial password of {user} is not used, because {obstacle}: remove it from this \
+                 node's settings; `ottla user create --secret-file` needs no administrator"
+            );
+        } else {
             let password = match &administrator.password {
                 PasswordSource::Given(password) => password.clone(),
                 PasswordSource::File(path) => files::read_secret(path)?,
@@ -114,14 +121,11 @@ fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>,
             wanted.push(Wanted {
                 principal: principal::FIRST_START,
                 request,
-                is_settled,
+                is_settled: Box::new(move |image: &MetadataImage| {
+                    image.obstacle_to_administrator(&user).is_some()
+                }),
             });
         }
-        Some(_) if image.users().is_empty() => tracing::warn!(
-            "the first administrator was deleted and is not created again: remove its password \
-             from this node's settings, or create a user with `ottla user create --secret-file`"
-        ),
-        _ => {}
     }
     let is_settled = |image: &MetadataImage| image.has_mark(HAD_FIRST_USERS);
     if !config.first_users.is_empty() && !is_settled(image) {
@@ -129,7 +133,7 @@ fn wanted(config: &SecurityConfig, image: &MetadataImage) -> Result<Vec<Wanted>,
         wanted.push(Wanted {
             principal: principal::FIRST_USERS,
             request,
-            is_settled,
+            is_settled: Box::new(is_settled),
         });
     }
     Ok(wanted)

@@ -12,8 +12,9 @@ use super::sasl::{create_user, logged_in};
 use super::secured;
 use crate::lab::client::Client;
 use crate::lab::http::{http_get, http_socket};
+use crate::lab::problems::Health as _;
 use crate::lab::records::create_topic;
-use crate::lab::secured::{AUTHORIZER, PASSWORD};
+use crate::lab::secured::{ADMINISTRATOR, AUTHORIZER, PASSWORD};
 use crate::lab::{Lab, assert_says, until};
 
 #[test]
@@ -32,6 +33,22 @@ fn the_first_administrator_stays_one_without_its_file() {
     );
     let raft = lab.data(1).join("raft").metadata().unwrap();
     assert_eq!(raft.permissions().mode() & 0o777, 0o700);
+}
+
+/// If the open cluster had any user, the password was ignored without a word.
+#[test]
+fn securing_a_cluster_creates_the_administrator_or_says_why_not() {
+    let mut lab = Lab::alone().with_keys();
+    lab.listen("PLAINTEXT", &[]);
+    lab.run("user create shop", PASSWORD);
+    lab.listen("PLAINTEXT", &[ADMINISTRATOR]);
+    assert_says(lab.node(1), &["the cluster already has users"]);
+    lab.until_problem("setting-unused", "setting:admin.password");
+    lab.listen(
+        "SASL_PLAINTEXT",
+        &[ADMINISTRATOR, AUTHORIZER, "super.users=User:ANONYMOUS"],
+    );
+    lab.run("acl list --user admin --password-file admin.txt", "");
 }
 
 /// The user came back at the next start, with the first password.

@@ -177,3 +177,31 @@ fn users_of_the_first_start_do_not_return_after_their_deletion() {
     first_users(&mut world);
     assert!(world.image.users().is_empty());
 }
+
+/// Any existing user prevented the administrator, so securing a running cluster could lock its operator out.
+#[test]
+fn other_users_prevent_the_administrator_only_by_their_name_or_with_acls() {
+    for (existing, has_acl, is_created) in [
+        ("shop", false, true),
+        ("shop", true, false),
+        ("admin", false, false),
+    ] {
+        let mut world = World::with_brokers(settings(), 1);
+        alter(
+            &mut world,
+            vec![change(existing, ScramHash::Sha256, Some(1))],
+            false,
+        );
+        if has_acl {
+            world.apply(vec![security_records().remove(2)]);
+        }
+        alter(
+            &mut world,
+            vec![change("admin", ScramHash::Sha512, Some(2))],
+            true,
+        );
+        let users = world.image.users();
+        assert_eq!(users.administrator().is_some(), is_created, "{existing}");
+        assert_eq!(users.find("admin", ScramHash::Sha512).is_some(), is_created);
+    }
+}
