@@ -7,7 +7,7 @@
 //! - An operator can request an unclean election even if the topic's setting forbids it. From feature level 7 on, the caller has to collect
 //!   the replicas' log reports, and `recovery` holds the election.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::image::Assignments;
 use ottla_metadata::record::Record;
@@ -40,12 +40,24 @@ pub(super) fn elect(
             .iter()
             .filter_map(|topic| elections.of_all(topic))
             .collect(),
-        Some(topics) => topics
-            .iter()
+        Some(topics) => without_duplicates(topics)
+            .into_iter()
             .map(|(topic, partitions)| elections.of_some(topic, partitions))
             .collect(),
     };
     Decision::last(elections.records, outcome)
+}
+
+/// Names each topic and partition once, and keeps the order of the topics. Two elections of one partition would get the same epoch (M2).
+fn without_duplicates(topics: &[(String, Vec<i32>)]) -> Vec<(&str, BTreeSet<i32>)> {
+    let mut merged: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for (topic, partitions) in topics {
+        merged.entry(topic).or_default().extend(partitions);
+    }
+    topics
+        .iter()
+        .filter_map(|(topic, _)| merged.remove_entry(topic.as_str()))
+        .collect()
 }
 
 /// Runs the periodic balancing. It first starts any reassignments that are due. It then elects preferred leaders if that is enabled, moves
@@ -116,10 +128,8 @@ impl Elections<'_> {
         (!partitions.is_empty()).then_some(TopicElections { topic, partitions })
     }
 
-    fn of_some(&mut self, name: &str, partitions: &[i32]) -> TopicElections {
+    fn of_some(&mut self, name: &str, partitions: BTreeSet<i32>) -> TopicElections {
         let topic = self.image.topics().by_name(name);
-        // Ignore duplicate partitions.
-        let partitions: BTreeSet<i32> = partitions.iter().copied().collect();
         let partitions = partitions.into_iter().map(|index| {
             let found = topic
                 .zip(PartitionIndex::from_wire(index))

@@ -1,9 +1,9 @@
-//! Elections of replicas that are not known to be in sync.
+//! Elections that an operator requests, and those of replicas that are not known to be in sync.
 
 use std::fs;
 
 use ottla::wire::error_code::ErrorCode;
-use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
+use ottla::wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla::wire::messages::elect_replica::ElectReplicaRequest;
 
 use crate::lab::{Lab, until};
@@ -97,4 +97,33 @@ fn an_operator_elects_the_replica_that_answers_or_names_one() {
     assert_eq!(elect(&lab, second, first), ErrorCode::None);
     lab.until_led_by(first);
     assert_eq!(lab.records(), RECORDS);
+}
+
+/// A cluster in which the preferred replica of "t", which is also returned, is in sync but does not lead.
+fn led_by_another() -> (Lab, i32) {
+    let mut lab = Lab::three();
+    lab.listen("PLAINTEXT", &["auto.leader.rebalance.enable=false"]);
+    let replicas = lab.fill(2);
+    lab.stop_and_restart(replicas[0]);
+    lab.until_led_by(replicas[1]);
+    until("both replicas are in sync", || lab.whole("t").is_some());
+    (lab, replicas[0])
+}
+
+/// The controller changed the partition twice in one epoch, and failed the request with an internal error.
+#[test]
+fn a_request_may_name_a_topic_twice() {
+    let (lab, preferred) = led_by_another();
+    let named = TopicPartitions {
+        topic: "t".into(),
+        partitions: vec![0],
+    };
+    let request = ElectLeadersRequest {
+        election_type: 0,
+        topic_partitions: Some(vec![named.clone(), named]),
+        timeout_ms: 30_000,
+    };
+    let code = lab.connect(1).call(2, &request, |it| it.error_code);
+    assert_eq!(code, ErrorCode::None);
+    lab.until_led_by(preferred);
 }
