@@ -24,6 +24,7 @@ pub mod controller_channel;
 pub mod controller_service;
 mod cordon;
 pub mod core;
+pub mod directory_throttle;
 pub mod dispatch;
 mod error_code;
 pub mod fetch_session;

@@ -208,10 +208,10 @@ keys! {
               machine; with `on`, every machine. An upgrade of the cluster to feature level 22 sets this to off.");
     pub(crate) INTER_BROKER_LISTENER_NAME = key("inter.broker.listener.name", Kind::String)
         .doc("The listener over which brokers replicate from each other.");
-    pub(crate) LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS = key("leader.imbalance.check.interval.seconds", Kind::Long)
+    pub LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS = key("leader.imbalance.check.interval.seconds", Kind::Long)
         .default("300").valid(Valid::AtLeast(1))
         .doc("How often the controller moves leadership back to preferred replicas, and tries to elect leaders for partitions \
-              that have none.");
+              that have none. Unless you set it, a broker also gets its leaderships back once it has been in sync for 30 seconds.");
     pub(crate) LEADER_REPLICATION_THROTTLED_RATE = key("leader.replication.throttled.rate", Kind::Long)
         .default("9223372036854775807").valid(Valid::AtLeast(0)).dynamic()
         .doc("The maximum bytes per second that this broker sends to out-of-sync replicas of the partitions that are listed in \

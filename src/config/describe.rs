@@ -10,11 +10,7 @@ use crate::{
 };
 
 /// The throttles of moves. Kafka describes them only while they are set, and scripts look for leftover throttles that way.
-const THROTTLES: [&str; 3] = [
-    broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE.name,
-    broker_keys::LEADER_REPLICATION_THROTTLED_RATE.name,
-    broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name,
-];
+const THROTTLES: [&str; 3] = crate::move_throttle::RATES;
 /// Kafka describes it as dynamic, although neither Kafka nor ottla lets a running listener change its protocol.
 const PROTOCOL_MAP: &str = broker_keys::LISTENER_SECURITY_PROTOCOL_MAP.name;
 

@@ -30,6 +30,7 @@ pub mod layers;
 mod listener;
 mod live;
 mod membership;
+pub mod move_throttle;
 mod node;
 pub mod pattern;
 pub mod providers;

@@ -112,6 +112,10 @@ pub enum Command {
     },
     /// Act on the result of a node's checkup.
     Checkup(Checkup),
+    /// Elect a broker in the partitions that prefer it. The controller issues this command itself.
+    ReturnLeaders(BrokerId),
+    /// Remove the throttles of the moves that are over. The controller issues this command itself.
+    EndThrottles,
 }
 
 impl Command {
@@ -139,6 +143,8 @@ impl Command {
             | Self::ElectReplica(_)
             | Self::AlterReassignments(_)
             | Self::Balance(_)
+            | Self::ReturnLeaders(_)
+            | Self::EndThrottles
             | Self::UpdateFeatures(_)
             | Self::CreateAcls(_)
             | Self::DeleteAcls(_)
@@ -198,7 +204,7 @@ pub enum Outcome {
     AlterCredentials(Vec<Result<(), SecurityError>>),
     /// The result of [`Command::AlterQuotas`].
     AlterQuotas(Result<(), SecurityError>),
-    /// The result of [`Command::Balance`].
+    /// The result of [`Command::Balance`], [`Command::ReturnLeaders`] and [`Command::EndThrottles`].
     Balance,
     /// The result of [`Command::AllocateProducerIds`].
     AllocateProducerIds(Result<ProducerIdBlock, AllocateError>),

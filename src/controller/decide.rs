@@ -29,6 +29,7 @@ mod remote;
 mod schemas;
 mod security;
 mod spread;
+pub(crate) mod throttles;
 mod topics;
 
 use std::time::Duration;
@@ -37,7 +38,7 @@ use ottla_config::group::ConsumerGroupConfig;
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
 use ottla_config::share::ShareGroupConfig;
 use ottla_config::topic_keys::{self, TopicKey};
-use ottla_config::{Layers, MinInsyncReplicas, NodeConfig, StaticConfig};
+use ottla_config::{Layers, MinInsyncReplicas, NodeConfig, StaticConfig, broker_keys};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::CLUSTER_ID;
 use ottla_metadata::record::{Record, Resource};
@@ -57,6 +58,8 @@ pub use topics::check_name;
 pub const OPERATION_RECORDS_MAX: usize = 1 << 17;
 /// The number of records at which a multi-step operation ends its current step.
 pub(crate) const STEP_RECORDS_MAX: usize = 4_096;
+/// The default of [`Settings::return_delay`].
+const RETURN_DELAY: Duration = Duration::from_secs(30);
 
 /// The node's own settings that decisions depend on.
 #[derive(Clone, Debug)]
@@ -80,6 +83,8 @@ pub struct Settings {
     pub rebalances_leaders: bool,
     /// `leader.imbalance.check.interval.seconds`.
     pub balance_interval: Duration,
+    /// How long a broker must be healthy and in sync before it gets its leaderships back. `None` leaves that to the periodic balancing.
+    pub return_delay: Option<Duration>,
     /// The bounds of a consumer group's settings.
     pub consumer_groups: ConsumerGroupConfig,
     /// The bounds of a share group's settings.
@@ -91,6 +96,9 @@ pub struct Settings {
 impl Settings {
     /// Extracts the controller's settings from the node's configuration.
     pub fn new(config: &NodeConfig) -> Self {
+        let interval = broker_keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS.name;
+        let returns_early =
+            config.controller.rebalances_leaders && config.values.text(interval).is_none();
         Self {
             partitions_default: config.broker.partitions_default,
             replication_factor_default: config.broker.replication_factor_default,
@@ -103,6 +111,7 @@ impl Settings {
             inter_broker_listener: config.inter_broker_listener.clone(),
             rebalances_leaders: config.controller.rebalances_leaders,
             balance_interval: config.controller.balance_interval,
+            return_delay: returns_early.then_some(RETURN_DELAY),
             fixed: config.values.clone(),
         }
     }
@@ -236,6 +245,10 @@ pub fn decide(
         Command::Balance(sizes) => {
             elections::balance(settings, image, sizes.as_ref()).map(|()| Outcome::Balance)
         }
+        Command::ReturnLeaders(broker) => {
+            elections::return_leaders(settings, image, *broker).map(|()| Outcome::Balance)
+        }
+        Command::EndThrottles => Decision::last(throttles::end_finished(image), Outcome::Balance),
         Command::RegisterBroker(command) => {
             brokers::register(settings, image, command).map(Outcome::RegisterBroker)
         }

@@ -32,6 +32,7 @@ use tokio::sync::watch::Receiver;
 
 use crate::command::LogSizes;
 use crate::decide::{Draw, Settings, first_records};
+use crate::follow_ups::FollowUps;
 use crate::handle::{ControllerError, Request, Requests};
 use crate::machine::Applied;
 use crate::probe::Prober;
@@ -79,6 +80,7 @@ pub struct Driver<Q, P> {
     balanced: Option<(ImageVersion, Option<LogSizes>)>,
     /// The last logged reason why replicas cannot be moved off brokers that are being decommissioned.
     decommission_error: Option<String>,
+    follow_ups: FollowUps,
     counters: Arc<Counters>,
     sizes: Receiver<Option<LogSizes>>,
 }
@@ -110,6 +112,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             balance_at: MonoMillis::ZERO,
             balanced: None,
             decommission_error: None,
+            follow_ups: FollowUps::default(),
             counters: Arc::default(),
             sizes: tokio::sync::watch::channel(None).1,
         }
@@ -151,6 +154,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             let image = self.publisher.image();
             if self.observed.replace(image.version()) != Some(image.version()) {
                 self.watch.sessions.observe(clock::mono(), &image);
+                self.follow_ups
+                    .observe(clock::mono(), &self.settings, &image);
                 self.expire_at = MonoMillis::ZERO;
             }
         }
@@ -184,6 +189,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let (now, image) = (clock::mono(), self.publisher.image());
         self.balance_at = now.saturating_add(self.balance_interval(&image));
         self.watch.activate(now, &image);
+        self.follow_ups = FollowUps::default();
+        self.follow_ups.observe(now, &self.settings, &image);
         self.expire_at = MonoMillis::ZERO;
         for request in &self.waiting {
             if let Command::Heartbeat(heartbeat) = &request.command {
@@ -279,6 +286,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             self.log_and_count(&request.command, each);
             self.schedule_balance(&request.command);
             self.watch.sessions.extend_for_delay(now, &request.command);
+            self.follow_ups.note(now, image, &request.command);
             if let Command::Balance(sizes) = &request.command {
                 self.balanced = Some((image.version(), sizes.clone()));
                 is_balanced = true;

@@ -11,6 +11,7 @@
 pub mod command;
 pub mod decide;
 pub mod driver;
+mod follow_ups;
 pub mod handle;
 mod inquiry;
 pub mod machine;

@@ -111,7 +111,7 @@ features! {
     /// A data directory makes small appends durable in a write-ahead log.
     WriteAheadLog: 23, "the write-ahead log", blocked by [], loses [];
     /// The controller removes the throttle of a move when the move is over.
-    MoveThrottles: 24, "throttles that end with their moves", blocked by [], loses [];
+    MoveThrottles: 24, "throttles that end with their moves", blocked by [], loses [MoveThrottles];
     /// Brokers take turns to lend records to a member of a share group.
     ShareTurns: 24, "turns of a share group's leaders", blocked by [], loses [];
 }
@@ -165,6 +165,8 @@ pub enum Usage {
     SecurityRecords,
     /// The cluster has the setting `http.produce`, which older releases do not know.
     HttpProduce,
+    /// A move has a throttle. After a downgrade, the throttle would outlast the move.
+    MoveThrottles,
 }
 
 impl Feature {

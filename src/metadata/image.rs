@@ -19,6 +19,7 @@ mod digest;
 mod directory_states;
 mod load;
 mod mirrors;
+mod move_throttles;
 mod nodes;
 mod partition;
 mod quotas;
@@ -46,6 +47,7 @@ pub use deletions::{Deletion, DeletionsImage};
 pub use directory_states::{DirectoryStates, Vacancy};
 pub use load::BrokerLoad;
 pub use mirrors::MirrorsImage;
+pub use move_throttles::{MoveThrottle, MoveThrottleChange};
 pub use partition::{PartitionImage, RecoveryState, is_under_replicated};
 pub use quotas::QuotasImage;
 pub use recovery::{COUNTER_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
@@ -241,6 +243,9 @@ impl MetadataImage {
         }
         if let Some(conditions) = self.conditions.digest {
             digest.number(conditions);
+        }
+        if let Some(throttles) = self.conditions.throttles.digest() {
+            digest.number(throttles);
         }
         if self.mirrors.revision() != 0 {
             digest.number(self.mirrors.revision());

@@ -310,6 +310,7 @@ const NO_DIRECTORY_STATES: EncodeError = EncodeError::Unknown("full or cordoned 
 /// The error for a record that needs [`Feature::Mirrors`].
 const NO_MIRRORS: EncodeError = EncodeError::Unknown("mirrors");
 const NO_CONDITIONS: EncodeError = EncodeError::Unknown("conditions of nodes");
+const NO_MOVE_THROTTLES: EncodeError = EncodeError::Unknown("throttles of moves");
 const NO_HISTORIES: EncodeError = EncodeError::Unknown("histories of mirrors");
 const NO_HANDOVERS: EncodeError = EncodeError::Unknown("handovers");
 const NO_STANDBYS: EncodeError = EncodeError::Unknown("standbys");
@@ -381,6 +382,15 @@ pub(super) fn check_level(records: &[Record], level: u16) -> Result<(), EncodeEr
         |it: &Record| matches!(it, Record::MirrorStanding { .. } | Record::Site(_));
     if !Feature::Standby.exists_at(level) && records.iter().any(is_about_standbys) {
         return Err(NO_STANDBYS);
+    }
+    let is_throttle = |it: &Record| match it {
+        Record::Condition(condition) => {
+            matches!(**condition, crate::image::Condition::MoveThrottle(_))
+        }
+        _ => false,
+    };
+    if !Feature::MoveThrottles.exists_at(level) && records.iter().any(is_throttle) {
+        return Err(NO_MOVE_THROTTLES);
     }
     Ok(())
 }

@@ -224,4 +224,9 @@ pub enum FeatureErrorKind {
         "Clients could no longer produce over HTTP: set http.produce=off first, or ask for an unsafe downgrade."
     )]
     LosesHttpProduce,
+    /// A move has a throttle that the controller has not removed yet.
+    #[error(
+        "The throttle of a move would outlast it: wait until the move is over, or ask for an unsafe downgrade."
+    )]
+    LosesMoveThrottles,
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::key::{Effect, Kind, list_items};
+use ottla_config::move_throttle::{BEGIN, END, MARKER};
 use ottla_config::subscription::SubscriptionError;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{
@@ -36,7 +37,7 @@ use crate::decide::brokers::update_partitions;
 use crate::decide::partitions::Candidates;
 use crate::decide::spread::BALANCE;
 use crate::decide::topics::check_name;
-use crate::decide::{Decision, Settings, check_leaving};
+use crate::decide::{Decision, Settings, check_leaving, throttles};
 
 /// Kafka's limit: a value's length was once a 16-bit number.
 const VALUE_SIZE_MAX: usize = 32_767;
@@ -119,6 +120,13 @@ fn alter_one(
     change: &AlterResource,
 ) -> Result<Vec<Record>, AlterConfigsError> {
     let resource = resolve(image, &change.resource)?;
+    if throttles::is_marked(image, &change.change, END) {
+        if matches!(&change.change, ConfigChange::Incremental(ops) if ops.len() > 1) {
+            let problem = format!("{MARKER}={END} cannot be combined with other keys.");
+            return Err(AlterConfigsError::Conflict(problem));
+        }
+        return Ok(throttles::end(image, &resource));
+    }
     let old = image.configs().find(&resource).cloned().unwrap_or_default();
     let mut new = match &change.change {
         ConfigChange::Incremental(ops) => {
@@ -142,6 +150,10 @@ fn alter_one(
             new
         }
     };
+    let is_for_move = throttles::is_marked(image, &change.change, BEGIN);
+    if is_for_move {
+        new.remove(MARKER);
+    }
     for (key, value) in &new {
         if value.len() > VALUE_SIZE_MAX {
             let (key, max) = (key.clone(), VALUE_SIZE_MAX);
@@ -200,7 +212,10 @@ fn alter_one(
     if resource == ConfigResource::Cluster && new.contains_key(http_produce::KEY) {
         require(image, Feature::HttpProduce)?;
     }
-    let facts = difference(&resource, &old, &new);
+    let mut facts = difference(&resource, &old, &new);
+    if is_for_move {
+        facts.extend(throttles::begin(image, &resource, &change.change, &new));
+    }
     if let ConfigResource::Topic(id) = resource
         && let Some(mirror) = image.mirrors().writer_of(id)
     {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::image::Assignments;
 use ottla_metadata::record::Record;
-use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicImage};
+use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
 
 use crate::command::{
     ElectLeaders, ElectionError, ElectionKind, LogSizes, OperationTooLarge, TopicElections,
@@ -94,6 +94,33 @@ pub(super) fn balance(
             if is_wanted {
                 update.prefer_first();
             }
+        },
+    );
+    Decision {
+        records,
+        outcome: (),
+        is_last,
+    }
+}
+
+/// Elects `broker` in the partitions that prefer it.
+pub(super) fn return_leaders(
+    settings: &Settings,
+    image: &MetadataImage,
+    broker: BrokerId,
+) -> Decision<()> {
+    let mut records = Vec::new();
+    let is_displaced = |partition: &PartitionImage| {
+        partition.replicas.first() == Some(&broker) && !is_led_by_preferred(partition)
+    };
+    let is_last = update_partitions(
+        settings,
+        image,
+        &mut records,
+        Candidates::new(image),
+        is_displaced,
+        |update| {
+            update.prefer_first();
         },
     );
     Decision {

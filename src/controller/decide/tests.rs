@@ -29,6 +29,7 @@ mod kept;
 mod reassignments;
 mod recovery;
 mod security;
+mod throttles;
 mod topics;
 
 pub(crate) fn broker(id: i32) -> BrokerId {
@@ -46,6 +47,7 @@ pub(crate) fn settings() -> Settings {
         inter_broker_listener: "PLAINTEXT".to_owned(),
         rebalances_leaders: true,
         balance_interval: SESSION_TIMEOUT,
+        return_delay: None,
         consumer_groups: GroupConfig::default().consumer,
         share_groups: GroupConfig::default().share,
         fixed: StaticConfig::default(),

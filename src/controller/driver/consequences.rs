@@ -410,7 +410,9 @@ impl<Q, P> Driver<Q, P> {
             Command::AlterPartition(_) => Cause::Leader,
             Command::AssignReplicas(_) => Cause::Replica,
             Command::ReportDirectories(_) => Cause::DiskSpace,
-            Command::Balance(_) => Cause::Preferred,
+            Command::Balance(_) | Command::ReturnLeaders(_) | Command::EndThrottles => {
+                Cause::Preferred
+            }
             Command::RecoverPartitions(command) if !command.is_chosen => Cause::Recovery,
             Command::RecoverPartitions(_)
             | Command::ElectReplica(_)

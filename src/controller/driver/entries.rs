@@ -4,7 +4,7 @@
 //! therefore span several entries, provided that each entry leaves a consistent image. For example, these records stay together:
 //!
 //! - a new topic with its configs and partitions;
-//! - the changed configs of one resource;
+//! - the changed configs of one resource, with the records that attribute its throttles to moves;
 //! - the new phase of a mirrored topic and its new leader epochs;
 //! - a mirror with its ACLs and quotas.
 
@@ -93,6 +93,7 @@ fn is_part_of(first: &Record, record: &Record) -> bool {
             Record::RemoteLog { .. } | Record::StoreHistory(_),
             Record::PartitionChange(_) | Record::StoreHistory(_),
         )
+        | (Record::Config { .. }, Record::Condition(_))
         | (Record::Administrator { .. }, Record::Credential { .. }) => true,
         _ => false,
     }

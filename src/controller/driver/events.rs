@@ -32,7 +32,7 @@ enum Event {
     Suspect(Suspect),
     Probed(ProbeResult),
     Leadership,
-    /// A session may have expired, or a balancing check is due.
+    /// A session may have expired, or a balancing check or a follow-up is due.
     Deadline,
     /// All handles were dropped, or the quorum has stopped.
     End,
@@ -50,6 +50,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             }
             self.expire();
             self.balance();
+            self.follow_up();
             if !self.waiting.is_empty() || self.is_leader_unactivated() {
                 return true;
             }
@@ -93,8 +94,19 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     fn next_deadline(&self) -> Option<MonoMillis> {
-        self.is_active()
-            .then(|| self.expire_at.min(self.balance_at))
+        self.is_active().then(|| {
+            self.expire_at
+                .min(self.balance_at)
+                .min(self.follow_ups.next_deadline())
+        })
+    }
+
+    /// Queues the returns of leaderships and the check of throttles, if they are due.
+    fn follow_up(&mut self) {
+        if self.is_active() {
+            let due = self.follow_ups.take_due(clock::mono());
+            self.waiting.extend(due.into_iter().map(Request::own));
+        }
     }
 
     /// If a balancing check is due, queues a `Balance` command and unregisters the brokers whose decommissioning is complete.

@@ -351,6 +351,10 @@ impl MetadataImage {
         if lacks(Feature::Stamps) {
             self.remote.set_history(&StoreHistory::default());
         }
+        if lacks(Feature::MoveThrottles) {
+            Arc::make_mut(&mut self.conditions).throttles =
+                super::move_throttles::MoveThrottlesImage::default();
+        }
         if lacks(Feature::Checkups) {
             self.conditions = Arc::default();
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::move_throttles::{MoveThrottleChange, MoveThrottlesImage};
 use super::{Digest, MetadataImage, Overrides, PartitionImage, RecordError};
 use crate::record::Record;
 use crate::{BrokerId, TopicId};
@@ -44,6 +45,8 @@ pub enum Condition {
     },
     /// Whether a topic gets more replicas when brokers arrive.
     Growing { topic: [u8; 16], is_growing: bool },
+    /// Whether a throttle setting belongs to moves. The box keeps the stored size of this enum. Since version 24.
+    MoveThrottle(Box<MoveThrottleChange>),
 }
 
 impl From<Condition> for Record {
@@ -57,6 +60,8 @@ pub(crate) struct ConditionsImage {
     pub(crate) settings: BTreeMap<BrokerId, Arc<Overrides>>,
     sidelined: BTreeMap<BrokerId, (i64, Ailment)>,
     growing: BTreeSet<TopicId>,
+    /// They have their own digest.
+    pub(super) throttles: MoveThrottlesImage,
     /// `None` without conditions, so that older releases compute the same digest of the image.
     pub(super) digest: Option<u64>,
 }
@@ -84,6 +89,7 @@ impl ConditionsImage {
                 self.growing.remove(&topic);
                 self.growing.extend(is_growing.then_some(topic));
             }
+            Condition::MoveThrottle(change) => return self.throttles.set(change),
         }
         self.update_digest();
         Ok(())
@@ -130,7 +136,11 @@ impl ConditionsImage {
             topic: topic.to_bytes(),
             is_growing: true,
         });
-        settings.chain(sidelined).chain(growing).map(Record::from)
+        settings
+            .chain(sidelined)
+            .chain(growing)
+            .map(Record::from)
+            .chain(self.throttles.records())
     }
 }
 

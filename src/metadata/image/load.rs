@@ -17,6 +17,10 @@ pub struct BrokerLoad {
     pub led: usize,
     /// Partitions that may be waiting for the broker to lead them. See [`PartitionImage::awaits`].
     pub awaited: usize,
+    /// Partitions that have a leader, and whose settled replica on the broker is not in sync.
+    pub lagging: usize,
+    /// Partitions that prefer the broker and have it in their ISR, but are not led by it.
+    pub displaced: usize,
 }
 
 /// The loads of the brokers that have a replica. They follow from the partitions, so digests and snapshots leave them out.
@@ -43,12 +47,19 @@ impl Loads {
     fn count(&mut self, partition: &PartitionImage, step: fn(usize, usize) -> usize) {
         for broker in partition.replicas.iter().copied() {
             let load = self.0.entry(broker).or_default();
+            let is_in_sync = partition.isr.contains(&broker);
+            let is_settled = partition.is_settled(broker);
+            let is_preferred = partition.replicas.first() == Some(&broker);
+            let is_lagging = is_settled && !is_in_sync && partition.leader.is_some();
+            let leads = partition.leader == Some(broker);
             for (count, has_role) in [
                 (&mut load.replicas, true),
-                (&mut load.settled, partition.is_settled(broker)),
-                (&mut load.in_sync, partition.isr.contains(&broker)),
-                (&mut load.led, partition.leader == Some(broker)),
+                (&mut load.settled, is_settled),
+                (&mut load.in_sync, is_in_sync),
+                (&mut load.led, leads),
                 (&mut load.awaited, partition.awaits(broker)),
+                (&mut load.lagging, is_lagging),
+                (&mut load.displaced, is_preferred && is_in_sync && !leads),
             ] {
                 *count = step(*count, usize::from(has_role));
             }

@@ -214,6 +214,8 @@ proptest! {
                     in_sync: count(&|it| it.isr.contains(&broker)),
                     led: count(&|it| it.leader == Some(broker)),
                     awaited: count(&|it| it.awaits(broker)),
+                    lagging: count(&|it| it.leader.is_some() && it.is_settled(broker) && !it.isr.contains(&broker)),
+                    displaced: count(&|it| it.replicas.first() == Some(&broker) && it.isr.contains(&broker) && it.leader != Some(broker)),
                 };
                 prop_assert_eq!(image.topics().load(broker), walked);
             }

@@ -461,6 +461,29 @@ fn conditions_need_version_14_and_keep_their_golden_bytes() {
 }
 
 #[test]
+fn throttles_of_moves_need_version_24_and_keep_their_golden_bytes() {
+    use crate::image::MoveThrottle;
+    use crate::{BrokerId, ConfigResource, TopicId};
+    let topic = ConfigResource::Topic(TopicId::from_wire([3; 16]).unwrap());
+    let broker = ConfigResource::Broker(BrokerId::from_wire(2).unwrap());
+    let throttle = MoveThrottle {
+        previous: Some("0:1".to_owned()),
+        value: "*".to_owned(),
+    };
+    let entry = Entry {
+        decided_on: 3,
+        records: vec![
+            MoveThrottle::record(&topic, "list", Some(throttle)),
+            MoveThrottle::record(&broker, "rate", None),
+        ],
+    };
+    let golden = include_bytes!("golden-v24.bin");
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.clone().encode(24).unwrap(), golden);
+    assert_eq!(entry.encode(23), Err(NO_MOVE_THROTTLES));
+}
+
+#[test]
 fn handovers_need_version_19_and_keep_their_golden_bytes() {
     let handovers = [true, false].map(|is_asked| Record::Handover {
         topic: [3; 16],

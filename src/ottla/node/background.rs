@@ -6,7 +6,8 @@ use std::sync::Arc;
 use ottla_storage::fs::Fs;
 
 use crate::broker::{
-    Broker, compaction_floor, kept_topics, repair, scrub, transactions, unclean_recovery,
+    Broker, compaction_floor, directory_throttle, kept_topics, repair, scrub, transactions,
+    unclean_recovery,
 };
 use crate::jobs::{Needs, Runner};
 use crate::mirror::Mirrors;
@@ -68,6 +69,7 @@ async fn keep_logs_intact(broker: Arc<Broker>) {
         repair::run(broker.clone()),
         unclean_recovery::run(broker.clone()),
         kept_topics::run(broker.clone()),
+        directory_throttle::run(broker.clone()),
         compaction_floor::run(broker),
     );
 }

@@ -136,6 +136,10 @@ fn find(image: &MetadataImage, usage: Usage, wanted: u16) -> Found {
         Usage::SecurityRecords => {
             Found::removable(image.security_records(false).collect(), E::LosesSecurity)
         }
+        Usage::MoveThrottles => Found::when(
+            image.move_throttles().next().is_some(),
+            E::LosesMoveThrottles,
+        ),
         Usage::HttpProduce => http_produce_setting(image),
     }
 }

@@ -3,7 +3,7 @@
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_metadata::TRANSACTION_TOPIC;
 use ottla_metadata::feature::{Feature, Usage};
-use ottla_metadata::image::{ASSIGNMENTS, COUNTER_MARGIN};
+use ottla_metadata::image::{ASSIGNMENTS, COUNTER_MARGIN, MoveThrottle};
 use ottla_metadata::mirror::Site;
 use ottla_metadata::mirror::{
     Mirror, MirrorOptions, MirrorState, MirroredTopic, NO_MIRROR, Phase, SourceSecret,
@@ -65,6 +65,7 @@ fn cases() -> Vec<Case> {
         loss(Usage::KeptTopics, 8, E::LosesKeptTopics { count: 1 }),
         loss(Usage::SecurityRecords, 4, E::LosesSecurity),
         loss(Usage::HttpProduce, 22, E::LosesHttpProduce),
+        loss(Usage::MoveThrottles, 24, E::LosesMoveThrottles),
     ]
 }
 
@@ -151,6 +152,18 @@ fn begin(world: &mut World, usage: Usage) {
             }]);
         }
         Usage::SecurityRecords => world.apply(security_records()),
+        Usage::MoveThrottles => {
+            let throttle = MoveThrottle {
+                previous: None,
+                value: "5".to_owned(),
+            };
+            let resource = ottla_metadata::ConfigResource::Broker(broker(1));
+            world.apply(vec![MoveThrottle::record(
+                &resource,
+                "rate",
+                Some(throttle),
+            )]);
+        }
         Usage::HttpProduce => world.apply(vec![config(Resource::Cluster, "http.produce", "on")]),
     }
 }

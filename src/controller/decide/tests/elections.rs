@@ -1,8 +1,10 @@
 //! Tests requested elections and the automatic election of preferred leaders.
 
 use ottla_metadata::RecoveryState;
+use ottla_storage::time::MonoMillis;
 
 use super::*;
+use crate::follow_ups::FollowUps;
 
 /// A cluster of three brokers in which broker 2 leads "t", because the preferred replica 1 was temporarily fenced.
 fn led_by_another(settings: Settings) -> World {
@@ -139,5 +141,57 @@ fn preferred_leaders_are_elected_automatically_unless_disabled() {
         assert_eq!(world.partition("t", 0).leader, Some(broker(leader)));
         let again = world.decide(&Command::Balance(None));
         assert!(again.records.is_empty() && again.is_last);
+    }
+}
+
+/// Lets the timers see the cluster at this second, runs the commands that are due, and returns the leader of "t".
+fn leader_at(world: &mut World, timers: &mut FollowUps, second: u64) -> i32 {
+    let now = MonoMillis::ZERO.saturating_add(Duration::from_secs(second));
+    timers.observe(now, &world.settings, &world.image);
+    for command in timers.take_due(now) {
+        world.run(command);
+    }
+    world.partition("t", 0).leader.unwrap().get()
+}
+
+#[test]
+fn a_leader_returns_after_30_seconds_in_sync_unless_the_operator_has_set_otherwise() {
+    for (key, value, last_leader) in [
+        ("auto.leader.rebalance.enable", "true", 1),
+        ("auto.leader.rebalance.enable", "false", 2),
+        ("leader.imbalance.check.interval.seconds", "300", 2),
+    ] {
+        let given = NodeConfig::load(&Sources {
+            flags: [(key.to_owned(), value.to_owned())].into(),
+            ..Sources::default()
+        });
+        let mut world = led_by_another(Settings::new(&given.unwrap()));
+        let mut timers = FollowUps::default();
+        catch_up(&mut world);
+        assert_eq!(leader_at(&mut world, &mut timers, 0), 2);
+        // Falling behind starts the time again.
+        reassignments::sync(&mut world, &[2, 3]);
+        assert_eq!(leader_at(&mut world, &mut timers, 10), 2);
+        catch_up(&mut world);
+        for (second, expected) in [(20, 2), (49, 2), (50, last_leader)] {
+            let leader = leader_at(&mut world, &mut timers, second);
+            assert_eq!(leader, expected, "{key}={value} at {second}");
+        }
+    }
+}
+
+#[test]
+fn no_leadership_returns_early_to_a_broker_that_lags_in_another_topic() {
+    let mut world = led_by_another(Settings {
+        return_delay: Some(RETURN_DELAY),
+        ..settings()
+    });
+    world.create_one(sized("other", 1, 3)).unwrap();
+    world.change(1, BrokerState::Fenced);
+    world.change(1, BrokerState::Unfenced);
+    catch_up(&mut world);
+    let mut timers = FollowUps::default();
+    for second in [0, 100] {
+        assert_eq!(leader_at(&mut world, &mut timers, second), 2);
     }
 }

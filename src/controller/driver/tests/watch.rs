@@ -302,11 +302,23 @@ fn a_registration_that_waits_for_a_probe_is_answered_when_the_leadership_ends() 
 /// The controller elects preferred leaders without a request from a client.
 #[test]
 fn preferred_leaders_are_elected_periodically() {
-    let often = Settings {
+    assert_leadership_returns(Settings {
         balance_interval: SHORT,
         ..settings()
-    };
-    with_settings(often, |world| async move {
+    });
+}
+
+#[test]
+fn leaderships_go_back_without_the_periodic_balancing() {
+    assert_leadership_returns(Settings {
+        balance_interval: Duration::from_hours(24),
+        return_delay: Some(SHORT),
+        ..settings()
+    });
+}
+
+fn assert_leadership_returns(settings: Settings) {
+    with_settings(settings, |world| async move {
         let epoch = world.let_in(2).await;
         let other = world.let_in(3).await;
         let mut topic = CreateTopics::with_defaults("t");

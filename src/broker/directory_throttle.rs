@@ -1,0 +1,72 @@
+//! Asks the controller to remove the throttle of this broker's moves between directories, because only the broker sees them end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_config::move_throttle::{DIRECTORY_RATE, END, MARKER};
+use ottla_metadata::{ConfigResource, ImageVersion};
+use ottla_security::principal;
+use ottla_wire::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+
+use crate::Broker;
+use crate::context::ConnectionContext;
+use crate::core::Core;
+use crate::dispatch::Dispatcher;
+
+/// The interval between checks. A client sets the throttle before it starts the moves, so two checks in a row must find no move.
+const STEP: Duration = Duration::from_secs(3);
+/// Kafka's code of the config resource type `BROKER`.
+const BROKER: i8 = 4;
+/// Kafka's code of the config operation `SET`.
+const SET: i8 = 0;
+
+/// Runs until the node stops. It must run inside a `LocalSet`.
+pub async fn run(broker: Arc<Broker>) {
+    let resource = ConfigResource::Broker(broker.id);
+    let core = Core::start();
+    let mut applied = broker.applied.subscribe();
+    loop {
+        let is_throttled = broker
+            .metadata
+            .load()
+            .move_throttle(&resource, DIRECTORY_RATE)
+            .is_some();
+        // A starting broker resumes its moves when it applies its first image.
+        let has_resumed = *applied.borrow_and_update() > ImageVersion::default();
+        if !(is_throttled && has_resumed) {
+            if applied.changed().await.is_err() {
+                return;
+            }
+            continue;
+        }
+        let was_idle = is_idle(&broker);
+        tokio::time::sleep(STEP).await;
+        if was_idle && is_idle(&broker) {
+            let connection = ConnectionContext::of_node(principal::NODE);
+            let dispatcher = Dispatcher::new(broker.clone(), core.clone(), connection);
+            // If the request fails, the next check repeats it.
+            dispatcher.ask(&removal(&broker)).await;
+        }
+    }
+}
+
+fn is_idle(broker: &Broker) -> bool {
+    broker.replicas.directory_moves().futures().is_empty()
+}
+
+fn removal(broker: &Broker) -> IncrementalAlterConfigsRequest<'static> {
+    IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: BROKER,
+            resource_name: broker.id.to_string().into(),
+            configs: vec![AlterableConfig {
+                name: MARKER.into(),
+                config_operation: SET,
+                value: Some(END.into()),
+            }],
+        }],
+        validate_only: false,
+    }
+}

@@ -1,0 +1,124 @@
+//! Tests which throttles the controller removes, and when.
+
+use ottla_config::move_throttle::{BEGIN, DIRECTORY_RATE, END, LEADERS, MARKER, RATES};
+use ottla_storage::time::MonoMillis;
+
+use super::reassignments::{move_to, sync, with_replicas};
+use super::*;
+use crate::follow_ups::FollowUps;
+
+const RATE: &str = RATES[0];
+
+/// Sets a list for the topic "t", or any other key for broker 1.
+fn setting(key: &str, value: &str, is_for_move: bool) -> Command {
+    let resource = if key == LEADERS {
+        NamedResource::Topic("t".to_owned())
+    } else {
+        NamedResource::Broker("1".to_owned())
+    };
+    let set = |key: &str, value: &str| (key.to_owned(), ConfigOp::Set(Some(value.to_owned())));
+    let mut ops = vec![set(key, value)];
+    ops.extend(is_for_move.then(|| set(MARKER, BEGIN)));
+    let change = ConfigChange::Incremental(ops);
+    Command::AlterConfigs(AlterConfigs {
+        resources: vec![AlterResource { resource, change }],
+        validate_only: false,
+    })
+}
+
+/// Sets the values in `steps` one after the other. A move sets those that start with `+`, and an operator the others.
+fn set(world: &mut World, key: &str, steps: &str) {
+    for step in steps.split(' ') {
+        let command = setting(key, step.trim_start_matches('+'), step.starts_with('+'));
+        assert_eq!(world.run(command), Outcome::AlterConfigs(vec![Ok(())]));
+    }
+}
+
+fn after_check(world: &mut World, key: &str) -> Option<String> {
+    world.run(Command::EndThrottles);
+    let mut configs = world.image.configs().iter();
+    configs.find_map(|(_, values)| values.get(key).cloned())
+}
+
+#[test]
+fn only_what_a_move_has_set_is_removed() {
+    for (key, steps, left) in [
+        (RATE, "+5", None),
+        (RATE, "+5 +6", None),
+        (RATE, "9", Some("9")),
+        (RATE, "9 +9", Some("9")),
+        (RATE, "9 +5 +6", Some("9")),
+        (RATE, "9 +5 7", Some("7")),
+        (RATE, "+5 7 +6", Some("7")),
+        (LEADERS, "+0:1 +0:1,0:2", None),
+        (LEADERS, "* +*", Some("*")),
+        (LEADERS, "0:1 +*", Some("0:1")),
+        (LEADERS, "+0:1 *", Some("*")),
+        (LEADERS, "0:1 +0:1,0:2 0:1,0:2,0:3", Some("0:1,0:3")),
+    ] {
+        let mut world = with_replicas(&[1]);
+        set(&mut world, key, steps);
+        assert_eq!(after_check(&mut world, key).as_deref(), left, "{steps}");
+        assert_eq!(world.image.move_throttles().count(), 0, "{steps}");
+    }
+}
+
+#[test]
+fn a_throttle_lasts_as_long_as_a_move_runs_or_a_decommission_needs_one() {
+    let mut world = with_replicas(&[1]);
+    set(&mut world, LEADERS, "+*");
+    set(&mut world, RATE, "+5");
+    let remaining =
+        |world: &mut World| [LEADERS, RATE].map(|key| after_check(world, key).is_some());
+    set(&mut world, "broker.assignments", "none");
+    assert_eq!(remaining(&mut world), [true, true]);
+    set(&mut world, "broker.assignments", "all");
+    move_to(&mut world, &[1, 2]);
+    assert_eq!(remaining(&mut world), [true, true]);
+    sync(&mut world, &[1, 2]);
+    assert_eq!(remaining(&mut world), [false, false]);
+}
+
+#[test]
+fn the_throttle_of_a_deleted_topic_is_forgotten() {
+    let mut world = with_replicas(&[1]);
+    set(&mut world, LEADERS, "0:1 +*");
+    let id = world.topic("t").id().to_bytes();
+    world.apply(vec![Record::TopicRemoval { id }]);
+    assert_eq!(after_check(&mut world, LEADERS), None);
+    assert_eq!(world.image.move_throttles().count(), 0);
+}
+
+#[test]
+fn the_rate_between_directories_ends_only_on_request() {
+    let mut world = with_replicas(&[1]);
+    set(&mut world, DIRECTORY_RATE, "9 +5");
+    assert_eq!(after_check(&mut world, DIRECTORY_RATE).unwrap(), "5");
+    set(&mut world, MARKER, END);
+    assert_eq!(after_check(&mut world, DIRECTORY_RATE).unwrap(), "9");
+}
+
+#[test]
+fn a_lower_level_keeps_the_throttle_and_refuses_the_marker() {
+    let mut world = with_replicas(&[1]);
+    set(&mut world, RATE, "+5");
+    let mut world = world.at_level(Feature::MoveThrottles.level() - 1);
+    world.run(setting(RATE, "6", true));
+    assert_eq!(after_check(&mut world, RATE).unwrap(), "5");
+}
+
+#[test]
+fn a_new_throttle_postpones_the_check() {
+    let at = |second| MonoMillis::ZERO.saturating_add(Duration::from_secs(second));
+    let mut world = with_replicas(&[1]);
+    set(&mut world, RATE, "+5");
+    let mut timers = FollowUps::default();
+    timers.observe(at(0), &world.settings, &world.image);
+    assert_eq!(timers.next_deadline(), at(5));
+    timers.note(at(4), &world.image, &setting(RATE, "5", true));
+    assert!(timers.take_due(at(8)).is_empty());
+    assert!(matches!(
+        timers.take_due(at(9))[..],
+        [Command::EndThrottles]
+    ));
+}

@@ -1,0 +1,130 @@
+//! Removes the throttles that moves have set, once those moves are over.
+//!
+//! - Only a request with the [`MARKER`] sets such a throttle. The controller never removes any other.
+//! - A topic's lists of replicas end when none of its partitions moves or has a replica on a broker that is being decommissioned.
+//! - A broker has one rate for all topics, so the rates end when no throttled topic moves.
+//! - The metadata do not show moves between directories. Their rate ends when the broker asks for that, or leaves the cluster.
+
+use ottla_config::move_throttle::{DIRECTORY_RATE, FOLLOWERS, LEADERS, MARKER, RATES};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::image::{Assignments, MoveThrottle};
+use ottla_metadata::record::Record;
+use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, TopicId};
+
+use crate::command::{ConfigChange, ConfigOp};
+
+/// Whether the change sets the marker to `value`. Below its feature level, the marker is an unknown key like any other.
+pub(crate) fn is_marked(image: &MetadataImage, change: &ConfigChange, value: &str) -> bool {
+    let mut assigned = assignments(change);
+    image.supports(Feature::MoveThrottles) && assigned.any(|it| it == (MARKER, value))
+}
+
+/// The keys that an incremental change sets, with their values.
+fn assignments(change: &ConfigChange) -> impl Iterator<Item = (&str, &str)> {
+    let ops: &[(String, ConfigOp)] = match change {
+        ConfigChange::Incremental(ops) => ops,
+        ConfigChange::Replace(_) => &[],
+    };
+    ops.iter().filter_map(|(key, op)| match op {
+        ConfigOp::Set(Some(value)) => Some((key.as_str(), value.as_str())),
+        _ => None,
+    })
+}
+
+/// Returns the records that attribute the throttles in `change` to moves. `new` holds the resource's configs after the change.
+pub(super) fn begin(
+    image: &MetadataImage,
+    resource: &ConfigResource,
+    change: &ConfigChange,
+    new: &Overrides,
+) -> Vec<Record> {
+    let mut records = Vec::new();
+    for (key, _) in assignments(change) {
+        let is_throttle = RATES.contains(&key) || [LEADERS, FOLLOWERS].contains(&key);
+        if is_throttle && let Some(value) = new.get(key) {
+            let throttle = MoveThrottle {
+                previous: without_moves(image, resource, key),
+                value: value.clone(),
+            };
+            if image.move_throttle(resource, key) != Some(&throttle) {
+                records.push(MoveThrottle::record(resource, key, Some(throttle)));
+            }
+        }
+    }
+    records
+}
+
+/// Returns the records for a request that asks to end the throttles of `resource`.
+pub(super) fn end(image: &MetadataImage, resource: &ConfigResource) -> Vec<Record> {
+    if *resource == ConfigResource::Cluster {
+        end_finished(image)
+    } else if image.move_throttle(resource, DIRECTORY_RATE).is_some() {
+        undo(image, resource, DIRECTORY_RATE)
+    } else {
+        Vec::new()
+    }
+}
+
+/// Returns the records that remove the throttles of all moves that are over.
+pub(super) fn end_finished(image: &MetadataImage) -> Vec<Record> {
+    let are_rates_needed = image.configs().iter().any(|(resource, values)| {
+        let is_throttled = values.contains_key(LEADERS) || values.contains_key(FOLLOWERS);
+        is_throttled && matches!(resource, ConfigResource::Topic(id) if is_moving(image, *id))
+    });
+    let mut records = Vec::new();
+    for (resource, key) in image.move_throttles() {
+        let is_needed = match resource {
+            ConfigResource::Topic(id) => is_moving(image, *id),
+            ConfigResource::Broker(id) if key == DIRECTORY_RATE => {
+                image.brokers().find(*id).is_some()
+            }
+            _ => are_rates_needed,
+        };
+        if !is_needed {
+            records.extend(undo(image, resource, key));
+        }
+    }
+    records
+}
+
+/// Whether a partition of the topic is being reassigned, or is about to leave a decommissioned broker.
+fn is_moving(image: &MetadataImage, topic: TopicId) -> bool {
+    let Some(topic) = image.topics().by_id(topic) else {
+        return false;
+    };
+    let is_leaving = |id: &BrokerId| image.assignments(*id) == Assignments::Nothing;
+    topic.partitions().any(|(_, partition)| {
+        partition.is_reassigning() || partition.replicas.iter().any(is_leaving)
+    })
+}
+
+fn undo(image: &MetadataImage, resource: &ConfigResource, key: &str) -> Vec<Record> {
+    let mut records = Vec::new();
+    let value = without_moves(image, resource, key);
+    if value.as_ref() != current(image, resource, key) {
+        records.push(Record::Config {
+            resource: resource.to_record(),
+            key: key.to_owned(),
+            value,
+        });
+    }
+    records.push(MoveThrottle::record(resource, key, None));
+    records
+}
+
+/// The value that a setting would have if no move had changed it.
+fn without_moves(image: &MetadataImage, resource: &ConfigResource, key: &str) -> Option<String> {
+    let value = current(image, resource, key)?;
+    match image.move_throttle(resource, key) {
+        Some(throttle) => throttle.undone(value),
+        None => Some(value.clone()),
+    }
+}
+
+fn current<'a>(
+    image: &'a MetadataImage,
+    resource: &ConfigResource,
+    key: &str,
+) -> Option<&'a String> {
+    image.configs().find(resource)?.get(key)
+}

@@ -1,0 +1,83 @@
+//! Schedules the commands that complete earlier changes: the return of leaderships, and the removal of throttles. Pure.
+//!
+//! The timers exist only in the controller's memory, so a new controller starts them again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_config::move_throttle::BEGIN;
+use ottla_metadata::image::{Assignments, Vacancy};
+use ottla_metadata::{BrokerId, BrokerImage, MetadataImage};
+use ottla_storage::time::MonoMillis;
+
+use crate::decide::throttles::is_marked;
+use crate::{Command, Settings};
+
+/// The delay of a check for unneeded throttles. A client sets a throttle before it starts the moves, and has this long to start them.
+const THROTTLE_DELAY: Duration = Duration::from_secs(5);
+
+/// The times at which the commands are due.
+#[derive(Debug, Default)]
+pub(crate) struct FollowUps {
+    return_at: BTreeMap<BrokerId, MonoMillis>,
+    throttles_at: Option<MonoMillis>,
+}
+
+impl FollowUps {
+    /// Starts and cancels timers after a change of the metadata.
+    pub(crate) fn observe(&mut self, now: MonoMillis, settings: &Settings, image: &MetadataImage) {
+        if self.throttles_at.is_none() && image.move_throttles().next().is_some() {
+            self.throttles_at = Some(now.saturating_add(THROTTLE_DELAY));
+        }
+        let Some(delay) = settings.return_delay else {
+            return;
+        };
+        let running = std::mem::take(&mut self.return_at);
+        for broker in image.brokers().iter() {
+            if awaits_leaderships(image, broker) {
+                let at = running.get(&broker.id).copied();
+                self.return_at
+                    .insert(broker.id, at.unwrap_or_else(|| now.saturating_add(delay)));
+            }
+        }
+    }
+
+    /// Postpones the check of throttles if the command has set one.
+    pub(crate) fn note(&mut self, now: MonoMillis, image: &MetadataImage, command: &Command) {
+        if let Command::AlterConfigs(command) = command
+            && command
+                .resources
+                .iter()
+                .any(|it| is_marked(image, &it.change, BEGIN))
+        {
+            self.throttles_at = Some(now.saturating_add(THROTTLE_DELAY));
+        }
+    }
+
+    /// When the next command is due.
+    pub(crate) fn next_deadline(&self) -> MonoMillis {
+        let deadlines = self.return_at.values().copied().chain(self.throttles_at);
+        deadlines.min().unwrap_or(MonoMillis::MAX)
+    }
+
+    /// Returns the commands that are due. If one has no effect, the next change of the metadata starts its timer again.
+    pub(crate) fn take_due(&mut self, now: MonoMillis) -> Vec<Command> {
+        let brokers = self.return_at.extract_if(.., |_, at| *at <= now);
+        let mut due: Vec<_> = brokers.map(|(id, _)| Command::ReturnLeaders(id)).collect();
+        if self.throttles_at.take_if(|at| *at <= now).is_some() {
+            due.push(Command::EndThrottles);
+        }
+        due
+    }
+}
+
+/// Whether the broker is healthy and in sync, but other brokers lead partitions that prefer it.
+fn awaits_leaderships(image: &MetadataImage, broker: &BrokerImage) -> bool {
+    let load = image.topics().load(broker.id);
+    load.displaced > 0
+        && load.lagging == 0
+        && broker.is_active()
+        && image.ailment(broker.id).is_none()
+        && image.vacancy(broker.id) != Vacancy::Full
+        && image.assignments(broker.id) == Assignments::All
+}

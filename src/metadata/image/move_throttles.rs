@@ -1,0 +1,106 @@
+//! Remembers which throttle settings belong to moves, so that the controller can remove those and no others.
+//!
+//! The throttles themselves are Kafka's ordinary configs, which operators and other tools set too.
+
+use std::collections::BTreeSet;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::cow_map::CowMap;
+use super::{Condition, ConfigResource, Digest, MetadataImage, RecordError};
+use crate::record::{Record, Resource};
+
+/// The change that moves have made to one throttle setting, which is a rate or a list of replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct MoveThrottle {
+    /// The value without the moves, if the setting had one.
+    pub previous: Option<String>,
+    /// The value that the latest move has set.
+    pub value: String,
+}
+
+/// Records or forgets the [`MoveThrottle`] of one setting.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct MoveThrottleChange {
+    pub resource: Resource,
+    pub key: String,
+    pub throttle: Option<MoveThrottle>,
+}
+
+impl MoveThrottle {
+    /// The record that remembers `throttle` for a setting. `None` forgets the setting.
+    pub fn record(resource: &ConfigResource, key: &str, throttle: Option<Self>) -> Record {
+        let change = MoveThrottleChange {
+            resource: resource.to_record(),
+            key: key.to_owned(),
+            throttle,
+        };
+        Condition::MoveThrottle(Box::new(change)).into()
+    }
+
+    /// The setting's value once the change is undone. Anything that an operator has set in the meantime stays.
+    pub fn undone(&self, current: &str) -> Option<String> {
+        if current == self.value {
+            return self.previous.clone();
+        }
+        let mut added: BTreeSet<&str> = self.value.split(',').collect();
+        for item in self.previous.iter().flat_map(|list| list.split(',')) {
+            added.remove(item);
+        }
+        let kept: Vec<&str> = current
+            .split(',')
+            .filter(|item| !added.contains(item))
+            .collect();
+        (!kept.is_empty()).then(|| kept.join(","))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct MoveThrottlesImage {
+    by_setting: CowMap<(ConfigResource, String), MoveThrottle>,
+    digest: u64,
+}
+
+impl MoveThrottlesImage {
+    pub(super) fn set(&mut self, change: &MoveThrottleChange) -> Result<(), RecordError> {
+        let resource = ConfigResource::from_record(&change.resource)
+            .ok_or(RecordError::Field("config resource"))?;
+        let setting = (resource.clone(), change.key.clone());
+        let old = match &change.throttle {
+            Some(throttle) => self.by_setting.insert(setting, throttle.clone()),
+            None => self.by_setting.remove(&setting),
+        };
+        let record = |throttle| MoveThrottle::record(&resource, &change.key, Some(throttle));
+        let new = change.throttle.clone();
+        self.digest = Digest::replace_in(self.digest, [old.map(record), new.map(record)]);
+        Ok(())
+    }
+
+    /// `None` without throttles, so that older releases compute the same digest of the image.
+    pub(super) fn digest(&self) -> Option<u64> {
+        self.by_setting.iter().next().map(|_| self.digest)
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        self.by_setting.iter().map(|((resource, key), throttle)| {
+            MoveThrottle::record(resource, key, Some(throttle.clone()))
+        })
+    }
+}
+
+impl MetadataImage {
+    /// The settings that moves have changed, each as a resource and a key. The resource may no longer exist.
+    pub fn move_throttles(&self) -> impl Iterator<Item = &(ConfigResource, String)> {
+        self.conditions
+            .throttles
+            .by_setting
+            .iter()
+            .map(|(setting, _)| setting)
+    }
+
+    /// The change that moves have made to a setting, if any.
+    pub fn move_throttle(&self, resource: &ConfigResource, key: &str) -> Option<&MoveThrottle> {
+        let setting = (resource.clone(), key.to_owned());
+        self.conditions.throttles.by_setting.find(&setting)
+    }
+}
