@@ -104,6 +104,8 @@ pub struct SecurityConfig {
     pub https: Option<TlsConfig>,
     /// Holds the secret that nodes prove to each other.
     pub secret_file: Option<PathBuf>,
+    /// Holds a second secret that the node accepts while the secret is being changed.
+    pub alternate_secret_file: Option<PathBuf>,
     /// The cluster is on its way from plain to secured.
     pub allows_unauthenticated_nodes: bool,
     /// `None`: everybody may do everything.
@@ -180,6 +182,9 @@ impl SecurityConfig {
             quorum,
             https: https.transpose()?,
             secret_file,
+            alternate_secret_file: settings
+                .value(security_keys::CLUSTER_SECRET_ALTERNATE_FILE)
+                .map(PathBuf::from),
             allows_unauthenticated_nodes,
             authorizer: authorizer(&settings),
             administrator: administrator(&settings)?,

@@ -61,6 +61,9 @@ keys! {
     pub(crate) CLUSTER_ALLOW_UNAUTHENTICATED_NODES = key("cluster.allow.unauthenticated.nodes", Kind::Boolean).default("false")
         .doc("Allows connections between nodes with or without TLS and the cluster secret. Set it only while you add security to \
               a running cluster.");
+    pub(crate) CLUSTER_SECRET_ALTERNATE_FILE = key("cluster.secret.alternate.file", Kind::String)
+        .doc("A file with a second secret that this node accepts, but does not use itself. Set it only while you change the secret \
+              in cluster.secret.file.");
     pub(crate) CLUSTER_SECRET_FILE = key("cluster.secret.file", Kind::String)
         .doc("A file with a secret of at least 16 bytes that all nodes share and use to authenticate each other.");
     pub(crate) CONFIG_PROVIDERS = key("config.providers", Kind::List).default("")

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use ottla_config::SecurityConfig;
 use ottla_metadata::credential::{Credential, ScramHash};
 
 use super::scram::{ITERATIONS, SaltedPassword};
@@ -19,9 +20,31 @@ const BYTES_MIN: usize = 16;
 pub struct NodeSecret {
     pub(super) salted: SaltedPassword,
     pub(super) credential: Credential,
+    /// A second secret that peers may prove while the secret is being changed.
+    pub(super) alternate: Option<Credential>,
 }
 
 impl NodeSecret {
+    /// Reads the secrets that a node's settings name.
+    pub(super) fn of_node(config: &SecurityConfig) -> Result<Option<Self>, SetupError> {
+        let read = |path: &Path| {
+            files::warn_if_public(path);
+            Self::read(path)
+        };
+        let mut secret = config.secret_file.as_deref().map(read).transpose()?;
+        if let Some(path) = config.alternate_secret_file.as_deref() {
+            let Some(secret) = &mut secret else {
+                let problem = "has no effect without cluster.secret.file: set both, or neither";
+                return Err(SetupError::content(
+                    "cluster.secret.alternate.file",
+                    problem,
+                ));
+            };
+            secret.alternate = Some(read(path)?.credential);
+        }
+        Ok(secret)
+    }
+
     /// # Errors
     /// The file can't be read, or the secret is too short.
     pub fn read(path: &Path) -> Result<Self, SetupError> {
@@ -36,6 +59,10 @@ impl NodeSecret {
         let iterations = *ITERATIONS.start();
         let salted = SaltedPassword::derive(HASH, secret.as_bytes(), SALT, iterations);
         let credential = salted.credential(SALT, iterations);
-        Ok(Self { salted, credential })
+        Ok(Self {
+            salted,
+            credential,
+            alternate: None,
+        })
     }
 }

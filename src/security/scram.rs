@@ -169,6 +169,15 @@ impl Server {
     /// # Errors
     /// The client has not proven the password.
     pub fn verify(&self, message: &[u8]) -> Result<Vec<u8>, ScramError> {
+        self.verify_with(&self.credential, message)
+    }
+
+    /// Like [`Self::verify`], for a credential that has the salt and the iterations of the challenge.
+    pub(crate) fn verify_with(
+        &self,
+        credential: &Credential,
+        message: &[u8],
+    ) -> Result<Vec<u8>, ScramError> {
         let (signed, proof) = text(message)?
             .rsplit_once(",p=")
             .ok_or(ScramError::Malformed)?;
@@ -181,23 +190,13 @@ impl Server {
             return Err(ScramError::Nonce);
         }
         let transcript = format!("{},{signed}", self.transcript);
-        let signature = sign(
-            self.hash,
-            &self.credential.stored_key,
-            transcript.as_bytes(),
-        );
+        let signature = sign(self.hash, &credential.stored_key, transcript.as_bytes());
         let proof = decode(proof)?;
         let stored_key = hashed(self.hash, &xor(&proof, &signature));
-        if proof.len() != signature.len()
-            || !bool::from(stored_key.ct_eq(&self.credential.stored_key))
-        {
+        if proof.len() != signature.len() || !bool::from(stored_key.ct_eq(&credential.stored_key)) {
             return Err(ScramError::Proof);
         }
-        Ok(server_final(
-            self.hash,
-            &self.credential.server_key,
-            &transcript,
-        ))
+        Ok(server_final(self.hash, &credential.server_key, &transcript))
     }
 }
 

@@ -71,15 +71,11 @@ impl Security {
         problems: &Problems,
     ) -> Result<Arc<Self>, SetupError> {
         let config = &node.security;
-        let secret = config
-            .secret_file
-            .as_deref()
-            .inspect(|path| files::warn_if_public(path));
         let mut builder = Builder {
             config,
             metadata,
             problems,
-            secret: secret.map(NodeSecret::read).transpose()?.map(Arc::new),
+            secret: NodeSecret::of_node(config)?.map(Arc::new),
             renewal: Renewal::new(node, metadata.clone()),
             reloader: None,
         };

@@ -180,13 +180,24 @@ impl Users {
             }
             State::Proof(server, user, identity) => match server.verify(message) {
                 Ok(signature) => Ok(Step::Done(signature, identity)),
-                Err(scram::ScramError::Proof) if principal::is_node(&identity.principal) => Err(
-                    Refusal("its cluster.secret.file differs from this node's".to_owned()),
+                Err(scram::ScramError::Proof) if principal::is_node(&identity.principal) => Ok(
+                    Step::Done(self.verify_alternate(&server, message)?, identity),
                 ),
                 Err(error) => Err(Refusal::of_user(&user, error)),
             },
             State::Refused(refusal) => Err(refusal),
         }
+    }
+
+    /// Checks a node's proof against the alternate secret, and returns the server's signature.
+    fn verify_alternate(&self, server: &scram::Server, message: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let alternate = self
+            .node_secret
+            .as_ref()
+            .and_then(|it| it.alternate.as_ref());
+        alternate
+            .and_then(|credential| server.verify_with(credential, message).ok())
+            .ok_or_else(|| Refusal("its cluster.secret.file differs from this node's".to_owned()))
     }
 
     fn challenge(&self, mechanism: Mechanism, message: &[u8]) -> Result<Step, Refusal> {

@@ -137,6 +137,13 @@ impl NodeConfig {
                 )
             }));
         }
+        if security.alternate_secret_file.is_some() {
+            warnings.push(
+                "cluster.secret.alternate.file is set, so two secrets give full access: remove it once every node logs in \
+                 with the new one"
+                    .to_owned(),
+            );
+        }
         if security.allows_unauthenticated_nodes {
             warnings.push(
                 "cluster.allow.unauthenticated.nodes=true: anybody can act as a node; remove it once \

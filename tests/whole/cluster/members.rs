@@ -2,7 +2,7 @@
 
 use ottla_jepsen::launch::{NodeCommand, NodeProcess};
 
-use crate::lab::{Lab, PATIENCE, at, until};
+use crate::lab::{Lab, PATIENCE, at, named, until};
 
 impl Lab {
     /// How a node with the data directory of `number` joins through node 1.
@@ -63,6 +63,34 @@ fn a_node_joins_only_with_the_secret_of_the_cluster() {
     let _member = lab.joiner(5).start().unwrap();
     assert_logs(&stranger, "the same secret");
     lab.until_live(&[1, 2, 3, 1001]);
+}
+
+/// Each rolling restart of a change of the secret mixes the nodes of two steps. In the second one, they log in with different secrets.
+#[test]
+fn nodes_work_together_while_their_secret_is_changed() {
+    let mut lab = Lab::three();
+    for name in ["old", "next", "wrong"] {
+        lab.write(name, format!("the {name} secret of the nodes"));
+    }
+    for (id, own, alternate) in [(1, "old", "next"), (2, "next", "old"), (3, "next", "old")] {
+        let setting = format!(
+            "cluster.secret.alternate.file={}",
+            lab.path(alternate).display()
+        );
+        lab.commands[at(id)] = lab
+            .command(id, &named(&lab.quorum))
+            .arguments(["--config", &setting, "--secret-file"])
+            .arguments([lab.path(own)]);
+    }
+    lab.start_all();
+    lab.run("topic create t -p 3 -r 3 -c min.insync.replicas=3", "");
+    for partition in 0..3 {
+        lab.run(&format!("produce t --partition {partition}"), "a\n");
+    }
+    for (secret, is_accepted) in [("old", true), ("next", true), ("wrong", false)] {
+        let done = lab.try_run(&format!("topic list --secret-file {secret}"), "");
+        assert_eq!(done.code() == 0, is_accepted, "{secret}: {}", done.stderr());
+    }
 }
 
 #[test]
