@@ -30,7 +30,9 @@ pub(super) use self::plan::without as plan_without;
 pub(super) use self::release::{
     Finished, forgotten as forgotten_throttles, release as unthrottle, wholly_throttled,
 };
-pub(super) use self::throttle::{is_limited, set_for as throttle_topics};
+pub(super) use self::throttle::{
+    ends_by_itself as throttle_ends_by_itself, is_limited, set_for as throttle_topics,
+};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

@@ -14,7 +14,8 @@ use super::assignments;
 use crate::dry_run::DryRun;
 use crate::output::OutputFormat;
 use crate::reassign::{
-    Finished, is_limited, plan_without, progress, throttle_topics, unthrottle, wholly_throttled,
+    Finished, is_limited, plan_without, progress, throttle_ends_by_itself, throttle_topics,
+    unthrottle, wholly_throttled,
 };
 use crate::{Connect, confirm, say, value};
 
@@ -33,8 +34,7 @@ pub(crate) struct Options {
     /// as 50MiB; in-sync replicas are not throttled
     #[arg(long, value_name = "SIZE", value_parser = value::rate)]
     throttle: Option<u64>,
-    /// Wait until the broker has left, then remove the throttle; the reassignments continue if you
-    /// interrupt the command
+    /// Wait until the broker has left; the reassignments continue if you interrupt the command
     #[arg(long)]
     wait: bool,
     /// Start even if the other brokers appear to have too little disk space
@@ -87,6 +87,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         )?;
     }
     client.avoid(id);
+    let ends_by_itself = throttle_ends_by_itself(&mut client).await?;
     if let Some(rate) = options.throttle {
         throttle_topics(&mut client, &topics, rate).await?;
     }
@@ -95,6 +96,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
             unthrottle(&mut client, finished).await?;
         }
         return Err(refusal);
+    }
+    if ends_by_itself && let Some(rate) = options.throttle {
+        throttle_topics(&mut client, &topics, rate).await?;
     }
     say(&format!(
         "the replicas of broker {id} are moving to other brokers: {summary}"
@@ -107,7 +111,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         say(&format!(
             "broker {id} has left the cluster, and its node exits: its data is no longer needed"
         ));
-    } else if is_throttled {
+    } else if is_throttled && !ends_by_itself {
         say(&format!(
             "the throttle stays after the broker has left: `ottla broker decommission {id} --wait` waits for that and removes it"
         ));

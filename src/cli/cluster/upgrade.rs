@@ -6,7 +6,7 @@
 
 use std::io::{self, Write};
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use ottla_client::Client;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::record::FEATURE;
@@ -49,6 +49,18 @@ struct Upgrade {
 
 /// The cluster's feature level, and the highest one that the broker supports.
 pub(crate) async fn levels(client: &mut Client) -> Result<(i16, i16)> {
+    reported_levels(client).await?.with_context(|| {
+        format!("the broker does not report the feature {FEATURE}, so it is not an ottla broker: check --bootstrap")
+    })
+}
+
+/// Whether the cluster has the feature. A Kafka cluster has none.
+pub(crate) async fn supports(client: &mut Client, feature: Feature) -> Result<bool> {
+    let levels = reported_levels(client).await?;
+    Ok(levels.is_some_and(|(level, _)| level >= feature.level().cast_signed()))
+}
+
+async fn reported_levels(client: &mut Client) -> Result<Option<(i16, i16)>> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -59,16 +71,14 @@ pub(crate) async fn levels(client: &mut Client) -> Result<(i16, i16)> {
     answer.check(versions.error_code)?;
     let mut supported = versions.supported_features.iter();
     let Some(supported) = supported.find(|feature| feature.name == FEATURE) else {
-        bail!(
-            "the broker does not report the feature {FEATURE}, so it is not an ottla broker: check --bootstrap"
-        );
+        return Ok(None);
     };
     let mut finalized = versions.finalized_features.iter();
     let finalized = finalized.find(|feature| feature.name == FEATURE);
-    Ok((
+    Ok(Some((
         finalized.map_or(0, |feature| feature.max_version_level),
         supported.max_version,
-    ))
+    )))
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {

@@ -16,6 +16,7 @@ use super::plan_file::{PlanFile, Target};
 use super::release::{Finished, is_any_throttled, release};
 use super::status::{PAUSE, Status};
 use super::{check, directories, throttle, verify};
+use crate::dry_run::DryRun;
 use crate::output::print;
 use crate::{Reporting, say, value};
 
@@ -28,6 +29,8 @@ pub(crate) struct Options {
     #[command(flatten)]
     moving: Moving,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -38,8 +41,7 @@ pub(crate) struct Moving {
     /// replicas are not throttled
     #[arg(long, value_name = "SIZE", value_parser = value::rate)]
     throttle: Option<u64>,
-    /// Wait until the reassignments finish, then remove the throttle; they continue if you
-    /// interrupt the command
+    /// Wait until the reassignments finish; they continue if you interrupt the command
     #[arg(long)]
     pub(super) wait: bool,
     /// Proceed even if a target broker is fenced or has too little disk space, or if a partition
@@ -67,6 +69,16 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
         print(&outcomes, format)?;
         bail!("{failed} of {all} partitions were refused, so nothing was changed");
+    }
+    if options.dry_run.is_on {
+        let mut outcomes = verify::outcomes(&mut client, &targets, refusals).await?;
+        for one in &mut outcomes.partitions {
+            if one.status == "elsewhere" {
+                one.status = "would move";
+            }
+        }
+        options.dry_run.note_unvalidated();
+        return print(&outcomes, format);
     }
     let refusals = moving.begin(&mut client, &layout, &targets).await?;
     let failed = refusals.len();
@@ -114,18 +126,7 @@ impl Moving {
         layout: &Layout,
         targets: &[Target],
     ) -> Result<Refusals> {
-        if let Some(rate) = self.throttle {
-            let copies = targets.iter().filter_map(|target| {
-                let from = layout.partitions.get(&target.name())?.settled();
-                let ongoing = Ongoing::between(&from, &target.replicas);
-                (!ongoing.adding.is_empty()).then(|| (target.name(), ongoing))
-            });
-            let has_directories = targets.iter().any(|one| one.directories().next().is_some());
-            let copies: BTreeMap<_, _> = copies.collect_tree();
-            if has_directories || !copies.is_empty() {
-                throttle::set(client, &copies, has_directories, rate).await?;
-            }
-        }
+        let is_throttled = self.set_throttle(client, layout, targets).await?;
         // Before the replicas are given out, so that new ones are made in the right place.
         let chosen = targets
             .iter()
@@ -146,7 +147,38 @@ impl Moving {
             .collect();
         let answered = moves::alter(client, &wanted).await?.into_iter();
         refusals.extend(answered.filter_map(|(name, refusal)| Some((name, refusal?))));
+        if is_throttled && throttle::ends_by_itself(client).await? {
+            self.set_throttle(client, layout, targets).await?;
+        } else if is_throttled && !self.wait {
+            say(
+                "note: this cluster keeps the throttle after the moves: `ottla reassign throttle --off` removes it",
+            );
+        }
         Ok(refusals)
+    }
+
+    /// Returns whether a throttle was given and anything has to be copied.
+    async fn set_throttle(
+        &self,
+        client: &mut Client,
+        layout: &Layout,
+        targets: &[Target],
+    ) -> Result<bool> {
+        let Some(rate) = self.throttle else {
+            return Ok(false);
+        };
+        let copies = targets.iter().filter_map(|target| {
+            let from = layout.partitions.get(&target.name())?.settled();
+            let ongoing = Ongoing::between(&from, &target.replicas);
+            (!ongoing.adding.is_empty()).then(|| (target.name(), ongoing))
+        });
+        let copies: BTreeMap<_, _> = copies.collect_tree();
+        let has_directories = targets.iter().any(|one| one.directories().next().is_some());
+        if copies.is_empty() && !has_directories {
+            return Ok(false);
+        }
+        throttle::set(client, &copies, has_directories, rate).await?;
+        Ok(true)
     }
 
     /// Waits for moves that were begun, if that is wanted, and has their preferred replicas lead.

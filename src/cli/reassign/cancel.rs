@@ -6,13 +6,15 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use ottla_platform::collect::CollectTree as _;
 
+use super::apply::Refusals;
 use super::check::Obstacle;
 use super::directories;
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
-use super::release::{Finished, release};
+use super::release::release_plan;
+use crate::dry_run::DryRun;
 use crate::output::print;
 use crate::{Reporting, say};
 
@@ -24,6 +26,8 @@ pub(crate) struct Options {
     /// Cancel all reassignments in progress
     #[arg(long, conflicts_with = "plan")]
     all: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -52,7 +56,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
         )
     });
     let local = local.filter(|(name, ..)| is_meant(name));
-    let mut refusals = directories::choose(&client, local.clone()).await?;
+    let mut refusals = if options.dry_run.is_on {
+        Refusals::new()
+    } else {
+        directories::choose(&client, local.clone()).await?
+    };
     let mut cancelled: BTreeSet<_> = local.map(|(name, ..)| name).collect_tree();
     let moving = layout
         .partitions
@@ -76,6 +84,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             Some(obstacle) => {
                 refusals.insert(name.clone(), (obstacle.code(), obstacle.to_string()));
             }
+            None if options.dry_run.is_on => {}
             None => wanted.push((name.clone(), None)),
         }
         cancelled.insert(name.clone());
@@ -86,7 +95,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut outcomes = Outcomes::default();
     for name in planned.as_ref().unwrap_or(&cancelled) {
         let status = if cancelled.contains(name) {
-            "cancelled"
+            options.dry_run.status("cancelled", "would be cancelled")
         } else {
             "not moving"
         };
@@ -103,9 +112,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&outcomes, options.reporting.format())?;
     let silent = directories::silent(&layout.dirs, layout.brokers.keys().copied());
     directories::warn_of(&silent);
-    if silent.is_empty() || !cancelled.is_empty() {
+    if options.dry_run.is_on {
+        options.dry_run.note_unvalidated();
+    } else if silent.is_empty() || !cancelled.is_empty() {
         let names = planned.as_ref().unwrap_or(&cancelled);
-        release(&mut client, Finished::Partitions(names)).await?;
+        release_plan(&mut client, names).await?;
     }
     let (all, failed) = (outcomes.partitions.len(), outcomes.count(&["failed"]));
     if failed > 0 {

@@ -1,11 +1,13 @@
 //! Removes the throttle of moves that are over, and leaves every other throttle in place.
 //!
+//! From feature level 24 on, the controller knows which throttles those are. For Kafka and lower levels, this module works them out.
 //! A broker has one rate for all throttled replicas, so the rates go only with the last list of replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use ottla_client::Client;
+use ottla_config::move_throttle::{END, MARKER};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
@@ -51,7 +53,52 @@ impl Finished<'_> {
     }
 }
 
+/// Removes the throttle of finished moves before the command exits.
 pub(crate) async fn release(client: &mut Client, finished: Finished<'_>) -> Result<()> {
+    if !throttle::ends_by_itself(client).await? {
+        return edit_settings(client, finished).await;
+    }
+    ask_controller(client).await?;
+    let topics = forgotten(client).await?;
+    if !topics.is_empty() {
+        say(&format!(
+            "these topics keep a throttle that was set by hand, by another tool or before an upgrade: {}; \
+             `ottla reassign throttle --off` removes every throttle",
+            listed(&topics)
+        ));
+    }
+    Ok(())
+}
+
+/// Like [`release`], but also removes a throttle that Kafka's tool or an earlier release has set for the partitions of a plan.
+pub(super) async fn release_plan(client: &mut Client, names: &BTreeSet<Name>) -> Result<()> {
+    if throttle::ends_by_itself(client).await? {
+        ask_controller(client).await?;
+        if !is_any_throttled(client, names).await? {
+            return Ok(());
+        }
+    }
+    edit_settings(client, Finished::Partitions(names)).await
+}
+
+/// Has the controller remove now what it would remove within seconds.
+async fn ask_controller(client: &mut Client) -> Result<()> {
+    // Without a throttle, the user needs no permission to change settings.
+    if throttle::rate(client).await?.is_none() {
+        return Ok(());
+    }
+    let end = |name: &str| throttle::change(Kind::Broker, name, [(MARKER, Some(END.to_owned()))]);
+    let mut changes = vec![end("")];
+    let status = Status::ask(client, None).await?;
+    for broker in client.cluster().await?.brokers {
+        if status.are_directories_idle(broker.id) {
+            changes.push(end(&broker.id.to_string()));
+        }
+    }
+    throttle::alter(client, &changes).await
+}
+
+async fn edit_settings(client: &mut Client, finished: Finished<'_>) -> Result<()> {
     let cluster = client.cluster().await?;
     let mut unlimited = BTreeSet::new();
     if let Finished::Departure { broker, .. } = finished {

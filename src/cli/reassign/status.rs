@@ -164,6 +164,12 @@ impl Status {
         !self.directory_moves.is_empty()
     }
 
+    /// Whether the broker has confirmed that it moves nothing between its directories.
+    pub(super) fn are_directories_idle(&self, broker: i32) -> bool {
+        !self.silent_brokers.contains(&broker)
+            && self.directory_moves.iter().all(|it| it.broker != broker)
+    }
+
     pub(super) fn line(&self) -> String {
         let rate = self.throttle_bytes.map(bytes);
         if self.is_empty() {

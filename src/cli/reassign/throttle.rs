@@ -1,24 +1,23 @@
 //! Rates for the copies of moves, in the settings that `kafka-reassign-partitions.sh --throttle` uses.
+//!
+//! From feature level 24 on, the request marks them as belonging to moves, and the controller removes them when those are over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, Topics};
+use ottla_config::move_throttle::{BEGIN, FOLLOWERS, LEADERS, MARKER, RATES};
+use ottla_metadata::feature::Feature;
 use ottla_platform::collect::CollectTree as _;
 
 use super::moves::{self, Name, Ongoing};
 use super::status::Status;
+use crate::cluster::upgrade::supports;
 use crate::configs::{self, Change, Kind};
+use crate::dry_run::DryRun;
+use crate::output::OutputFormat;
 use crate::{Connect, say, value};
 
-/// The last one is for moves between the directories of a broker.
-const RATES: [&str; 3] = [
-    "leader.replication.throttled.rate",
-    "follower.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-];
-pub(super) const LEADERS: &str = "leader.replication.throttled.replicas";
-pub(super) const FOLLOWERS: &str = "follower.replication.throttled.replicas";
 /// Every replica of a topic.
 pub(super) const ALL: &str = "*";
 
@@ -32,6 +31,8 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "rate")]
     off: bool,
     #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
     connect: Connect,
 }
 
@@ -39,6 +40,12 @@ pub(crate) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.connect.client()?;
     let Some(rate) = options.rate else {
+        if options.dry_run.is_on {
+            return options.dry_run.would(
+                "remove the throttles of all brokers and topics",
+                OutputFormat::Table,
+            );
+        }
         // Only here: a default of all brokers is meant to outlast a move.
         set_default(&mut client, None).await?;
         clear(&mut client).await?;
@@ -49,6 +56,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let has_directories = Status::ask(&mut client, None).await?.has_directory_moves();
     if ongoing.is_empty() && !has_directories {
         bail!("no reassignment is running, so there is nothing to throttle");
+    }
+    if options.dry_run.is_on {
+        let change = format!(
+            "limit the moves in progress to {} a second on each broker",
+            value::bytes(rate)
+        );
+        return options.dry_run.would(&change, OutputFormat::Table);
     }
     set(&mut client, &ongoing, has_directories, rate).await?;
     say(&format!(
@@ -134,7 +148,18 @@ async fn limit(
         let configs = keys.clone().map(|key| (key, Some(rate.to_string())));
         changes.push(change(Kind::Broker, &broker.id.to_string(), configs));
     }
+    if ends_by_itself(client).await? {
+        for change in &mut changes {
+            change.configs.push((MARKER, Some(BEGIN.to_owned())));
+        }
+    }
     alter(client, &changes).await
+}
+
+/// Whether the controller removes the throttles of moves. It also removes one whose moves do not start within seconds, so a command sets
+/// its throttle both before and after it starts them.
+pub(crate) async fn ends_by_itself(client: &mut Client) -> Result<bool> {
+    supports(client, Feature::MoveThrottles).await
 }
 
 /// The lowest rate that a broker is held to, if any is.

@@ -12,7 +12,8 @@ use super::directories::{self, Progress};
 use super::moves;
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
-use super::release::{Finished, release};
+use super::release::release_plan;
+use crate::dry_run::DryRun;
 use crate::output::print;
 use crate::{Reporting, log_dirs};
 
@@ -21,6 +22,8 @@ pub(crate) struct Options {
     /// The plan that was applied, or - for standard input
     #[arg(value_name = "PLAN")]
     plan: PathBuf,
+    #[command(flatten)]
+    dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -38,8 +41,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
             all - done
         );
     }
+    if options.dry_run.is_on {
+        options.dry_run.note_validated();
+        return Ok(());
+    }
     let names = targets.iter().map(Target::name).collect_tree();
-    release(&mut client, Finished::Partitions(&names)).await
+    release_plan(&mut client, &names).await
 }
 
 /// How far each partition is, or why it was refused.

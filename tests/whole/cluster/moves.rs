@@ -54,12 +54,36 @@ fn a_topic_gets_replicas_moves_and_comes_back_with_all_its_records() {
     );
 }
 
-/// `verify` and `cancel` removed the throttles of all topics.
+/// A move without `--wait` kept its throttle for ever, and replaced the operator's own.
+#[test]
+fn the_controller_removes_the_throttle_of_a_move_and_no_other() {
+    const KEY: &str = "leader.replication.throttled.replicas";
+    let lab = Lab::start_three();
+    lab.until_live(&[1, 2, 3]);
+    lab.run(&format!("topic create t -p 1 -r 1 -c {KEY}=7:7"), "");
+    lab.run(
+        "broker config set --broker 1 leader.replication.throttled.rate=9000000",
+        "",
+    );
+    // Naming a directory also sets the rate of moves between directories, which each broker ends.
+    let target = json!({"topic": "t", "partition": 0, "replicas": [1, 2, 3], "log_dirs": [lab.data(1), "any", "any"]});
+    let plan = json!({"partitions": [target]}).to_string();
+    lab.run("reassign apply - --throttle 1MiB", &plan);
+    until("only the operator's throttle is left", || {
+        let settings = lab.run("topic describe t --configs", "");
+        let mut words = settings.split_whitespace();
+        words.any(|word| word == "7:7")
+            && lab.json("reassign status")["throttle_bytes"] == 9_000_000
+    });
+}
+
+/// Below level 24, the commands remove the throttle. `verify` and `cancel` removed the throttles of all topics.
 #[test]
 fn a_finished_plan_leaves_the_throttles_of_other_topics() {
     const KEY: &str = "leader.replication.throttled.replicas";
     let lab = Lab::start_three();
     lab.until_live(&[1, 2, 3]);
+    lab.run("cluster downgrade --to 23", "");
     lab.run("topic create t -r 1", "");
     lab.run(&format!("topic create other -c {KEY}=0:1"), "");
     lab.run("reassign plan t --replication-factor 3 --out plan", "");
@@ -94,7 +118,15 @@ fn a_move_to_a_node_that_is_away_can_be_taken_back() {
     let plan = format!(
         r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":[{home},{away}]}}]}}"#
     );
+    let planned = lab.run("reassign apply - --force --throttle 1MiB --dry-run", &plan);
+    assert!(planned.contains("would move"), "{planned}");
+    assert_eq!(lab.run("reassign status", ""), "nothing moves\n");
     lab.run("reassign apply - --force", &plan);
+    for line in ["cancel --all", "throttle 1MiB", "auto on --throttle 1MiB"] {
+        let planned = lab.run(&format!("reassign {line} --dry-run"), "");
+        assert!(planned.contains("would "), "{planned}");
+    }
+    assert!(lab.json("reassign status")["throttle_bytes"].is_null());
     let status = lab.run("reassign status", "");
     assert!(status.contains("1 partitions move"), "{status}");
     assert!(status.contains("replication factor 1 to 2"), "{status}");
