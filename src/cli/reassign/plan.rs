@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{PathBuf, absolute};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use ottla_balance::{Extent, Movable};
@@ -40,7 +40,8 @@ pub(crate) struct Options {
     /// `apply` [default: 100MiB]
     #[arg(long, value_name = "SIZE", value_parser = value::rate)]
     throttle: Option<u64>,
-    /// Write the plan to a new file for `ottla reassign apply`; - prints it instead of the table
+    /// Write the plan to a file for `ottla reassign apply`, renaming an earlier plan; - prints it
+    /// instead of the table
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Write the current assignment to a new file, as a rollback plan
@@ -101,6 +102,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if options.to.is_empty() && options.replication_factor.is_none() && !options.balance {
         bail!("nothing to plan: give --to, --replication-factor or --balance");
     }
+    if let Some(out) = &options.out
+        && let Some(back) = &options.back
+        && absolute(out)? == absolute(back)?
+    {
+        bail!("--out and --back name the same file: choose two names");
+    }
     let mut client = options.reporting.connect.client()?;
     let layout = Layout::ask(&mut client, &options.topics).await?;
     let extent = if options.balance {
@@ -116,7 +123,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let plan = Plan::of(&layout, &targets, options.throttle);
     let file = |targets| PlanFile::new(Some(layout.cluster_id.clone()), targets);
     if let Some(path) = &options.back {
-        file(layout.partitions.iter().map(as_it_is).collect()).write(path)?;
+        file(layout.partitions.iter().map(as_it_is).collect()).write_rollback(path)?;
     }
     match &options.out {
         Some(path) if path.as_os_str() == "-" => return file(targets).print(),

@@ -156,14 +156,31 @@ impl PlanFile {
         printed.and_then(|()| out.flush()).map_err(classify)
     }
 
-    /// Writes a new file; one that is there is somebody's way back.
+    /// Writes a rollback plan. A file with other content stays, because it may be the only way back from an earlier reassignment.
+    pub(super) fn write_rollback(&self, path: &Path) -> Result<()> {
+        ensure!(
+            !has_content(path) || Self::read(path).is_ok_and(|old| old == *self),
+            "{} already exists, and may be the rollback plan of another reassignment: remove it, or choose another name",
+            path.display()
+        );
+        self.write(path)
+    }
+
+    /// Writes the plan to a file. A different plan in that file is kept under another name, and other content is refused.
     pub(super) fn write(&self, path: &Path) -> Result<()> {
         let name = path.display();
-        ensure!(
-            !path.exists(),
-            "{name} already exists, and may be the rollback plan of another reassignment: remove it, or choose another name"
-        );
-        let file = fs::File::create_new(path).with_context(|| format!("cannot create {name}"))?;
+        if has_content(path) {
+            let Ok(old) = Self::read(path) else {
+                bail!(
+                    "{name} already exists, and is not a reassignment plan: remove it, or choose another name"
+                );
+            };
+            if old == *self {
+                return Ok(());
+            }
+            set_aside(path)?;
+        }
+        let file = fs::File::create(path).with_context(|| format!("cannot create {name}"))?;
         let mut file = io::BufWriter::new(file);
         serde_json::to_writer(&mut file, self)
             .map_err(io::Error::from)
@@ -171,6 +188,24 @@ impl PlanFile {
             .and_then(|()| file.flush())
             .with_context(|| format!("cannot write {name}"))
     }
+}
+
+/// Gives a plan the first free name `FILE.N`, because it may be a rollback plan or belong to moves in progress.
+fn set_aside(path: &Path) -> Result<()> {
+    let name = path.display();
+    let free = (1..=u16::MAX)
+        .map(|number| format!("{name}.{number}"))
+        .find(|other| !Path::new(other).exists())
+        .with_context(|| format!("there are too many earlier versions of {name}: remove some"))?;
+    fs::rename(path, &free).with_context(|| format!("cannot rename {name} to {free}"))?;
+    say(&format!(
+        "note: the earlier plan in {name} is now in {free}"
+    ));
+    Ok(())
+}
+
+fn has_content(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|found| found.len() > 0)
 }
 
 #[cfg(test)]
@@ -239,12 +274,11 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_reads_back_and_replaces_no_file() {
+    fn a_plan_reads_back() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("plan.json");
         plan().write(&path).unwrap();
         assert_eq!(PlanFile::read(&path).unwrap(), plan());
-        assert!(plan().write(&path).is_err());
     }
 
     #[test]

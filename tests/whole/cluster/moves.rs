@@ -220,3 +220,22 @@ fn a_move_between_directories_is_shown_cancelled_and_carried_out() {
     assert!(paths[1].join("t-0").is_dir() && !paths[0].join("t-0").exists());
     assert!(lab.run("consume t --from-beginning --exit", "") == records);
 }
+
+/// `--out` refused every existing file, so the command could not be repeated.
+#[test]
+fn a_plan_replaces_an_earlier_plan_but_no_other_file() {
+    let lab = Lab::start();
+    lab.run("topic create t", "");
+    let plan = |flags: &str| lab.try_run(&format!("reassign plan --balance {flags}"), "");
+    for _ in 0..2 {
+        plan("--out plan --back back").succeeded();
+    }
+    plan("--out ./back --back back").assert_failed(&["the same file"]);
+    lab.run("topic create other", "");
+    plan("--out plan --back back").assert_failed(&["rollback plan"]);
+    let rollback = std::fs::read(lab.path("back")).unwrap();
+    plan("--out back").succeeded();
+    assert_eq!(std::fs::read(lab.path("back.1")).unwrap(), rollback);
+    lab.write("notes", "not a plan");
+    plan("--out notes").assert_failed(&["not a reassignment plan"]);
+}
