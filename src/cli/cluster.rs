@@ -2,6 +2,7 @@
 
 mod damage;
 mod disks;
+mod downgrade;
 mod enforcement;
 mod health;
 mod read_only;
@@ -27,6 +28,8 @@ pub(super) enum Command {
     Health(HealthOptions),
     /// Raise the cluster's feature level after every node has been updated to a new release
     Upgrade(UpgradeOptions),
+    /// Lower the cluster's feature level before you return to an older release
+    Downgrade(downgrade::Options),
     /// Refuse all changes by clients, until the cluster is made writable or becomes a standby
     ReadOnly(read_only::Options),
     /// Let clients change a cluster that was made read-only
@@ -49,6 +52,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Status(options) => status::run(options).await,
         Command::Health(options) => health::run(options).await,
         Command::Upgrade(options) => upgrade::run(options).await,
+        Command::Downgrade(options) => downgrade::run(options).await,
         Command::ReadOnly(options) => read_only::set(options).await,
         Command::Writable(options) => read_only::end(options).await,
         Command::Restore(_) => {

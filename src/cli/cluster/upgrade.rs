@@ -18,8 +18,13 @@ use super::enforcement::Enforcement;
 use crate::output::{Report, print};
 use crate::{Reporting, say};
 
-/// An upgrade, never a downgrade.
-const UPGRADE: i8 = 1;
+/// Kafka's codes for the ways to change a level.
+#[derive(Clone, Copy)]
+pub(super) enum Change {
+    Upgrade = 1,
+    SafeDowngrade = 2,
+    UnsafeDowngrade = 3,
+}
 
 const REPLICATION_DENIED: &str = "replication would be denied (ClusterAction): restart the nodes with --secret-file, or with \
      their principal in super.users; --force upgrades anyway";
@@ -94,7 +99,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     // A cluster without a level is new, and enforces already.
     if upgrade.adds(Feature::Security) {
         // Checked first, so that the list also tells whether the one who asks may still change the cluster.
-        raise(&mut client, upgrade.to, true).await?;
+        set_level(&mut client, upgrade.to, Change::Upgrade, true).await?;
         upgrade.enforcement = Enforcement::ask(&mut client).await?;
     }
     if let Some(enforcement) = &upgrade.enforcement
@@ -105,7 +110,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         bail!(REPLICATION_DENIED);
     }
     if upgrade.from < upgrade.to {
-        raise(&mut client, upgrade.to, upgrade.dry_run).await?;
+        set_level(&mut client, upgrade.to, Change::Upgrade, upgrade.dry_run).await?;
     }
     print(&upgrade, options.reporting.format())?;
 
@@ -122,13 +127,18 @@ pub(super) async fn run(options: Options) -> Result<()> {
     Ok(())
 }
 
-async fn raise(client: &mut Client, level: i16, validate_only: bool) -> Result<()> {
+pub(super) async fn set_level(
+    client: &mut Client,
+    level: i16,
+    change: Change,
+    validate_only: bool,
+) -> Result<()> {
     let request = UpdateFeaturesRequest {
         timeout_ms: client.timeout_ms(),
         feature_updates: vec![FeatureUpdateKey {
             feature: FEATURE.into(),
             max_version_level: level,
-            upgrade_type: UPGRADE,
+            upgrade_type: change as i8,
             ..FeatureUpdateKey::default()
         }],
         validate_only,

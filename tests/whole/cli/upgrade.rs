@@ -106,3 +106,22 @@ fn without_an_authorizer_nothing_is_said_of_it() {
         .assert_failed(&["cluster upgrade"]);
     assert_eq!(lab.run("cluster upgrade", "").lines().count(), 1);
 }
+
+#[test]
+fn a_downgrade_deletes_metadata_only_if_that_is_confirmed() {
+    let lab = Lab::start();
+    lab.run("group config set g consumer.session.timeout.ms=50000", "");
+    let highest = dry_run(&lab)["from"].take();
+    let downgrade = |flags: &str| lab.try_run(&format!("cluster downgrade {flags}"), "");
+    downgrade("--to 999").assert_failed(&["cluster upgrade"]);
+    downgrade("--to 1 --yes").assert_failed(&["1 consumer groups", "--unsafe"]);
+    assert!(downgrade("--to 1 --unsafe").stderr().contains("add --yes"));
+    let planned = downgrade("--to 1 --unsafe --dry-run").succeeded();
+    assert!(planned.contains("configs of consumer groups"), "{planned}");
+    assert_eq!(dry_run(&lab)["from"], highest);
+
+    downgrade("--to 2").succeeded();
+    assert!(downgrade("--to 2").succeeded().contains("already"));
+    downgrade("--to 1 --unsafe --yes").succeeded();
+    assert_eq!(dry_run(&lab)["from"], 1);
+}

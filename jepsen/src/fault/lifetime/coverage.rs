@@ -54,6 +54,10 @@ const EXEMPT: &[(&str, &str)] = &[
         "They only start, slow or end moves of leaders and replicas, which other steps cause. tests/whole/cluster covers them.",
     ),
     (
+        "cluster downgrade",
+        "The features that a lifetime uses forbid lower levels. tests/whole/cli/upgrade.rs covers it.",
+    ),
+    (
         "quorum add, quorum remove",
         "The faults of a lifetime assume that the founders are the voters. tests/whole/cluster/controllers.rs covers both.",
     ),
