@@ -1,5 +1,6 @@
 //! `ottla partition`: commands about the leadership of partitions.
 
+mod bulk;
 mod elect;
 mod losses;
 
@@ -7,7 +8,7 @@ use anyhow::Result;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Compare the replicas of partitions that have no leader or a conflict, and choose a leader
+    /// Elect the preferred leaders, or choose one for partitions that have no leader or a conflict
     Elect(elect::Options),
 }
 

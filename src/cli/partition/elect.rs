@@ -13,7 +13,9 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::elect_replica::ElectReplicaRequest;
 use serde::Serialize;
 
+use super::bulk::{self, Kind};
 use super::losses;
+use crate::dry_run::DryRun;
 use crate::leaderless::{self, Leaderless};
 use crate::output::{Report, Table, joined, optional, print, printable};
 use crate::replica_logs::{self, ReplicaLog, State};
@@ -23,18 +25,26 @@ use crate::{Reporting, confirm, say};
 pub(crate) struct Options {
     /// Only this topic [default: all topics]
     #[arg(value_name = "TOPIC")]
-    topic: Option<String>,
+    pub(super) topic: Option<String>,
     /// Only this partition of the topic, which is shown even if it has a leader
     #[arg(short, long, value_name = "N", requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
-    partition: Option<i32>,
+    pub(super) partition: Option<i32>,
     /// Make the replica on this broker the leader; the other replicas discard the records that it lacks
-    #[arg(long, value_name = "BROKER", requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(long, value_name = "BROKER", group = "choice", requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
     replica: Option<i32>,
+    /// Return each partition to its preferred (first) replica, if that replica is in sync
+    #[arg(long, group = "choice")]
+    preferred: bool,
+    /// Elect the most complete running replica of each partition that has no leader; this can lose records
+    #[arg(long, group = "choice")]
+    unclean: bool,
     /// Do not ask for confirmation
-    #[arg(short, long, requires = "replica")]
-    yes: bool,
+    #[arg(short, long, requires = "choice")]
+    pub(super) yes: bool,
     #[command(flatten)]
-    reporting: Reporting,
+    pub(super) dry_run: DryRun,
+    #[command(flatten)]
+    pub(super) reporting: Reporting,
 }
 
 #[derive(Debug, Serialize)]
@@ -65,6 +75,12 @@ struct Election {
 }
 
 pub(super) async fn run(options: &Options) -> Result<()> {
+    if options.preferred {
+        return bulk::run(options, Kind::Preferred).await;
+    }
+    if options.unclean {
+        return bulk::run(options, Kind::Unclean).await;
+    }
     let mut client = options.reporting.connect.client()?;
     let metadata =
         replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
@@ -74,7 +90,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
         say(&format!("warning: {warning}"));
     }
     if let Some(replica) = options.replica {
-        elect_all(&mut client, &mut elections.partitions, replica, options.yes).await?;
+        elect_all(&mut client, &mut elections.partitions, replica, options).await?;
     }
     let printed = print(&elections, options.reporting.format());
     let errors = elections
@@ -101,7 +117,7 @@ async fn elect_all(
     client: &mut Client,
     partitions: &mut [Election],
     replica: i32,
-    yes: bool,
+    options: &Options,
 ) -> Result<()> {
     let mut open: Vec<_> = partitions.iter_mut().filter(|one| one.is_open()).collect();
     if open.is_empty() {
@@ -124,7 +140,11 @@ async fn elect_all(
             one.name()
         ));
     }
-    if !yes && !open.is_empty() {
+    if options.dry_run.is_on {
+        options.dry_run.note_unvalidated();
+        return Ok(());
+    }
+    if !options.yes && !open.is_empty() {
         confirm::ask(&format!("Elect broker {replica}?"), "nothing was elected")?;
     }
     for one in open {

@@ -127,3 +127,37 @@ fn a_request_may_name_a_topic_twice() {
     assert_eq!(code, ErrorCode::None);
     lab.until_led_by(preferred);
 }
+
+#[test]
+fn the_command_line_holds_preferred_and_unclean_elections() {
+    let (mut lab, preferred) = led_by_another();
+    let other = lab.shown(1, "t").unwrap().leader;
+    let until_status = |lab: &Lab, flags: &str, status: &str| {
+        until(&format!("{flags} says {status}"), || {
+            let done = lab.try_run(&format!("partition elect t {flags}"), "");
+            done.stdout().contains(status)
+        });
+    };
+    until_status(&lab, "--preferred --dry-run", "would be elected");
+    lab.until_led_by(other);
+    until_status(&lab, "--preferred", "elected");
+    lab.until_led_by(preferred);
+    assert_eq!(lab.run("partition elect --preferred", ""), "");
+
+    lab.stop(other);
+    lab.kill(preferred);
+    lab.spawn(other);
+    lab.until_serves(other);
+    lab.until_led_by(-1);
+    assert_eq!(lab.try_run("partition elect --preferred", "").code(), 1);
+    until_status(&lab, "--unclean --dry-run", "would be elected");
+    lab.run(
+        &format!("partition elect t --replica {other} --dry-run"),
+        "",
+    );
+    assert_eq!(lab.try_run("partition elect --unclean", "").code(), 1);
+    lab.until_led_by(-1);
+    until_status(&lab, "--unclean --yes", "elected");
+    lab.until_led_by(other);
+    assert_eq!(lab.records(), RECORDS);
+}
