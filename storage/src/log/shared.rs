@@ -61,6 +61,7 @@ pub(crate) struct LogShared {
 /// The bytes of a segment's file after a truncation point. They are removed once no reader uses them.
 #[derive(Debug)]
 pub(crate) struct Tail {
+    /// The shortened segment. It is the `before` of the file's next tail, so this reference makes that tail wait for this one (S5).
     pub(crate) segment: Arc<Segment>,
     /// The file is held directly, because the segment may leave the log and the file may be renamed before the tail is removed.
     pub(crate) file: Arc<SegmentFile>,

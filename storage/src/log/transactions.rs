@@ -169,6 +169,9 @@ impl Transactions {
     }
 
     /// The provisional state after a truncation at `end`, until the state is rebuilt. A transaction that loses its marker is open again.
+    ///
+    /// The crossed holes are left out, because the rebuild finds them again. Until then no snapshot is written, and `first_unstable` still
+    /// accounts for them.
     pub(super) fn truncated(&self, end: Offset) -> Self {
         let all = self.aborted.snapshot();
         let reopened = all.ending_from(end).map(|txn| txn.first_offset);

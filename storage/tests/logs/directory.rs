@@ -345,9 +345,11 @@ fn a_file_that_was_cut_several_times_ends_at_the_last_cut() {
     let mut log = bench.create(key(0), &config).unwrap();
     let mut expected = append_many(&mut log, 60);
     let range = log.view().read(offset(0), limits(1 << 20)).unwrap();
+    let held = range.read_to_vec().unwrap();
     for end in [50, 40, 30] {
         log.truncate_to(offset(end), arrival().now).unwrap();
-        bench.dir.run_pending();
+        bench.settle();
+        assert_eq!(range.read_to_vec().unwrap(), held, "S5, at {end}");
     }
     expected.truncate(30);
     bench.close(log);
