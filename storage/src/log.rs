@@ -51,9 +51,6 @@ mod snapshots;
 mod transactions;
 mod truncate;
 
-#[cfg(test)]
-mod tests;
-
 pub use append::{AppendGroup, Committed, LeaderAppend, PrepareError, Prepared, WriteError};
 pub(crate) use cleaning::empty_index;
 pub use config::{

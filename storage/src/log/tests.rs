@@ -1,1 +1,0 @@
-//! The tests of the log are in `storage/tests/logs`.
