@@ -297,6 +297,10 @@ fn load(
     config: &Config,
 ) -> Result<Loaded, OpenError> {
     let mut state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
+    // A log stays dirty if it is closed while a file job waits for its retry. Its files are then as after a crash.
+    if state.is_dirty {
+        state = recover(directory, catalog, (key, config), &[])?;
+    }
     let name = names::log_dir_name(&state.topic, key.partition);
     let mut tried = BTreeSet::new();
     loop {

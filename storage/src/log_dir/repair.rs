@@ -226,7 +226,7 @@ impl Job {
 
     fn reopen(self, directory: &Arc<Directory>, is_done: bool, attempts: u32) {
         let log = directory.failure().map_or_else(
-            || self.open(directory),
+            || open::open_closed(directory, &self.catalog, self.key, &self.config),
             |failure| Err(OpenError::Offline(failure)),
         );
         match &log {
@@ -250,16 +250,5 @@ impl Job {
             }
         }
         (self.done)(Repaired { log, is_done });
-    }
-
-    fn open(&self, directory: &Arc<Directory>) -> Result<PartitionLog, OpenError> {
-        if directory
-            .journal
-            .state(self.key)
-            .is_some_and(|state| state.is_dirty)
-        {
-            recover(directory, &self.catalog, (self.key, &self.config), &[])?;
-        }
-        open::open_closed(directory, &self.catalog, self.key, &self.config)
     }
 }

@@ -50,7 +50,8 @@ pub enum StopError {
 }
 
 impl LogDir {
-    /// Flushes a log, writes the index and snapshot that speed up its next open, and marks it clean.
+    /// Flushes a log, writes the index and snapshot that speed up its next open, and marks it clean. If file work is unfinished, the log
+    /// stays dirty, and is scanned before it is next opened.
     pub fn close(&self, log: PartitionLog, done: Done<Result<(), CloseError>>) {
         let catalog = Arc::clone(&self.catalog);
         let (key, topic) = (log.key(), Arc::clone(&log.shared().topic));

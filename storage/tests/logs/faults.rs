@@ -277,3 +277,24 @@ fn a_truncated_log_that_can_not_be_read_concerns_only_itself() {
     assert!(poor.bench.dir.failure().is_none());
     poor.bench.create(key(1), &poor.config).unwrap();
 }
+
+#[test]
+fn a_log_that_is_closed_with_file_work_left_is_scanned_when_it_opens() {
+    let poor = FaultBench::new();
+    let mut log = poor.create();
+    let mut expected = append_many(&mut log, 5);
+    poor.bench.settle();
+    log.truncate_to(offset(3), arrival().now).unwrap();
+    poor.disk.spend_descriptors(true);
+    poor.bench.dir.run_pending();
+    poor.disk.spend_descriptors(false);
+    assert!(!log.is_ready());
+    poor.bench.close(log);
+    let mut log = poor.create();
+    assert!(!poor.bench.dir.was_salvaged(key(0)), "nothing is damaged");
+    // As after a crash, the unfinished truncation may be undone.
+    assert!(log.log_end() >= offset(3));
+    expected.retain(|(at, _)| *at < log.log_end().get());
+    expected.extend(append_many(&mut log, 3));
+    assert_eq!(contents(&log), expected);
+}
