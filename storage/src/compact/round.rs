@@ -211,10 +211,7 @@ impl Round<'_> {
                 }
                 Ok(None) => report.bytes_after += own.size(),
                 Err(error) => {
-                    // If the log was removed, its directory has been renamed, and the copy has moved with it.
-                    if !self.log.0.is_closed() {
-                        swap::discard(&self.log.0, own.base());
-                    }
+                    self.discard_copy(own.base());
                     return Err(error);
                 }
             }
@@ -229,10 +226,21 @@ impl Round<'_> {
 
     /// Asks the writer to install a copy, and waits until the copy's files have replaced the originals.
     fn swap(&self, cleaned: Cleaned, control: &mut RoundControl<'_>) -> Result<(), CleanError> {
-        control.check()?;
-        match self.ask(MailboxState::Offered(Box::new(cleaned)), control.waiting)? {
-            MailboxState::Swapped => Ok(()),
-            _ => Err(CleanError::Aborted),
+        let base = cleaned.base;
+        control.check().inspect_err(|_| self.discard_copy(base))?;
+        // If no answer comes, the writer may still be installing the copy, so only `ask` can tell whether to delete it.
+        let answer = self.ask(MailboxState::Offered(Box::new(cleaned)), control.waiting)?;
+        if matches!(answer, MailboxState::Swapped) {
+            return Ok(());
+        }
+        self.discard_copy(base);
+        Err(CleanError::Aborted)
+    }
+
+    fn discard_copy(&self, base: Offset) {
+        // If the log was removed, its directory has been renamed, and the copy has moved with it.
+        if !self.log.0.is_closed() {
+            swap::discard(&self.log.0, base);
         }
     }
 

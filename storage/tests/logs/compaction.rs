@@ -504,6 +504,24 @@ fn a_damaged_log_is_uncleanable_and_loses_nothing() {
 }
 
 #[test]
+fn a_refused_copy_is_deleted() {
+    let (_disk, bench, mut log) = open(&config());
+    for round in 0..40 {
+        put(&mut log, &[("a", Some(&format!("value {round}")))]);
+    }
+    fill(&mut log);
+    settle(&mut log, &bench);
+    let has_copy = |bench: &Bench| bench.files().iter().any(|name| name.ends_with(".cleaned"));
+    let result = clean_with(&mut log, &bench, &tools(), |log, bench, _| {
+        if has_copy(bench) {
+            log.truncate_to(offset(39), arrival().now).unwrap();
+        }
+    });
+    assert!(matches!(result, Err(CleanError::Aborted)), "{result:?}");
+    assert!(!has_copy(&bench));
+}
+
+#[test]
 fn a_full_disk_costs_a_round_and_nothing_else() {
     let (disk, bench, mut log) = open(&config());
     for round in 0..40 {
