@@ -661,23 +661,63 @@ impl LogView {
         Ok(None)
     }
 
-    /// The first record that has the highest timestamp of the log.
+    /// The first record that has the highest timestamp of the log. Records below the log start do not count.
     ///
     /// # Errors
     /// As [`LogView::offset_for_timestamp`].
     pub fn max_timestamp(&self, work_max: usize) -> Result<Option<TimestampHit>, ReadError> {
-        let mut best: Option<(usize, MaxTimestamp)> = None;
-        for at in self.segment_at(self.log_start)..self.segments.len() {
+        let mut best: Option<(usize, WallMillis)> = None;
+        // The first segment comes last, so that it is scanned only if it can hold the result.
+        for at in (self.segment_at(self.log_start)..self.segments.len()).rev() {
             self.refuse_hole(at)?;
-            if let Some(max) = self.max_timestamp_of(at)?
-                && best.is_none_or(|(_, best)| best.timestamp < max.timestamp)
+            let beats_best = |timestamp| best.is_none_or(|(_, best)| best <= timestamp);
+            let stored = self.max_timestamp_of(at)?;
+            if stored.is_some_and(|max| beats_best(max.timestamp))
+                && let Some(max) = self.max_readable_timestamp(at, work_max)?
+                && beats_best(max)
             {
                 best = Some((at, max));
             }
         }
-        best.map_or(Ok(None), |(at, max)| {
-            self.search_segment(at, max.timestamp, work_max)
-        })
+        best.map_or(Ok(None), |(at, max)| self.search_segment(at, max, work_max))
+    }
+
+    /// The highest timestamp among a segment's records from the log start on. Scans the segment only if its own maximum was deleted.
+    fn max_readable_timestamp(
+        &self,
+        at: usize,
+        work_max: usize,
+    ) -> Result<Option<WallMillis>, ReadError> {
+        let Some((segment, max)) = self.visible(at).zip(self.max_timestamp_of(at)?) else {
+            return Ok(None);
+        };
+        let is_whole = segment.base() >= self.log_start;
+        if is_whole || self.search_segment(at, max.timestamp, work_max)?.is_some() {
+            return Ok(Some(max.timestamp));
+        }
+        let fault = |source| segment.fault(source);
+        let mut reader = CheckedReader::new(
+            self.expected(at, segment),
+            segment.file().map_err(fault)?,
+            segment.anchor(self.log_start),
+            16 << 10,
+        );
+        let mut highest: Option<WallMillis> = None;
+        while let Some(batch) = reader.next().map_err(fault)? {
+            let header = batch.header();
+            if header.record_count() == 0 || header.last_offset() < self.log_start {
+                continue;
+            }
+            if header.base_offset() >= self.log_start {
+                highest = highest.max(Some(header.max_timestamp()));
+                continue;
+            }
+            self.search_batch(&batch, work_max, |timestamp| {
+                highest = highest.max(Some(timestamp));
+                false
+            })?;
+        }
+        Ok(highest.filter(|highest| *highest >= WallMillis::ZERO))
     }
 
     pub(crate) fn max_timestamp_of(&self, at: usize) -> Result<Option<MaxTimestamp>, ReadError> {
@@ -710,7 +750,7 @@ impl LogView {
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = batch.header();
             if header.max_timestamp() >= timestamp && header.last_offset() >= self.log_start {
-                let hit = self.search_batch(&batch, timestamp, work_max)?;
+                let hit = self.search_batch(&batch, work_max, |found| found >= timestamp)?;
                 if hit.is_some() {
                     reader.finish().map_err(fault)?;
                     return Ok(hit);
@@ -720,11 +760,12 @@ impl LogView {
         Ok(None)
     }
 
+    /// The batch's first record from the log start on whose timestamp `is_wanted` accepts.
     fn search_batch(
         &self,
         batch: &BatchView<'_>,
-        timestamp: WallMillis,
         work_max: usize,
+        mut is_wanted: impl FnMut(WallMillis) -> bool,
     ) -> Result<Option<TimestampHit>, ReadError> {
         let header = batch.header();
         let unreadable = || ReadError::Records {
@@ -740,7 +781,7 @@ impl LogView {
             let offset = header
                 .base_offset()
                 .saturating_add(u64::from(record.offset_delta.unsigned_abs()));
-            if record.timestamp < timestamp || offset < self.log_start {
+            if offset < self.log_start || !is_wanted(record.timestamp) {
                 return ControlFlow::Continue(());
             }
             hit = Some(TimestampHit {

@@ -593,3 +593,31 @@ fn a_retry_is_recognised_after_reopening_a_log_without_local_records() {
     let again = append(&mut log, epoch(1), sent()).unwrap();
     assert!(matches!(again.0, Prepared::Duplicate { .. }));
 }
+
+#[test]
+fn the_highest_timestamp_is_that_of_a_record_that_is_not_deleted() {
+    let bench = bench();
+    let mut log = bench.create(key(0), &Arc::default()).unwrap();
+    for timestamps in [[9000, 1000, 8000], [2000, 7000, 3000]] {
+        let mut builder = BatchBuilder::new();
+        for timestamp in timestamps {
+            let record = NewRecord {
+                timestamp: WallMillis::from_millis(timestamp),
+                ..NewRecord::default()
+            };
+            builder.append(&record).unwrap();
+        }
+        append(&mut log, epoch(1), builder.build().unwrap()).unwrap();
+    }
+    for (start, expected) in [
+        (0, Some(0)),
+        (1, Some(2)),
+        (3, Some(4)),
+        (5, Some(5)),
+        (6, None),
+    ] {
+        log.advance_log_start(offset(start));
+        let hit = log.view().max_timestamp(usize::MAX).unwrap();
+        assert_eq!(hit.map(|hit| hit.offset.get()), expected, "from {start}");
+    }
+}
