@@ -133,16 +133,21 @@ impl Read for Blocks<'_> {
             let Some(block) = self.next_block()? else {
                 return Ok(0);
             };
+            if block.is_empty() {
+                continue;
+            }
             let size = snap::raw::decompress_len(block)?;
             if size > block.len().saturating_mul(EXPANSION_MAX) {
                 return Err(io::ErrorKind::InvalidData.into());
             }
-            match out.get_mut(..size) {
-                Some(room) if size > 0 => {
-                    return Ok(snap::raw::Decoder::new().decompress(block, room)?);
-                }
-                Some(_) => {}
-                None => self.long = Some(LongBlock::new(block, size)),
+            let Some(room) = out.get_mut(..size) else {
+                self.long = Some(LongBlock::new(block, size));
+                continue;
+            };
+            // Decode even a block that declares no content, because a consumer fails on it if it is invalid.
+            let count = snap::raw::Decoder::new().decompress(block, room)?;
+            if count > 0 {
+                return Ok(count);
             }
         }
     }
@@ -281,6 +286,13 @@ mod tests {
         let mut lie = vec![0xff, 0xff, 0xff, 0xff, 0x07];
         lie.extend([0; 20]);
         assert!(decompress(&lie).is_err());
+    }
+
+    #[test]
+    fn a_block_that_declares_no_content_must_have_none() {
+        let between = |chunk: &[u8]| [compress(b"a"), chunk.to_vec(), compress(b"b")].concat();
+        assert_eq!(decompress(&between(&[0, 0, 0, 1, 0])).unwrap(), b"ab");
+        assert!(decompress(&between(&[0, 0, 0, 3, 0, 0, 7])).is_err());
     }
 
     #[test]
