@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::{File, Fs, Mapping};
@@ -14,12 +15,15 @@ pub(crate) struct Memory {
     pub(crate) syncing: Arc<Mutex<()>>,
     /// Every file creation takes this lock, so a test can hold it to delay the creation.
     pub(crate) creating: Arc<Mutex<()>>,
+    /// Makes the next sync of a file report a full disk.
+    pub(crate) fails_next_sync: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Content {
     bytes: Arc<Mutex<Vec<u8>>>,
     syncing: Arc<Mutex<()>>,
+    fails_next_sync: Arc<AtomicBool>,
 }
 
 impl Fs for Memory {
@@ -31,6 +35,7 @@ impl Fs for Memory {
         drop(self.creating.lock().unwrap());
         let file = Content {
             syncing: Arc::clone(&self.syncing),
+            fails_next_sync: Arc::clone(&self.fails_next_sync),
             ..Content::default()
         };
         self.files
@@ -96,6 +101,9 @@ impl File for Content {
 
     fn sync(&self) -> io::Result<()> {
         drop(self.syncing.lock().unwrap());
+        if self.fails_next_sync.swap(false, Ordering::SeqCst) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::EntryPayload;
@@ -99,4 +100,18 @@ async fn a_disk_that_hangs_between_two_writes_stalls_the_log() {
         stalled = timeout(Duration::from_secs(30), stalled) => stalled.unwrap(),
     }
     drop(creating);
+}
+
+#[tokio::test]
+async fn a_sync_that_finds_the_disk_full_is_not_retried() {
+    let memory = Memory::default();
+    let mut log = open(&memory);
+    // Wait for the spare segment, so that the next sync is that of the entry.
+    assert!(log.has_room(400 << 10).await);
+    memory.fails_next_sync.store(true, Ordering::SeqCst);
+    let entry = Entry {
+        log_id: LogIdRecord { term: 1, index: 0 }.into(),
+        payload: EntryPayload::Normal(Command(vec![7; 10].into())),
+    };
+    assert!(log.blocking_append([entry]).await.is_err());
 }

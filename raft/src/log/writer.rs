@@ -1,8 +1,8 @@
 //! The log's only writer. It combines the queued jobs into a *group*, which it persists with one write and one sync.
 //!
 //! The writer runs on its own thread, or on the async runtime in simulations. A failed write or sync is fatal, so all pending and later
-//! jobs fail and the node stops. The exception is a full disk, on which the writer retries. On a copy-on-write file system, even a write to
-//! preallocated bytes can run out of space.
+//! jobs fail and the node stops. The exception is a write that finds the disk full, which the writer retries. On a copy-on-write file
+//! system, even a write to preallocated bytes can run out of space.
 
 use std::collections::VecDeque;
 use std::io;
@@ -393,7 +393,7 @@ impl Writer {
         self.active
             .file
             .write_at(u64::from(self.active.position), &self.buffer)?;
-        self.active.file.sync()?;
+        self.active.file.sync().map_err(failed_sync)?;
         self.active.position = u32::try_from(self.end()).map_err(|_| too_large())?;
         self.buffer.clear();
         self.buffer.shrink_to(usize32(self.segment_size));
@@ -415,7 +415,7 @@ impl Writer {
             self.fs.rename(&self.dir.join(segment::SPARE), &path)?;
             self.spare = Spare::Missing;
             self.shared.room.set_next(SpareState::Unknown);
-            self.fs.sync_dir(&self.dir)?;
+            self.fs.sync_dir(&self.dir).map_err(failed_sync)?;
             self.fs.open(&path)?
         } else {
             segment::create_blank(&*self.fs, &self.dir, &name, needed.max(self.segment_size))?
@@ -486,7 +486,7 @@ impl Writer {
             self.shared.writes.track_other_work(0, || {
                 segment::remove_if_there(&*self.fs, &path)?;
                 // Sync each removal, so that they become durable in order. Recovery discards all segments before a gap in the numbers.
-                self.fs.sync_dir(&self.dir)
+                self.fs.sync_dir(&self.dir).map_err(failed_sync)
             })?;
             self.sealed.pop_front();
         }
@@ -542,6 +542,15 @@ impl Writer {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+}
+
+/// Keeps a failed sync from being retried as a full disk. The kernel may have dropped the data, and a second sync would not report that.
+fn failed_sync(error: io::Error) -> io::Error {
+    if is_full(&error) {
+        io::Error::other(error)
+    } else {
+        error
     }
 }
 
