@@ -46,36 +46,71 @@ impl Marker {
     }
 
     /// Creates and removes the file as `is_found` changes, until the node has stopped.
-    pub(super) async fn follow(mut self, mut is_found: watch::Receiver<bool>) {
+    pub(super) async fn follow(self, mut is_found: watch::Receiver<bool>) {
+        // `None` after a failure, which may or may not have changed the directory.
+        let mut recorded = Some(self.exists);
         while is_found.changed().await.is_ok() {
-            if *is_found.borrow_and_update() == self.exists {
+            let is_forked = *is_found.borrow_and_update();
+            if recorded == Some(is_forked) {
                 continue;
             }
             let marker = self.clone();
-            let toggled = match self.io {
+            let record = move || marker.record(is_forked);
+            let result = match self.io {
                 IoMode::Thread => {
-                    let toggled = tokio::task::spawn_blocking(move || marker.toggle()).await;
-                    toggled.map_err(io::Error::other).flatten()
+                    let joined = tokio::task::spawn_blocking(record).await;
+                    joined.map_err(io::Error::other).flatten()
                 }
-                IoMode::Task { .. } => marker.toggle(),
+                IoMode::Task { .. } => record(),
             };
-            match toggled {
-                Ok(()) => self.exists = !self.exists,
-                Err(error) => {
-                    tracing::warn!(%error, path = %self.path.display(), "cannot record whether \
-                        this node's metadata conflict with the leader's, so do not restart it \
-                        until they agree");
-                }
+            recorded = result.is_ok().then_some(is_forked);
+            if let Err(error) = result {
+                tracing::warn!(%error, path = %self.path.display(), "cannot record whether \
+                    this node's metadata conflict with the leader's, so do not restart it \
+                    until they agree");
             }
         }
     }
 
-    fn toggle(&self) -> io::Result<()> {
-        if self.exists {
-            self.fs.remove(&self.path)?;
+    /// Durably creates or removes the file, whatever an earlier attempt has left.
+    fn record(&self, is_forked: bool) -> io::Result<()> {
+        let changed = if is_forked {
+            self.fs.create(&self.path).and_then(|file| file.sync())
         } else {
-            self.fs.create(&self.path)?.sync()?;
+            self.fs.remove(&self.path)
+        };
+        match changed {
+            Err(error) if is_forked && error.kind() == io::ErrorKind::AlreadyExists => {}
+            Err(error) if !is_forked && error.kind() == io::ErrorKind::NotFound => {}
+            changed => changed?,
         }
         self.fs.sync_dir(&self.dir)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering;
+
+    use super::*;
+    use crate::fs::memory::Memory;
+    use crate::types::{ClusterId, DirectoryId, NodeId};
+
+    #[tokio::test]
+    async fn a_marker_whose_sync_failed_is_removed_when_the_fork_ends() {
+        let memory = Memory::default();
+        let config = RaftConfig::new(ClusterId::default(), NodeId(1), DirectoryId::default());
+        let open = || Marker::open(Arc::new(memory.clone()), Path::new("/log"), &config).unwrap();
+        let (found, is_found) = watch::channel(false);
+        let following = tokio::spawn(open().follow(is_found));
+        memory.fails_next_sync.store(true, Ordering::SeqCst);
+        found.send(true).unwrap();
+        while !open().exists() {
+            tokio::task::yield_now().await;
+        }
+        found.send(false).unwrap();
+        drop(found);
+        following.await.unwrap();
+        assert!(!open().exists());
     }
 }
