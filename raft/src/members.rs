@@ -209,6 +209,21 @@ fn is_caught_up(metrics: &Metrics, node: NodeId) -> bool {
     })
 }
 
+/// Formats the log message for `change`, which the leader with these `metrics` is about to make.
+pub fn describe_next(change: &Change, metrics: &Metrics) -> String {
+    let is_interrupted = metrics.voter_sets.len() > 1;
+    match change {
+        // Only the previous leader knew the reason for the change, so state just its result.
+        Change::Voters(after) if is_interrupted => describe_voters(after),
+        _ => describe(change, &metrics.voters),
+    }
+}
+
+fn describe_voters(after: &BTreeSet<NodeId>) -> String {
+    let after: Vec<_> = after.iter().map(ToString::to_string).collect();
+    format!("the voters are nodes {} from now on", after.join(", "))
+}
+
 /// Formats a log message that describes `change`. `voters` are the voters before the change.
 pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
     match change {
@@ -220,10 +235,7 @@ pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
         Change::Address(node, address) => {
             format!("node {node} is at a new quorum address, {address}")
         }
-        Change::FewerVotes(after) => {
-            let after: Vec<_> = after.iter().map(ToString::to_string).collect();
-            format!("the voters are nodes {} from now on", after.join(", "))
-        }
+        Change::FewerVotes(after) => describe_voters(after),
         Change::Voters(after) => {
             let joins = after.iter().find(|node| !voters.contains_key(node));
             let leaves = voters.keys().find(|node| !after.contains(node));
@@ -525,5 +537,15 @@ mod tests {
         assert_eq!(due(&metrics, &[seen(5, 5)]), None);
         let both = [seen(4, 4), seen(5, 5)];
         assert_eq!(due(&metrics, &both), Some(voters(&[1, 2, 3, 4, 5])));
+    }
+
+    #[test]
+    fn a_leader_that_completes_its_own_removal_reports_no_new_disk() {
+        let mut metrics = leader_of(3);
+        let said = describe_next(&voters(&[1, 2]), &metrics);
+        assert!(said.starts_with("node 3 has a new disk"), "{said}");
+        metrics.voter_sets.push([NodeId(2), NodeId(3)].into());
+        let said = describe_next(&due(&metrics, &[]).unwrap(), &metrics);
+        assert_eq!(said, "the voters are nodes 2, 3 from now on");
     }
 }

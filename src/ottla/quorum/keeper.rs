@@ -160,7 +160,7 @@ impl MembershipManager {
     async fn take(&self, step: Step, metrics: &Metrics, seating: &Seating) -> Result<(), String> {
         match step {
             Step::Change(change) => {
-                let text = members::describe(&change, &metrics.voters);
+                let text = members::describe_next(&change, metrics);
                 let changed = self.raft.change_membership(change).await;
                 changed.map_err(|error| format!("{error} ({text})"))?;
                 tracing::info!("{text}");
