@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use ottla_telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
+use ottla_telemetry::history::{Entry, Query};
 use ottla_telemetry::problems::Problem;
 
 /// A future that yields the rows of a sample. Callers that ask within the same second share one sample.
@@ -34,5 +35,10 @@ pub trait Activity: Send + Sync {
     /// Returns a problem to report if the latest samples of consumer lag were incomplete.
     fn lag_problem(&self) -> Option<Problem> {
         None
+    }
+
+    /// This broker's part of the recent history. The function tells whether the caller may see a group's progress in a topic.
+    fn history(&self, _query: &Query, _sees_lag: &dyn Fn(&str, &str) -> bool) -> Vec<Entry> {
+        Vec::new()
     }
 }

@@ -5,6 +5,7 @@ mod disks;
 mod downgrade;
 mod enforcement;
 mod health;
+mod history;
 mod read_only;
 pub mod restore;
 mod status;
@@ -26,6 +27,8 @@ pub(super) enum Command {
     Status(StatusOptions),
     /// Check the cluster's health (exit code 0 if healthy, 10 if not)
     Health(HealthOptions),
+    /// Show the traffic, latency, size, lag, restarts and problems of up to a day
+    History(history::Options),
     /// Raise the cluster's feature level after every node has been updated to a new release
     Upgrade(UpgradeOptions),
     /// Lower the cluster's feature level before you return to an older release
@@ -51,6 +54,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
     match command {
         Command::Status(options) => status::run(options).await,
         Command::Health(options) => health::run(options).await,
+        Command::History(options) => history::run(options).await,
         Command::Upgrade(options) => upgrade::run(options).await,
         Command::Downgrade(options) => downgrade::run(options).await,
         Command::ReadOnly(options) => read_only::set(options).await,

@@ -114,6 +114,8 @@ features! {
     MoveThrottles: 24, "throttles that end with their moves", blocked by [], loses [MoveThrottles];
     /// Brokers take turns to lend records to a member of a share group.
     ShareTurns: 24, "turns of a share group's leaders", blocked by [], loses [];
+    /// Brokers store the history that the console charts.
+    History: 24, "keeping the charts across restarts", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one declared first is reported.
@@ -283,6 +285,7 @@ mod tests {
                 (Feature::WriteAheadLog, 23),
                 (Feature::MoveThrottles, 24),
                 (Feature::ShareTurns, 24),
+                (Feature::History, 24),
             ]
         );
         for (feature, constant, level) in released {

@@ -1,12 +1,13 @@
 //! What a node shows of itself: metrics, health, and its state for a bug report (docs/monitoring.md).
 //!
-//! - Everything but the history of lag is computed when it is asked for, from counters and published views. No data core waits for it.
+//! - Everything but the history is computed when it is asked for, from counters and published views. No data core waits for it.
 //! - It answers from the beginning of a start, with what exists by then.
 //! - Each partition is reported by its leader, each group by its coordinator, the cluster by its controller: sums over
 //!   nodes count nothing twice.
 
 mod activity;
 mod catalog;
+mod chronicle;
 mod clients;
 mod cluster;
 mod counters;
@@ -23,6 +24,7 @@ mod page;
 mod process;
 mod queues;
 mod rates;
+mod recorder;
 mod remote;
 mod replication;
 mod requests;
@@ -85,6 +87,7 @@ pub struct Monitor {
     window: Mutex<requests::Window>,
     closed_sizes: ArcSwap<logs::ClosedSizes>,
     samples: activity::Samples,
+    recorder: recorder::Recorder,
     latest_lag: Mutex<coverage::Latest>,
     mirror_reports: Arc<Reports>,
     remote_status: Arc<ArcSwapOption<RemoteStatus>>,
@@ -108,6 +111,7 @@ impl Monitor {
             window: Mutex::default(),
             closed_sizes: ArcSwap::default(),
             samples: activity::Samples::default(),
+            recorder: recorder::Recorder::default(),
             latest_lag: Mutex::default(),
             mirror_reports: Arc::default(),
             remote_status: Arc::default(),
@@ -147,6 +151,7 @@ impl Monitor {
     /// Clients are served on these listeners.
     pub fn serving(&self, listeners: Vec<Arc<ConnectionCounts>>) {
         let _ = self.listeners.set(listeners);
+        self.recorder.serving.notify_one();
     }
 
     /// The node has begun to stop.

@@ -529,6 +529,7 @@ impl Node {
         self.broker.admin.stop();
         tracing::info!("stopping: finishing requests in flight");
         self.fetchers.stop();
+        self.monitor.end_history();
         self.data_plane.stop();
         // Stop the quorum first, because it writes to a data directory, which must stay locked until all writes have ended.
         self.quorum.stop();

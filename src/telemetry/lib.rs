@@ -13,6 +13,7 @@ pub mod counters;
 pub mod facts;
 mod given;
 pub mod histogram;
+pub mod history;
 pub mod holdings;
 pub mod levels;
 pub mod listing;

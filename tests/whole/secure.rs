@@ -4,6 +4,7 @@ mod administration;
 mod audit;
 mod certificates;
 mod console;
+mod history;
 mod http;
 mod issuers;
 mod kept_alive;

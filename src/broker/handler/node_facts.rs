@@ -1,6 +1,7 @@
 //! Reports a node's diagnostics to `ottla doctor` and `ottla cluster health`, as an ottla-specific `DescribeConfigs` resource.
 
 mod fsync;
+mod history;
 mod problems;
 
 use std::time::Duration;
@@ -10,6 +11,7 @@ use ottla_telemetry::clock;
 use ottla_telemetry::facts::{
     Disk, IDENTITY, Identity, IdleSetting, MACHINE, Machine, Unresolved, open_descriptors,
 };
+use ottla_telemetry::history::RESOURCE_PREFIX;
 use ottla_telemetry::problems::{OF_CONTROLLERS, OF_NODE};
 use ottla_wire::error_code::ErrorCode;
 use rustix::process::{Resource as Limit, getrlimit};
@@ -29,6 +31,9 @@ const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
 pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCode> {
     if name.starts_with(OF_NODE) || name == OF_CONTROLLERS {
         return problems::entries(cx, name).await;
+    }
+    if let Some(query) = name.strip_prefix(RESOURCE_PREFIX) {
+        return history::entries(cx, query);
     }
     if !authorize(cx, Operation::DescribeConfigs, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);

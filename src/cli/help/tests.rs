@@ -19,6 +19,7 @@ const READING: &[&str] = &[
     "find",
     "get",
     "health",
+    "history",
     "list",
     "offsets",
     "plan",

@@ -68,6 +68,7 @@ const RESET: &str = "topic all-topics to-earliest to-latest to-offset to-datetim
 #[rustfmt::skip]
 const ALLOWED: &[Allowed] = &[
     reads("cluster status", 0, ""),
+    reads("cluster history", 0, "topic group broker last"),
     reads("top", 2, "").with(&["--once"]),
     reads("broker list", 0, ""),
     reads("broker describe", 1, ""),

@@ -8,19 +8,19 @@ use ottla_platform::sync::Mutex;
 use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 
-use super::history::{self, History};
+use super::history::History;
 use super::rates::{Counts, Rates};
-use super::{GroupLag, Monitor, lag, logs};
+use super::{GroupLag, Monitor, logs};
 use crate::broker::Broker;
 use crate::broker::activity::{Activity, GroupSample, Sampled};
 use crate::clock;
-use crate::coordinator::group::census::Candidate;
 use crate::metadata::remote::RemoteLog;
 use crate::replica::stats::Extent;
 use crate::replica::view::View;
 use crate::replica::{Replica, ReplicaKey};
 use crate::telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow};
 use crate::telemetry::callers::CallerKey;
+use crate::telemetry::history::{Entry, Query};
 use crate::telemetry::problems::Problem;
 
 const FRESH_FOR: Duration = Duration::from_millis(900);
@@ -156,36 +156,19 @@ impl Activity for Monitor {
     fn lag_problem(&self) -> Option<Problem> {
         self.latest_lag.lock().problem(clock::mono())
     }
+
+    fn history(&self, query: &Query, sees_lag: &dyn Fn(&str, &str) -> bool) -> Vec<Entry> {
+        self.recorder.read(query, sees_lag)
+    }
 }
 
 impl Samples {
-    fn history(&self) -> MutexGuard<'_, History> {
+    pub(super) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock()
     }
 }
 
 impl Monitor {
-    /// Keeps the history of the groups that have members, or had some since this node coordinates them. The logs of others stay closed.
-    pub async fn record_lag(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep(history::STEP).await;
-            let Some(broker) = self.serving_broker() else {
-                continue;
-            };
-            let is_wanted = |candidate: &Candidate| {
-                candidate.has_members() || self.samples.history().has(candidate.group.as_str())
-            };
-            let (groups, _) = lag::of_groups(broker, &self.carriers, is_wanted).await;
-            let lags = groups.into_iter().map(|one| {
-                let lags: Option<Vec<_>> =
-                    one.backlogs.iter().map(|backlog| backlog.records).collect();
-                let lag = lags.and_then(|lags| lags.into_iter().reduce(u64::saturating_add));
-                (one.group.listed.group.to_string(), lag, one.group.offsets)
-            });
-            self.samples.history().record(clock::wall(), lags);
-        }
-    }
-
     fn read_partitions(&self) -> Vec<Reading<ReplicaKey, LogRow>> {
         let Some(broker) = self.broker.get() else {
             return Vec::new();
@@ -257,7 +240,7 @@ impl Monitor {
 }
 
 /// Counts each record of a tiered partition once. `end` and `local_bytes` describe the local log.
-fn size_of_both_tiers(
+pub(super) fn size_of_both_tiers(
     broker: &Broker,
     replica: &Replica,
     remote: &RemoteLog,

@@ -7,9 +7,10 @@ use ottla_storage::time::WallMillis;
 
 use super::rates::per_second;
 use crate::coordinator::core::TopicPartition;
+use crate::telemetry::history::STEP_MS;
 
 /// Between two points: three commits of a consumer with the default settings.
-pub(super) const STEP: Duration = Duration::from_secs(15);
+const STEP: Duration = Duration::from_millis(STEP_MS.unsigned_abs());
 const SPAN: Duration = Duration::from_hours(1);
 const POINTS_MAX: usize = 256;
 /// A busy coordinator can miss a survey. A group is forgotten when more than so many in a row lack it.
@@ -52,6 +53,12 @@ impl History {
         self.0.get(group)?.rate
     }
 
+    /// How far these offsets of a group are ahead of those of the last step, if that step had the group.
+    pub(super) fn rise_to(&self, group: &str, offsets: &[(TopicPartition, i64)]) -> Option<u64> {
+        let watched = self.0.get(group).filter(|it| it.steps == 0)?;
+        Some(rise(&watched.offsets, offsets))
+    }
+
     /// Takes one step: each group with its lag, if that is known, and its offsets.
     pub(super) fn record(
         &mut self,
@@ -76,7 +83,7 @@ impl History {
 }
 
 /// The first offset of a partition does not count: it did not rise from zero.
-fn rise(before: &Offsets, now: &Offsets) -> u64 {
+fn rise(before: &Offsets, now: &[(TopicPartition, i64)]) -> u64 {
     let rises = now.iter().filter_map(|(partition, offset)| {
         let index = before.binary_search_by_key(&partition, |(of, _)| of).ok()?;
         u64::try_from(offset.checked_sub(before[index].1)?).ok()

@@ -61,6 +61,8 @@ pub(super) fn for_each_log(
         let size = match &*replica.view_owned() {
             View::Led(led) => Some(led.log.size_bytes()),
             View::Followed(followed) => Some(followed.log.size_bytes()),
+            // A log that was never written has no files.
+            View::Closed if extent.end == Offset::default() => Some(0),
             View::Closed | View::Refused(_) => {
                 let key = (replica.key(), extent.start);
                 let size = known

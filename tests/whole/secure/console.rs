@@ -9,7 +9,7 @@ use crate::lab::http::{basic, exchange, http_socket, status_and_body};
 use crate::lab::secured::{AUTHORIZER, PASSWORD};
 
 /// The status and the JSON of a call with one more header.
-fn post(node: &NodeProcess, call: &str, header: &str, body: &Value) -> (u16, Value) {
+pub(super) fn post(node: &NodeProcess, call: &str, header: &str, body: &Value) -> (u16, Value) {
     post_over(http_socket(node), call, header, body)
 }
 
@@ -24,12 +24,12 @@ fn post_over(socket: impl Transport, call: &str, header: &str, body: &Value) -> 
     (status, serde_json::from_str(&body).unwrap_or_default())
 }
 
-fn command(command: &str, names: &[&str], flags: &[&str], input: &str) -> Value {
+pub(super) fn command(command: &str, names: &[&str], flags: &[&str], input: &str) -> Value {
     json!({ "command": command, "names": names, "flags": flags, "input": input })
 }
 
 /// The header of a new session.
-fn sign_in(node: &NodeProcess, user: &str, password: &str) -> Option<String> {
+pub(super) fn sign_in(node: &NodeProcess, user: &str, password: &str) -> Option<String> {
     let header = basic(&format!("{user}:{password}"));
     let (_, answer) = post(node, "login", &header, &json!({}));
     Some(format!("X-Ottla-Session: {}", answer["session"].as_str()?))

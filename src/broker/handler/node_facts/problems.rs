@@ -75,7 +75,7 @@ pub(super) async fn entries(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>
     Ok(entries)
 }
 
-fn may_see(cx: &Context, problem: &Problem) -> bool {
+pub(super) fn may_see(cx: &Context, problem: &Problem) -> bool {
     let operation = match problem.known_code() {
         // These problems quote config values. A problem with an unknown code, from a newer controller, may do so too.
         None
@@ -88,7 +88,14 @@ fn may_see(cx: &Context, problem: &Problem) -> bool {
         ) => Operation::DescribeConfigs,
         Some(_) => Operation::Describe,
     };
-    let resources = problem
+    affected_resources(problem)
+        .chain([Resource::Cluster])
+        .all(|it| permits(cx, operation, it))
+}
+
+/// The topics and groups that a problem names.
+pub(super) fn affected_resources(problem: &Problem) -> impl Iterator<Item = Resource<'_>> {
+    problem
         .affects
         .iter()
         .filter_map(|it| match it.split_once(':')? {
@@ -96,10 +103,7 @@ fn may_see(cx: &Context, problem: &Problem) -> bool {
             ("partition", name) => Some(Resource::Topic(name.rsplit_once('-')?.0)),
             ("group", name) => Some(Resource::Group(name)),
             _ => None,
-        });
-    resources
-        .chain([Resource::Cluster])
-        .all(|it| permits(cx, operation, it))
+        })
 }
 
 async fn of_node(cx: &Context) -> Listing {
