@@ -94,6 +94,11 @@ pub(super) fn outside_registry() -> Option<String> {
     OUTSIDE_REGISTRY.try_with(Clone::clone).ok()?
 }
 
+/// Whether the console's user must not see a subject. An outside registry cannot decide that, because it gets the operator's login.
+pub(super) fn hides_subject(subject: &str) -> bool {
+    outside_registry().is_some() && relay().is_some_and(|it| !it.may_describe_subject(subject))
+}
+
 pub(super) fn is_inside_node() -> bool {
     SURROUNDINGS.try_with(|_| ()).is_ok()
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 pub(crate) use self::location::{Location, check_url};
 use self::outside::Outside;
 pub(crate) use self::stored::{Imports, Reference, Stored, Version};
+use crate::embedded;
 
 /// A read that fails sooner than this is repeated once, because it may have used a connection that was closed while it was idle.
 const RETRY_WITHIN: Duration = Duration::from_secs(1);
@@ -86,7 +87,13 @@ impl Registry {
                         "cannot reach the cluster's schema registry (--registry names another one)",
                     )?
             }
-            Self::Outside(outside) => Box::pin(outside.call(method, target, body)).await?,
+            Self::Outside(outside) => {
+                ensure!(
+                    method == Method::GET || !embedded::is_inside_node(),
+                    "the console cannot change an outside registry in your name: use `ottla schema` with --registry"
+                );
+                Box::pin(outside.call(method, target, body)).await?
+            }
         };
         let answer = serde_json::from_slice(&answer).ok();
         if !(200..300).contains(&status) {

@@ -19,6 +19,11 @@ pub trait Relay: fmt::Debug + Send + Sync {
         frame: &'a [u8],
         within: Duration,
     ) -> Relayed<'a>;
+
+    /// Whether the cluster's ACLs let the client's user describe a subject of a schema registry.
+    fn may_describe_subject(&self, _subject: &str) -> bool {
+        false
+    }
 }
 
 /// Why a request has no answer.

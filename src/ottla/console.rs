@@ -140,6 +140,17 @@ impl Console {
         Carriers::of_node(self.monitor.roster(), &self.to_quorum)
     }
 
+    pub(crate) const fn has_outside_registry(&self) -> bool {
+        self.registry_url.is_some()
+    }
+
+    /// Whether this node serves clients and knows no such topic.
+    pub(crate) fn lacks_topic(&self, name: &str) -> bool {
+        self.monitor
+            .serving_broker()
+            .is_some_and(|it| it.metadata.load().topics().by_name(name).is_none())
+    }
+
     fn thread(&self) -> std::io::Result<mpsc::Sender<Job>> {
         let mut thread = self.thread.lock();
         if let Some(jobs) = &*thread {

@@ -11,7 +11,10 @@ use ottla_client::{RelayError, Relayed};
 use crate::broker::controller_channel::{Carry as _, CarryClass, CarryError};
 use crate::broker::{Broker, relay};
 use crate::metadata::BrokerId;
+use crate::metadata::acl::Operation;
+use crate::metadata::schemas::acl_name;
 use crate::quorum::{Carriers, peer_of};
+use crate::security::authorizer::{Caller, Resource};
 use crate::wire::relay::RelayCall;
 
 /// The user in whose name a relay makes its requests.
@@ -174,5 +177,17 @@ impl ottla_client::Relay for Relay {
         within: Duration,
     ) -> Relayed<'a> {
         Box::pin(Self::call(self, address, frame, within))
+    }
+
+    fn may_describe_subject(&self, subject: &str) -> bool {
+        let caller = Caller {
+            principal: &self.user.principal,
+            address: self.user.address.ip(),
+        };
+        let name = acl_name(subject);
+        self.broker
+            .security
+            .access
+            .permits(caller, Operation::Describe, Resource::Topic(&name))
     }
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Registry, UNEXPECTED, segment};
+use crate::embedded;
 
 /// The most text that is downloaded for one schema and its references.
 const TEXT_BYTES_MAX: usize = 16 << 20;
@@ -147,6 +148,15 @@ fn layout(json: &Value, depth: usize) -> String {
     format!("{open}\n{indent}  {members}\n{indent}{close}")
 }
 
+/// References are not checked, so that the console's user can decode every record of a readable topic.
+fn check_visible(subject: &str) -> Result<()> {
+    ensure!(
+        !embedded::hides_subject(subject),
+        "you need an ACL that allows Describe on the subject {subject}, and none that denies it"
+    );
+    Ok(())
+}
+
 impl Registry {
     pub(crate) async fn by_id(&mut self, id: SchemaId) -> Result<Stored> {
         let target = match id {
@@ -157,6 +167,7 @@ impl Registry {
     }
 
     pub(crate) async fn by_version(&mut self, subject: &str, version: Version) -> Result<Stored> {
+        check_visible(subject)?;
         Stored::of(
             self.get(&format!(
                 "/subjects/{}/versions/{version}",
@@ -167,6 +178,7 @@ impl Registry {
     }
 
     pub(crate) async fn versions(&mut self, subject: &str) -> Result<Vec<u32>> {
+        check_visible(subject)?;
         let answer = self
             .get(&format!("/subjects/{}/versions", segment(subject)?))
             .await?;

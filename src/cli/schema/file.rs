@@ -7,8 +7,8 @@ use ottla_schema::Format;
 use ottla_schema::limits::SCHEMA_BYTES_MAX;
 use serde_json::{Value, json};
 
-use crate::input_file;
 use crate::registry::{Reference, Stored};
+use crate::{embedded, input_file};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Flags {
@@ -38,12 +38,16 @@ impl Flags {
                 path.display()
             )
         };
-        // UTF-16 takes twice the room.
-        ensure!(
-            source.metadata().map_or(0, |it| it.len()) / 2 <= SCHEMA_BYTES_MAX as u64,
-            too_large()
-        );
-        let text = ottla_config::file::read_text(source)?;
+        let text = if let Some(pasted) = embedded::input() {
+            String::from_utf8(pasted)?
+        } else {
+            // UTF-16 takes twice the room.
+            ensure!(
+                source.metadata().map_or(0, |it| it.len()) / 2 <= SCHEMA_BYTES_MAX as u64,
+                too_large()
+            );
+            ottla_config::file::read_text(source)?
+        };
         let text = text
             .trim_matches(['\u{feff}', '\x1a'])
             .replace("\r\n", "\n")

@@ -78,7 +78,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let subjects = rows
         .into_values()
-        .filter(|row| row.subject.starts_with(prefix))
+        .filter(|row| row.subject.starts_with(prefix) && !embedded::hides_subject(&row.subject))
         .collect();
     options.common.print(&Subjects { subjects, has_more })
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use ottla_schema::id::SchemaId;
 use serde::Serialize;
 use serde_json::Value;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::Common;
 use crate::output::{OutputFormat, Report, joined, optional};
 use crate::registry::{Reference, Version};
-use crate::{printable_lines, say};
+use crate::{embedded, printable_lines, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -62,6 +62,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
                 used_by = all;
             }
         }
+        used_by = visible_users(used_by)?;
         stored
     } else {
         let subject = options.subject.as_deref().unwrap_or_default();
@@ -82,6 +83,18 @@ pub(super) async fn run(options: Options) -> Result<()> {
         shown.introduce();
     }
     options.common.print(&shown)
+}
+
+/// Removes the subjects that the console's user must not see, and fails if those are all that have the schema.
+fn visible_users(mut used_by: Vec<Value>) -> Result<Vec<Value>> {
+    // A schema without known subjects needs an ACL for all subjects.
+    let is_open = used_by.is_empty() && !embedded::hides_subject("*");
+    used_by.retain(|it| !embedded::hides_subject(it["subject"].as_str().unwrap_or("*")));
+    ensure!(
+        is_open || !used_by.is_empty(),
+        "you need an ACL that allows Describe on a subject that has this schema"
+    );
+    Ok(used_by)
 }
 
 impl Shown<'_> {

@@ -4,6 +4,8 @@
 
 use serde::Deserialize;
 
+use crate::metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
+
 /// How long a command waits for one broker, and retries.
 const TIMEOUT: &str = "--timeout=3s";
 const FLAGS_MAX: usize = 100;
@@ -38,6 +40,8 @@ struct Allowed {
     /// Flags that it always gets.
     always: &'static [&'static str],
     is_change: bool,
+    /// Whether its last argument is a file. That is always `-`, the input from the page.
+    takes_file: bool,
 }
 
 const fn reads(command: &'static str, names: usize, flags: &'static str) -> Allowed {
@@ -47,6 +51,7 @@ const fn reads(command: &'static str, names: usize, flags: &'static str) -> Allo
         flags,
         always: &[],
         is_change: false,
+        takes_file: false,
     }
 }
 
@@ -60,6 +65,13 @@ const fn changes(command: &'static str, names: usize, flags: &'static str) -> Al
 impl Allowed {
     const fn with(self, always: &'static [&'static str]) -> Self {
         Self { always, ..self }
+    }
+
+    const fn with_file(self) -> Self {
+        Self {
+            takes_file: true,
+            ..self
+        }
     }
 }
 
@@ -75,7 +87,12 @@ const ALLOWED: &[Allowed] = &[
     reads("broker config list", 0, "id all"),
     changes("broker config set", 1, "id"),
     changes("broker config unset", 1, "id"),
+    changes("broker drain", 1, ""),
+    changes("broker recommission", 1, ""),
     reads("reassign status", 0, ""),
+    reads("reassign plan", 100, "to replication-factor balance throttle"),
+    changes("reassign apply", 0, "throttle").with_file(),
+    changes("reassign cancel", 0, "").with(&["--all"]),
     reads("mirror list", 0, ""),
     reads("mirror status", 1, ""),
     reads("remote status", 0, ""),
@@ -92,11 +109,12 @@ const ALLOWED: &[Allowed] = &[
     reads("find", 1, "key key-hex text field partition offset resume max-messages isolation decode"),
     changes("produce", 1, "partition key-schema key-schema-id key-message value-schema \
         value-schema-id value-message").with(&["--delivery-timeout=5s"]),
-    // None of these may be a change: an outside registry is called with the operator's login, not with the user's.
     reads("schema list", 1, ""),
     reads("schema show", 1, "version id"),
     reads("schema diff", 1, "from to"),
     reads("schema config", 1, ""),
+    changes("schema register", 1, "format reference").with_file(),
+    changes("schema delete", 1, "version permanent").with(&["--yes"]),
     reads("producer list", 1, "partition"),
     reads("group list", 0, ""),
     reads("group describe", 1, ""),
@@ -130,6 +148,17 @@ pub struct CommandLine {
 }
 
 impl Request {
+    /// The internal topic that the command's search for a coordinator would create, and the kind of thing that it stores.
+    pub(crate) fn coordinator_topic(&self) -> Option<(&'static str, &'static str)> {
+        match self.command.as_str() {
+            "group describe" | "group reset-offsets" | "group redrive" => {
+                Some((GROUP_TOPIC, "group"))
+            }
+            "txn describe" => Some((TRANSACTION_TOPIC, "transactional id")),
+            _ => None,
+        }
+    }
+
     /// # Errors
     /// What the console does not run.
     pub fn command_line(&self) -> Result<CommandLine, String> {
@@ -179,7 +208,8 @@ impl Request {
             .iter()
             .map(String::as_str)
             .chain(["--"])
-            .chain(self.names.iter().map(String::as_str));
+            .chain(self.names.iter().map(String::as_str))
+            .chain(allowed.takes_file.then_some("-"));
         Ok(CommandLine {
             arguments: fixed.chain(given).map(str::to_owned).collect(),
             is_change,
@@ -245,6 +275,9 @@ mod tests {
             ("produce", &["t", "a-file"], &[]),
             ("topic list", &[], &["--bootstrap=other:1"]),
             ("schema diff", &["s", "a-file"], &[]),
+            ("schema register", &["s", "a-file"], &[]),
+            ("reassign apply", &["a-file"], &[]),
+            ("reassign plan", &[], &["--out=a-file"]),
             ("schema config", &[], &["--mode=IMPORT"]),
             ("find", &["t"], &["--registry=http://127.0.0.1:1"]),
             ("topic list", &[], &["--"]),

@@ -140,7 +140,12 @@ impl ConsoleRoutes {
                 json!({})
             }
             "user" => {
-                json!({ "principal": &*principal?, "may_change": may_change, "version": crate::VERSION })
+                json!({
+                    "principal": &*principal?,
+                    "may_change": may_change,
+                    "has_outside_registry": self.console.has_outside_registry(),
+                    "version": crate::VERSION,
+                })
             }
             "run" => {
                 let principal = principal?;
@@ -174,6 +179,14 @@ impl ConsoleRoutes {
                 StatusCode::FORBIDDEN,
                 "this console only reads: set http.console=write to allow changes".to_owned(),
             ));
+        }
+        if !line.is_change
+            && let Some((topic, kind)) = request.coordinator_topic()
+            && self.console.lacks_topic(topic)
+        {
+            let error = format!("this {kind} does not exist: the cluster has none yet");
+            let outcome = json!({ "report": null, "messages": [], "error": error });
+            return Ok(json_response(StatusCode::OK, &outcome));
         }
         let ran = self
             .console

@@ -146,3 +146,100 @@ fn without_users_it_only_reads_unless_told_otherwise() {
         );
     }
 }
+
+fn registration(subject: &str, avro_type: &str) -> Value {
+    command(
+        "schema register",
+        &[subject],
+        &["--format=avro"],
+        &json!(avro_type).to_string(),
+    )
+}
+
+/// Creates a user who may write the topic `open`, and signs that user in.
+fn sign_in_writer(node: &NodeProcess, admin: &str) -> String {
+    let grant = ["--allow=bob", "--topic=open", "--operation=write"];
+    post(
+        node,
+        "run",
+        admin,
+        &command("user create", &["bob"], &[], PASSWORD),
+    );
+    post(node, "run", admin, &command("acl add", &[], &grant, ""));
+    sign_in(node, "bob", PASSWORD).unwrap()
+}
+
+/// A1.
+#[test]
+fn schemas_are_registered_and_deleted_with_the_users_permissions() {
+    let lab = secured("SASL_PLAINTEXT", &[AUTHORIZER]);
+    let node = lab.node(1);
+    let admin = sign_in(node, "admin", PASSWORD).unwrap();
+    let bob = sign_in_writer(node, &admin);
+    let deletion = command("schema delete", &["open-value"], &[], "");
+    for (user, call, is_allowed) in [
+        (&bob, registration("open-value", "int"), true),
+        (&bob, registration("hidden-value", "int"), false),
+        (&bob, deletion.clone(), false),
+        (&admin, deletion, true),
+    ] {
+        let (_, answer) = post(node, "run", user, &call);
+        assert_eq!(answer["error"].is_null(), is_allowed, "{call}: {answer}");
+    }
+}
+
+/// A1. Every user of the console could read all schemas that the operator's login can read.
+#[test]
+fn an_outside_registry_shows_only_permitted_subjects_and_is_never_changed() {
+    let outside = secured("PLAINTEXT", &[]);
+    outside.run("schema register open-value - --format avro", "\"int\"");
+    outside.run("schema register hidden-value - --format avro", "\"long\"");
+    let hidden_id = format!("--id={}", outside.json("schema show hidden-value")["id"]);
+    let address = http_socket(outside.node(1)).peer_addr().unwrap();
+    let setting = format!("http.console.registry.url=http://{address}");
+    let lab = secured("SASL_PLAINTEXT", &[AUTHORIZER, &setting]);
+    let node = lab.node(1);
+    let admin = sign_in(node, "admin", PASSWORD).unwrap();
+    let bob = sign_in_writer(node, &admin);
+    let (_, list) = post(node, "run", &bob, &command("schema list", &[], &[], ""));
+    assert_eq!(
+        list["report"]["subjects"].as_array().unwrap().len(),
+        1,
+        "{list}"
+    );
+    for (user, call, is_allowed) in [
+        (&bob, command("schema show", &["open-value"], &[], ""), true),
+        (
+            &bob,
+            command("schema show", &["hidden-value"], &[], ""),
+            false,
+        ),
+        (&bob, command("schema show", &[], &[&hidden_id], ""), false),
+        (&admin, command("schema show", &[], &[&hidden_id], ""), true),
+        (&admin, registration("new-value", "int"), false),
+        (
+            &admin,
+            command("schema delete", &["open-value"], &[], ""),
+            false,
+        ),
+    ] {
+        let (_, answer) = post(node, "run", user, &call);
+        assert_eq!(answer["error"].is_null(), is_allowed, "{call}: {answer}");
+    }
+}
+
+/// Viewing a group or a transaction used to create its coordinator's topic.
+#[test]
+fn a_read_only_console_creates_no_topic_and_changes_no_schema() {
+    let lab = secured("PLAINTEXT", &["http.console=read"]);
+    let run = |call: Value| post(lab.node(1), "run", "Origin: http://localhost", &call);
+    for name in ["group describe", "txn describe", "schema show"] {
+        assert!(
+            run(command(name, &["x"], &[], "")).1["error"].is_string(),
+            "{name}"
+        );
+    }
+    assert_eq!(lab.json("topic list --internal")["topics"], json!([]));
+    assert_eq!(run(registration("s", "int")).0, 403);
+    assert_eq!(run(command("schema delete", &["s"], &[], "")).0, 403);
+}
