@@ -33,6 +33,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "views/export.js"
     "views/group.js"
     "views/groups.js"
+    "views/history.js"
     "views/letters.js"
     "views/messages.js"
     "views/mirrors.js"

@@ -1,12 +1,15 @@
-// A line over time, with both scales. The pointer or the arrow keys select a point and show its value.
+// Lines over time, with both scales and marks for events. The pointer or the arrow keys select a point, whose values the legend shows.
 
 import { fill, h } from "./dom.js";
-import { count, time } from "./format.js";
+import { time } from "./format.js";
 
-/** @typedef {[ms: number, value: number]} Point */
+/** @typedef {(number | null)[]} Series One value for each time, or null where nothing was recorded. */
+/** @typedef {{ kind: "restart" | "leader" | "error" | "warning", since: number, until: number }} Mark */
+/** @typedef {{ format: (value: number) => string, multiples: number[], least: number }} Unit A scale is round in one of the `multiples`. */
 
-const SECONDS_BETWEEN_TICKS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21_600, 86_400];
-const short = new Intl.NumberFormat("en-US", { notation: "compact", maximumFractionDigits: 1 });
+const MINUTES_BETWEEN_TICKS = [5, 15, 120, 360];
+/** The rows of the marks, in pixels above the plot. */
+const MARK_HEIGHTS = { restart: 17, leader: 11, error: 5, warning: 5 };
 
 /**
  * @param {string} tag
@@ -23,88 +26,134 @@ function svg(tag, attributes, ...children) {
 /**
  * Round values from 0 to the peak or just above it.
  * @param {number} peak
+ * @param {Unit} unit
  */
-function levels(peak) {
-  const power = 10 ** Math.floor(Math.log10(Math.max(1, peak / 4)));
-  const step = power * ([1, 2, 5].find((factor) => 4 * factor * power >= peak) ?? 10);
+function levels(peak, { multiples, least }) {
+  const finest = Math.max(least, peak / 4);
+  const multiple = multiples.findLast((one) => one < peak) ?? 1;
+  const power = multiple * 10 ** Math.floor(Math.log10(finest / multiple));
+  const step = power * ([1, 2, 5].find((factor) => factor * power >= finest) ?? 10);
   return Array.from({ length: Math.max(1, Math.ceil(peak / step)) + 1 }, (_, at) => at * step);
 }
 
 /**
- * Round times between two others, with their labels. There are at most five, which fit on a phone.
+ * Round local times between two others. There are at most five, which fit on a phone.
  * @param {number} from
  * @param {number} to
  */
 function ticks(from, to) {
-  const step = 1000 * (SECONDS_BETWEEN_TICKS.find((seconds) => 4500 * seconds > to - from) ?? Math.ceil((to - from) / 4000));
-  const first = Math.ceil(from / step) * step;
-  const times = Array.from({ length: Math.floor((to - first) / step) + 1 }, (_, at) => first + at * step);
-  return times.map((at) => ({ at, label: time(at).slice(11, step < 60_000 ? 19 : 16) }));
+  const step = 60_000 * (MINUTES_BETWEEN_TICKS.find((minutes) => 4.5 * 60_000 * minutes > to - from) ?? 1440);
+  const zone = 60_000 * new Date(to).getTimezoneOffset();
+  const first = Math.ceil((from - zone) / step) * step + zone;
+  return Array.from({ length: Math.floor((to - first) / step) + 1 }, (_, at) => first + at * step);
 }
 
-/** @param {string} unit */
-export function chart(unit) {
-  const [drawing, marker] = [svg("g", {}), svg("g", { class: "marker" })];
-  const tip = h("div", { class: "tip", role: "status" });
-  const plot = h("div", { class: "plot", tabindex: 0, role: "group" }, svg("svg", { "aria-hidden": "true" }, drawing, marker), tip);
-  const frame = h("div", { class: "chart", hidden: true }, plot);
-  const note = h("p", { class: "dim" }, "No history is available.");
-  /** @type {Point[]} */
-  let points = [];
-  let [from, to, top] = [0, 1, 1];
-  /** @type {Point | undefined} */
-  let selected;
-  const x = (/** @type {number} */ at) => (100 * (at - from)) / (to - from);
+/**
+ * @param {string} title
+ * @param {string[]} names One for each line.
+ * @param {Unit} unit
+ * @param {(at?: number) => void} selected Gets the time that the user has selected, so that several charts can show it.
+ */
+export function chart(title, names, unit, selected) {
+  const drawing = svg("g", {});
+  const marker = svg("g", { class: "marker" });
+  const legend = h("div", { class: "legend" });
+  const note = h("span", { class: "dim" });
+  const about = { class: "plot", tabindex: 0, role: "group", "aria-label": `Chart: ${title}. The arrow keys select a point.` };
+  const plot = h("div", about, svg("svg", { "aria-hidden": "true" }, drawing, marker));
+  /** @type {number[]} */
+  let times = [];
+  /** @type {Series[]} */
+  let lines = [];
+  let top = 1;
+  let index = -1;
+  const from = () => times[0] ?? 0;
+  const to = () => times.at(-1) ?? 1;
+  const x = (/** @type {number} */ at) => Math.max(0, Math.min(100, (100 * (at - from())) / (to() - from())));
   const y = (/** @type {number} */ value) => 100 - (100 * value) / top;
-  const nearest = (/** @type {number} */ at) => points.reduce((best, point) => (Math.abs(point[0] - at) < Math.abs(best[0] - at) ? point : best));
 
-  /** @param {Point} [point] */
-  function select(point) {
-    selected = point;
-    if (!point) return [marker, tip].forEach((part) => part.replaceChildren());
-    const [left, height] = [`${x(point[0])}%`, `${y(point[1])}%`];
-    marker.replaceChildren(svg("line", { x1: left, x2: left, y1: 0, y2: "100%" }), svg("circle", { cx: left, cy: height, r: 4 }));
-    fill(tip, h("strong", {}, `${count(point[1])} ${unit}`), ` at ${time(point[0]).slice(11)}`);
-    // The further right the point is, the more of the tip is to its left, so the tip stays inside the chart.
-    Object.assign(tip.style, { left, translate: `-${left}` });
+  /** @param {number} [at] Without it, the legend shows the newest values. */
+  function select(at = NaN) {
+    index = times.indexOf(at);
+    const values = lines.map((line) => line.at(index) ?? null);
+    const entry = (/** @type {number | null} */ value, /** @type {number} */ line) =>
+      h("span", { class: `key line-${line}` }, `${names[line]} `, h("strong", {}, value === null ? "\u2013" : unit.format(value)));
+    fill(legend, values.map(entry), index >= 0 && h("span", {}, `at ${time(at).slice(11)}`));
+    if (index < 0) return marker.replaceChildren();
+    const left = `${x(at)}%`;
+    const dots = values.flatMap((value, line) => (value === null ? [] : svg("circle", { class: `line-${line}`, cx: left, cy: `${y(value)}%`, r: 4 })));
+    marker.replaceChildren(svg("line", { x1: left, x2: left, y1: 0, y2: "100%" }), ...dots);
   }
 
   /** @param {PointerEvent} event */
   function point({ clientX }) {
     const { left, width } = plot.getBoundingClientRect();
-    select(nearest(from + ((to - from) * (clientX - left)) / width));
+    selected(times[Math.round(((times.length - 1) * (clientX - left)) / width)]);
   }
   plot.addEventListener("pointermove", point);
   plot.addEventListener("pointerdown", point);
-  plot.addEventListener("pointerleave", (event) => event.pointerType === "mouse" && select());
-  plot.addEventListener("focus", () => select(selected ?? points.at(-1)));
-  plot.addEventListener("blur", () => select());
+  plot.addEventListener("pointerleave", (event) => event.pointerType === "mouse" && selected());
+  plot.addEventListener("focus", () => {
+    legend.ariaLive = "polite";
+    selected(times.at(index));
+  });
+  plot.addEventListener("blur", () => {
+    legend.ariaLive = null;
+    selected();
+  });
   plot.addEventListener("keydown", (event) => {
-    const now = selected ? points.indexOf(selected) : points.length;
-    const next = { ArrowLeft: now - 1, ArrowRight: now + 1, Home: 0, End: points.length - 1 }[event.key];
+    const now = index < 0 ? times.length : index;
+    const next = { ArrowLeft: now - 1, ArrowRight: now + 1, Home: 0, End: times.length - 1 }[event.key];
     if (next === undefined) return;
     event.preventDefault();
-    select(points[next] ?? selected);
+    selected(times[next] ?? times.at(index));
   });
 
-  /** @param {Point[]} fresh Oldest first. */
-  function set(fresh) {
-    const [first, last] = [fresh[0], fresh.at(-1)];
-    if (!first || !last || first[0] === last[0]) return;
-    const peak = Math.max(...fresh.map(([, value]) => value));
-    const scale = levels(peak);
-    [points, from, to, top] = [fresh, first[0], last[0], scale.at(-1) ?? 1];
-    const line = points.map(([at, value]) => `${x(at)},${y(value)}`).join(" ");
+  /**
+   * A gap interrupts the line, and a point between two gaps becomes a dot.
+   * @param {Series} series
+   * @param {number} line
+   */
+  function path(series, line) {
+    const steps = series.map((value, at) => {
+      if (value === null) return "";
+      const place = `${x(times[at] ?? 0)},${y(value)}`;
+      return typeof series[at - 1] === "number" ? `L${place}` : `M${place}h0`;
+    });
+    return svg("path", { class: `line-${line}`, d: steps.join("") });
+  }
+
+  /** @param {Mark} mark */
+  function marked({ kind, since, until }) {
+    const height = -MARK_HEIGHTS[kind];
+    const end = `${x(until)}%`;
+    const bar = svg("line", { class: `mark ${kind}`, x1: `${x(since)}%`, x2: end, y1: height, y2: height });
+    return kind === "restart" ? [svg("line", { class: "rule restart", x1: end, x2: end, y1: height, y2: "100%" }), bar] : [bar];
+  }
+
+  /**
+   * @param {number[]} newTimes Evenly spaced, oldest first.
+   * @param {Series[]} newLines
+   * @param {Mark[]} marks
+   */
+  function set(newTimes, newLines, marks) {
+    const chosen = times[index];
+    times = newTimes;
+    lines = newLines;
+    const known = lines.flat().filter((value) => value !== null);
+    const peak = Math.max(0, ...known);
+    const scale = levels(peak, unit);
+    top = scale.at(-1) ?? 1;
     drawing.replaceChildren(
       ...scale.map((value) => svg("line", { x1: 0, x2: "100%", y1: `${y(value)}%`, y2: `${y(value)}%` })),
-      ...scale.map((value) => svg("text", { class: "level", x: -8, y: `${y(value)}%`, dy: 4 }, short.format(value))),
-      ...ticks(from, to).map(({ at, label }) => svg("text", { class: "tick", x: `${x(at)}%`, y: "100%", dy: 18 }, label)),
-      svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" }, svg("polygon", { points: `0,100 ${line} 100,100` }), svg("polyline", { points: line })),
+      ...scale.map((value) => svg("text", { class: "level", x: -8, y: `${y(value)}%`, dy: 4 }, unit.format(value))),
+      ...ticks(from(), to()).map((at) => svg("text", { class: "tick", x: `${x(at)}%`, y: "100%", dy: 18 }, time(at).slice(11, 16))),
+      // Errors are drawn last, so that they cover warnings.
+      ...marks.toSorted((a, b) => Number(a.kind === "error") - Number(b.kind === "error")).flatMap(marked),
+      svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" }, ...lines.map(path).reverse()),
     );
-    plot.ariaLabel = `Chart from ${count(first[1])} to ${count(last[1])} ${unit}. The arrow keys select a point.`;
-    frame.hidden = false;
-    fill(note, `Peak: ${count(peak)} ${unit}`);
-    select(selected && nearest(selected[0]));
+    fill(note, known.length > 0 ? `Peak: ${unit.format(peak)}` : "Nothing recorded");
+    select(chosen);
   }
-  return { node: h("div", {}, frame, note), set };
+  return { node: h("figure", { class: "chart" }, h("figcaption", {}, h("strong", {}, title), note), legend, plot), set, select };
 }

@@ -53,6 +53,9 @@ export function visible(text) {
  */
 export const clip = (text, length = 300) => (text.length > length ? `${text.slice(0, length)}\u2026` : text);
 
+/** @param {string} text */
+export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
 /** @param {Uint8Array} data */
 export const toBase64 = (data) => btoa(Array.from(data, (byte) => String.fromCharCode(byte)).join(""));
 

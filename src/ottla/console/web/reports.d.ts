@@ -5,7 +5,7 @@ export interface Log {
   remote_bytes?: number; total_bytes?: number; leaderless: number; unreadable: number; mirror?: string; restoring: boolean;
 }
 export interface Lag { group: string; topic: string; partition: number; lag: number | null; behind_ms: number | null }
-export interface Group { group: string; type: string; state: string; members: number; lag: number | null; unknown_partitions: number; records_out: number | null; worst: Lag | null; history?: [number, number][] }
+export interface Group { group: string; type: string; state: string; members: number; lag: number | null; unknown_partitions: number; records_out: number | null; worst: Lag | null }
 export interface Client { principal: string; client_id: string; host: string; requests: number; bytes_in: number; bytes_out: number }
 export interface Pushed { name: string; labels: Record<string, string>; value: number }
 export interface Instance { instance_id: string; client_id: string; principal: string; software: string; pushed_at_ms: number; metrics: Pushed[] }
@@ -27,6 +27,7 @@ export interface Directory { path: string; error: string | null; cordoned: boole
 export interface Offsets { start_offset: number; end_offset: number }
 export interface DamagedReplica { topic: string; partition: number; broker: number; state: string; missing: Offsets[]; lost: Offsets[] }
 export interface Problem { code: string; severity: string; node: number | null; affects: string[]; since_ms: number; message: string; cure: string }
+export interface Happening { broker: number; kind: string; since_ms: number; until_ms: number | null; problem: Problem | null }
 export interface Voter { id: number; role: string; process_roles: string[] | null; lag: number | null; address: string | null }
 export interface Move { topic: string; partition: number; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number; waits_for: number[] }
 export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
@@ -72,6 +73,7 @@ export interface Reports {
     brokers: { id: number; host: string; port: number; fenced: boolean }[]; quorum: { members: Voter[] } | null;
     damaged_replicas: DamagedReplica[]; repairs: { broker: number; repaired_bytes: number; last_scrub_ms: number | null }[];
   };
+  "cluster history": { step_ms: number; times_ms: number[]; series: Record<string, (number | null)[]>; events: Happening[]; warnings: string[] };
   top: { topics?: Log[]; partitions?: Log[]; clients?: Client[]; groups?: Group[]; lag?: Lag[]; client_metrics?: Instance[]; warnings: string[] };
   "broker list": { brokers: Broker[] };
   "broker describe": Broker & { directories: Directory[] | null; topics: { name: string; replicas: number; bytes: number }[] };

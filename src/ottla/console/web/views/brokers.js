@@ -5,6 +5,7 @@ import { badge, facts, fill, h, link, panel, sentence, stack, tabs } from "../do
 import { bytes, count } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
+import { historyPanel } from "./history.js";
 import { brokerSettings } from "./settings.js";
 
 /** @import { Place } from "../dom.js" */
@@ -122,6 +123,7 @@ export function broker(place, id) {
       directories.set((one.directories ?? []).map((disk) => ({ ...disk, broker: one.id })));
     }, figures.node, directories.node),
     tabs(["brokers", id], ["Partitions", "Settings"], part),
+    part === "partitions" && historyPanel(place, "broker", id),
     (part === "settings" ? brokerSettings : partitions)(place, id),
   );
 }

@@ -1,22 +1,19 @@
 // One consumer group or share group: its lag over time and by partition, its members, its settings, and the editor of its offsets.
 
 import { commandLine, run, user } from "../api.js";
-import { chart } from "../chart.js";
 import { badge, button, facts, fill, h, href, panel, row, stack, tabs } from "../dom.js";
 import { choice, destroyer, dialog, field, valuesOf } from "../form.js";
 import { clip, count } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, brokerLink, partitionKey, since } from "./columns.js";
 import { groupState } from "./groups.js";
+import { historyPanel } from "./history.js";
 import { deadLetters } from "./letters.js";
 import { groupSettings } from "./settings.js";
 
 /** @import { Place } from "../dom.js" */
 /** @import { Flags } from "../api.js" */
 /** @import { Lag, Member, Progress, Reset } from "../reports" */
-
-/** Points that the page adds to the coordinator's history while it is open. */
-const OWN_POINTS_MAX = 1800;
 
 /**
  * Nothing is changed that was not previewed, and what is applied are the very offsets of the preview.
@@ -87,9 +84,7 @@ export function group(place, name) {
   const sections = (/** @type {string} */ current) => tabs(["groups", name], ["Progress", "Settings"], current);
   if (place.path[2] === "settings") return stack(h("h1", {}, clip(name)), sections("settings"), groupSettings(place, name));
   const [mark, letters] = [h("span"), h("div", { hidden: true })];
-  const [figures, history] = [facts(), chart("messages")];
-  /** @type {[number, number][]} */
-  let seen = [];
+  const figures = facts();
   /** @type {string[]} */
   let topics = [];
   const offsets = table((/** @type {Progress & { behind?: Lag }} */ one) => partitionKey(one), [
@@ -123,13 +118,6 @@ export function group(place, name) {
     { title: "Member id", value: (member) => member.member_id, wide: true },
   ], { empty: "It has no members now." });
 
-  async function lookAtLag() {
-    const { groups: [now] = [], warnings } = await run("top", ["groups", name]);
-    if (now && now.lag !== null) seen = [...seen.slice(-OWN_POINTS_MAX), [Date.now(), now.lag]];
-    history.set([...(now?.history ?? []).filter(([at]) => at < (seen[0]?.[0] ?? Infinity)), ...seen]);
-    return warnings;
-  }
-
   async function lookAtOffsets() {
     const [{ groups: [described], remarks }, { lag = [] }] = await Promise.all([run("group describe", [name]), run("top", ["lag", name])]);
     const behind = new Map(lag.map((one) => [partitionKey(one), one]));
@@ -159,7 +147,8 @@ export function group(place, name) {
   return stack(
     row(h("h1", {}, clip(name)), mark, button("Edit offsets", () => editOffsets(name, topics), "primary"), user.may_change && remove),
     sections("progress"),
-    panel(place, { title: "Lag over time" }, lookAtLag, figures.node, history.node),
+    h("section", { class: "panel figures" }, figures.node),
+    historyPanel(place, "group", name),
     letters,
     panel(place, { title: "Partitions", command: `${commandLine("group describe", [name])}; ${commandLine("top", ["lag", name])}` }, lookAtOffsets, progress, h("h2", {}, "Members"), members.node),
   );

@@ -5,6 +5,7 @@ import { facts, fill, h, link, panel, sentence, stack } from "../dom.js";
 import { bytes, count, duration, time } from "../format.js";
 import { table } from "../table.js";
 import { BEHIND, PARTITION, TOPIC, TRAFFIC, brokerLink, measured, partitionKey, sizeOf } from "./columns.js";
+import { historyPanel } from "./history.js";
 import { PROBLEMS } from "./problems.js";
 
 /** @import { Place } from "../dom.js" */
@@ -137,6 +138,7 @@ export function overview(place) {
     health,
     panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, damage, about),
     panel(place, { title: "Consumer lag", command: "ottla top groups --sort lag" }, lookAtGroups, behind.node),
+    historyPanel(place, "cluster"),
     panel(place, { title: "Traffic", command: "ottla top topics" }, lookAtTopics, traffic.node, busiest.node),
   );
 }

@@ -1,4 +1,4 @@
-// One topic: its messages, partitions, settings, readers and producers.
+// One topic: its messages, history, partitions, settings, readers and producers.
 
 import { commandLine, run, user } from "../api.js";
 import { button, facts, fill, h, href, link, panel, row, sentence, stack, tabs } from "../dom.js";
@@ -6,6 +6,7 @@ import { dialog, field } from "../form.js";
 import { bytes, count, time } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, REPLICATION, TRAFFIC, kinds, measured, since, sizeOf } from "./columns.js";
+import { historyPanel } from "./history.js";
 import { messages } from "./messages.js";
 import { produce } from "./produce.js";
 import { topicSettings } from "./settings.js";
@@ -126,7 +127,9 @@ function whyReadOnly({ mirror, restoring }) {
   return restoring && "This topic is being restored from a backup. Until the restore completes, it lacks messages and rejects writes.";
 }
 
-const PARTS = new Map(Object.entries({ messages, partitions, settings: topicSettings, consumers, producers }));
+const charts = (/** @type {Place} */ place, /** @type {string} */ name) => historyPanel(place, "topic", name);
+
+const PARTS = new Map(Object.entries({ messages, history: charts, partitions, settings: topicSettings, consumers, producers }));
 
 /**
  * @param {Place} place
@@ -158,7 +161,7 @@ export function topic(place, name) {
   return stack(
     row(h("div", { class: "row title" }, h("h1", {}, name), marks), user.may_change && row(writes, deleteAction(name))),
     summary,
-    tabs(["topics", name], ["Messages", "Partitions", "Settings", "Consumers", "Producers"], part),
+    tabs(["topics", name], ["Messages", "History", "Partitions", "Settings", "Consumers", "Producers"], part),
     PARTS.get(part)?.(place, name),
   );
 }
