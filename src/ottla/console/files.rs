@@ -41,6 +41,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "views/problems.js"
     "views/produce.js"
     "views/record.js"
+    "views/register.js"
     "views/schemas.js"
     "views/search.js"
     "views/settings.js"

@@ -11,7 +11,7 @@ export const storedAs = (name) => (location.pathname === "/" ? name : `${locatio
 const SESSION = storedAs("ottla-session");
 
 /** Who is signed in, and whether this console changes things. */
-export const user = { principal: "", may_change: false, version: "" };
+export const user = { principal: "", may_change: false, has_outside_registry: false, version: "" };
 
 /** The node wants a login. */
 export class SignedOut extends Error {}

@@ -97,6 +97,7 @@ export interface Reports {
   produce: { partitions: { partition: number; first_offset: number | null }[] };
   "schema list": { subjects: Subject[]; has_more: boolean };
   "schema show": Subject & { schema: string; versions: number[]; references: { name: string; subject: string; version: number }[]; used_by: { subject: string; version: number }[] };
+  "schema register": { version: number };
   "schema diff": { lines: string[]; backward_problems: string[]; forward_problems: string[] };
   "schema config": { compatibility: string | null; mode: string | null };
   "producer list": { producers: Producer[] };

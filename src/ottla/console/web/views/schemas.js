@@ -2,12 +2,13 @@
 
 import { commandLine, run } from "../api.js";
 import { formatName } from "../decode.js";
-import { badge, facts, fill, h, href, link, panel, row, stack } from "../dom.js";
+import { badge, button, facts, fill, h, href, link, panel, row, stack } from "../dom.js";
 import { choice, field, form } from "../form.js";
 import { clip } from "../format.js";
 import { coloured } from "../json.js";
 import { table } from "../table.js";
 import { copyButton } from "../transfer.js";
+import { deleteSchema, mayChangeSchemas, registerSchema } from "./register.js";
 
 /** @import { Place } from "../dom.js" */
 /** @import { Reports, Subject } from "../reports" */
@@ -57,7 +58,8 @@ export function schemas(place) {
   });
   narrow.hidden = !prefix;
   const names = prefix ? [prefix] : [];
-  return stack(h("h1", {}, "Schemas"), panel(place, { command: commandLine("schema list", names), pause: PAUSE }, async () => {
+  const head = row(h("h1", {}, "Schemas"), mayChangeSchemas() && button("Register schema", () => registerSchema(), "primary"));
+  return stack(head, panel(place, { command: commandLine("schema list", names), pause: PAUSE }, async () => {
     const { subjects, has_more: hasMore } = await run("schema list", names);
     list.set(subjects);
     narrow.hidden &&= !hasMore;
@@ -99,9 +101,15 @@ function picker(label, name, versions, chosen, address) {
  */
 export function subject(place, name) {
   const [figures, text, compared, flags] = [facts(), stack(), stack(), { version: place.path[2] }];
-  return stack(h("h1", {}, clip(name)), panel(place, { command: commandLine("schema show", [name], flags), pause: PAUSE }, async () => {
+  /** @type {Reports["schema show"]} */
+  let current;
+  const actions = row(button("New version", () => registerSchema(current), "primary"), button("Delete", () => deleteSchema(current), "danger"));
+  actions.hidden = true;
+  return stack(row(h("h1", {}, clip(name)), actions), panel(place, { command: commandLine("schema show", [name], flags), pause: PAUSE }, async () => {
     const [shown, config] = await Promise.all([run("schema show", [name], flags), run("schema config", [name]).catch(() => null)]);
     const { version, versions } = shown;
+    current = shown;
+    actions.hidden = !mayChangeSchemas();
     figures.set({ Format: formatName(shown.format), Version: version, ID: shown.id, Compatibility: config?.compatibility ?? "\u2013", Mode: config?.mode ?? "\u2013" });
     fill(text, picker("Schema", "version", versions, version, (one) => href("schemas", name, one)), source(shown));
     const earlier = versions.filter((one) => one < version);
