@@ -40,6 +40,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "views/overview.js"
     "views/problems.js"
     "views/produce.js"
+    "views/reassign.js"
     "views/record.js"
     "views/register.js"
     "views/schemas.js"

@@ -30,6 +30,7 @@ export interface Problem { code: string; severity: string; node: number | null; 
 export interface Happening { broker: number; kind: string; since_ms: number; until_ms: number | null; problem: Problem | null }
 export interface Voter { id: number; role: string; process_roles: string[] | null; lag: number | null; address: string | null }
 export interface Move { topic: string; partition: number; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number; waits_for: number[] }
+export interface PlannedMove { topic: string; partition: number; from: number[]; to: number[]; bytes: number }
 export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
 export interface Member { member_id: string; client_id: string; host: string; assignment: { topic: string; partitions: number[] }[] | null }
 /** Only share groups have these. */
@@ -79,6 +80,7 @@ export interface Reports {
   "broker describe": Broker & { directories: Directory[] | null; topics: { name: string; replicas: number; bytes: number }[] };
   "broker config list": { settings: Setting[] };
   "reassign status": { moves: Move[]; directory_moves: DirectoryMove[]; throttle_bytes: number | null };
+  "reassign plan": { moves: PlannedMove[]; bytes: number; estimated_seconds: number; problems: { topic: string; partition: number; message: string }[] };
   "mirror list": { mirrors: MirrorSummary[] };
   "mirror status": { mirrors: [Mirror] };
   "remote status": {

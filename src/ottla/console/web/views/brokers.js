@@ -1,11 +1,13 @@
 // The brokers, their disks, the quorum, and the replicas that are moving.
 
-import { commandLine, run } from "../api.js";
-import { badge, facts, fill, h, link, panel, sentence, stack, tabs } from "../dom.js";
-import { bytes, count } from "../format.js";
+import { commandLine, run, user } from "../api.js";
+import { badge, button, facts, fill, h, link, panel, row, sentence, stack, tabs } from "../dom.js";
+import { destroyer, dialog } from "../form.js";
+import { bytes, clip, count } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
 import { historyPanel } from "./history.js";
+import { reassign } from "./reassign.js";
 import { brokerSettings } from "./settings.js";
 
 /** @import { Place } from "../dom.js" */
@@ -44,14 +46,18 @@ function moves(place) {
     { title: "Moves", value: (move) => move.way },
     { title: "Copied", value: (move) => move.copied_bytes, show: (move) => `${bytes(move.copied_bytes)} of ${bytes(move.total_bytes)}`, number: bytes, wide: true },
     { title: "Progress", show: (move) => bar(move.copied_bytes, move.total_bytes), number: count },
-  ], { empty: "No reassignment is running. Plan one with ottla reassign plan." });
+  ], { empty: "No reassignment is running." });
   const named = (/** @type {string} */ word, /** @type {number[]} */ ids) => (ids.length > 0 ? `${word} ${ids.join(", ")} ` : "");
-  return panel(place, { title: "Reassignments", command: "ottla reassign status" }, async () => {
+  const cancel = destroyer("Cancel all", "Cancel all reassignments, so that their partitions keep the original replicas?", () => run("reassign cancel"));
+  cancel.hidden = true;
+  const actions = user.may_change ? [button("Reassign", reassign), cancel] : [];
+  return panel(place, { title: "Reassignments", actions, command: "ottla reassign status" }, async () => {
     const status = await run("reassign status");
     list.set([
       ...status.moves.map((move) => ({ ...move, way: named("from", move.removing) + named("to", move.adding) + named("waits for", move.waits_for) })),
       ...status.directory_moves.map((move) => ({ ...move, way: `to ${move.to} on ${move.broker}` })),
     ]);
+    cancel.hidden = status.moves.length + status.directory_moves.length === 0;
     throttle.hidden = status.throttle_bytes === null;
     fill(throttle, `Throttled to ${bytes(status.throttle_bytes)} per second.`);
     unchecked.hidden = status.remarks.length === 0;
@@ -108,6 +114,22 @@ function partitions(place, id) {
   }, led.node);
 }
 
+/** @param {string} id */
+function drain(id) {
+  const effect = h("p", {}, "Other brokers take over the leadership of its partitions until you recommission it. It keeps its replicas.");
+  dialog({ title: `Drain broker ${id}?`, action: "Drain" }, [effect], async () => {
+    const { remarks } = await run("broker drain", [id]);
+    fill(effect, `The broker is drained, but still leads some partitions. ${clip(remarks.join("; "), 2000)}`);
+    return remarks.length > 0 && "stay";
+  });
+}
+
+/** @param {string} id */
+function recommission(id) {
+  const effect = h("p", {}, "The broker can then lead partitions and receive replicas again.");
+  dialog({ title: `Recommission broker ${id}?`, action: "Recommission" }, [effect], () => run("broker recommission", [id]));
+}
+
 /**
  * @param {Place} place
  * @param {string} id
@@ -115,10 +137,14 @@ function partitions(place, id) {
 export function broker(place, id) {
   const [figures, directories] = [facts(), disks()];
   const part = place.path[2] === "settings" ? "settings" : "partitions";
+  const actions = row();
   return stack(
-    h("h1", {}, `Broker ${id}`),
+    row(h("h1", {}, `Broker ${id}`), actions),
     panel(place, { command: commandLine("broker describe", [id]), pause: 10_000 }, async () => {
       const one = await run("broker describe", [id]);
+      const limit = ASSIGNMENTS.get(one.assignments);
+      const action = limit ? button("Recommission", () => recommission(id)) : button("Drain", () => drain(id));
+      fill(actions, limit && badge(limit, "warn"), user.may_change && action);
       figures.set({ State: stateBadge(one), Address: `${one.host}:${one.port}`, Rack: one.rack ?? "\u2013", Leaders: count(one.leaders), Replicas: count(one.replicas) });
       directories.set((one.directories ?? []).map((disk) => ({ ...disk, broker: one.id })));
     }, figures.node, directories.node),
