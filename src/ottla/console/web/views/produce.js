@@ -3,9 +3,9 @@
 import { run } from "../api.js";
 import { bytesOf } from "../decode.js";
 import { asText } from "../detect.js";
-import { fill, h } from "../dom.js";
+import { fill, h, sentence } from "../dom.js";
 import { choice, dialog, field, valuesOf } from "../form.js";
-import { fromHex, toBase64, toHex, visible } from "../format.js";
+import { capitalized, fromHex, reason, toBase64, toHex, visible } from "../format.js";
 
 /** @import { Flags } from "../api.js" */
 /** @import { Values } from "../form.js" */
@@ -13,6 +13,8 @@ import { fromHex, toBase64, toHex, visible } from "../format.js";
 
 /** @type {[string, string][]} */
 const ENCODINGS = [["text", "Text"], ["hex", "Hex"], ["schema", "By schema"], ["null", "Null"]];
+/** The key and the value, each with the field that holds its format. */
+const SIDES = /** @type {const} */ ([["key", "key_encoding"], ["value", "encoding"]]);
 
 /**
  * A key or a value as its two fields hold it.
@@ -104,6 +106,21 @@ function contentOf(now, initial, original) {
 }
 
 /**
+ * Whether the keys and the values of a topic have a subject that the user may see.
+ * @param {string} topic
+ */
+async function typedSides(topic) {
+  try {
+    const { subjects } = await run("schema list", [`${topic}-`]);
+    const has = (/** @type {string} */ side) => subjects.some(({ subject }) => subject === `${topic}-${side}`);
+    return { key: has("key"), value: has("value"), failure: "" };
+  } catch (error) {
+    const hasNoRegistry = reason(error).includes("`ottla schema enable`");
+    return { key: false, value: false, failure: hasNoRegistry ? "" : `Could not check whether this topic has a schema: ${reason(error)}` };
+  }
+}
+
+/**
  * @param {string} topic
  * @param {Message} [original]
  */
@@ -111,7 +128,8 @@ export function produce(topic, original) {
   const blank = { text: "", encoding: "text", schema: "" };
   const key = original && (original.key !== null || original.key_base64) ? prefilled(original, "key") : blank;
   const value = original ? prefilled(original, "value") : blank;
-  const outcome = h("p", { class: "good", role: "status" });
+  const outcome = h("div", { class: "good", role: "status" });
+  const untyped = h("p", { class: "warn" });
   const partition = field("Partition", "partition", { type: "number", min: 0, placeholder: "Auto", value: original?.partition ?? "" });
   const [keySchema, valueSchema] = [schemaFields("key", key.schema), schemaFields("value", value.schema)];
   const children = [
@@ -122,27 +140,56 @@ export function produce(topic, original) {
     valueSchema,
     field("Headers, one NAME=VALUE per line", "headers", { rows: 3, value: original?.headers.map(headerLine).join("\n") ?? "" }),
     h("div", { class: "split" }, field("Topic", "topic", { value: topic, required: true }), partition),
+    untyped,
     outcome,
   ];
-  const { fields } = dialog({ title: original ? "Send the message again" : "Produce a message", action: "Send" }, children, async (now) => {
+  const { fields } = dialog({ title: original ? "Send the message again" : "Produce a message", action: "Send" }, children, async () => {
     fill(outcome);
+    await lookup;
+    const now = valuesOf(fields);
     const { flags, record } = contentOf(now, initial, original);
-    const [written] = (await run("produce", [now("topic")], flags, JSON.stringify(record))).partitions;
-    fill(outcome, `Written to partition ${written?.partition} at offset ${written?.first_offset}.`);
+    const { partitions: [written], remarks } = await run("produce", [now("topic")], flags, JSON.stringify(record));
+    const warnings = remarks.filter((line) => line.startsWith("warning: ")).map((line) => h("div", { class: "warn" }, sentence(capitalized(line))));
+    fill(outcome, `Written to partition ${written?.partition} at offset ${written?.first_offset}.`, warnings);
     return "stay";
   });
   const initial = valuesOf(fields);
-  const adjust = () => {
+  let typed = { key: false, value: false, failure: "" };
+  /** The formats that the user has not chosen follow the topic. A copy keeps those of its original. */
+  const automatic = new Set(original ? [] : ["key_encoding", "encoding"]);
+
+  function adjust() {
     const now = valuesOf(fields);
-    [keySchema.hidden, valueSchema.hidden] = [now("key_encoding") !== "schema", now("encoding") !== "schema"];
-  };
+    keySchema.hidden = now("key_encoding") !== "schema";
+    valueSchema.hidden = now("encoding") !== "schema";
+    const plain = SIDES.filter(([side, format]) => typed[side] && now(format) === "text").map(([side]) => `${side}s`);
+    untyped.hidden = plain.length === 0 && !typed.failure;
+    fill(untyped, typed.failure || `This topic has a schema for its ${plain.join(" and ")}. Consumers that expect it cannot read plain text: choose "By schema".`);
+  }
+
+  async function followTopic() {
+    const name = valuesOf(fields)("topic");
+    typed = await typedSides(name);
+    for (const [side, format] of SIDES) {
+      const select = /** @type {HTMLSelectElement} */ (fields.elements.namedItem(format));
+      if (automatic.has(format)) select.value = typed[side] ? "schema" : "text";
+      fields.querySelector(`[name=${side}_schema]`)?.setAttribute("placeholder", `${name}-${side}`);
+    }
+    adjust();
+  }
   adjust();
-  fields.addEventListener("input", adjust);
+  let lookup = followTopic();
+  fields.addEventListener("change", ({ target }) => {
+    const { name } = /** @type {HTMLInputElement} */ (target);
+    automatic.delete(name);
+    if (name === "topic") lookup = lookup.then(followTopic);
+  });
   fields.addEventListener("input", ({ target }) => {
     const { name } = /** @type {HTMLInputElement} */ (target);
     const [number, encoding] = [partition.querySelector("input"), fields.querySelector("select[name=encoding]")];
     // The original partition is right only for the original key and topic.
     if (["key", "topic"].includes(name) && number?.value === initial("partition")) number.value = "";
-    if (name === "value" && encoding instanceof HTMLSelectElement && encoding.value === "null") encoding.value = "text";
+    if (name === "value" && encoding instanceof HTMLSelectElement && encoding.value === "null") encoding.value = typed.value ? "schema" : "text";
+    adjust();
   });
 }
