@@ -2,7 +2,7 @@
 
 import { asFixed, asText, schemaIdOf } from "./detect.js";
 import { fromBase64, reason, toHex } from "./format.js";
-import { indented } from "./json.js";
+import { indented, unescaped } from "./json.js";
 
 /** @import { Message } from "./reports" */
 
@@ -52,7 +52,8 @@ const text = (data) => ({ text: new TextDecoder("utf-8", { ignoreBOM: true }).de
 function json(data, isLine) {
   const source = text(schemaIdOf(data) ? data.subarray(5) : data, isLine).text;
   JSON.parse(source);
-  return { text: isLine ? source : indented(source), format: "JSON", isJson: true, schemaId: schemaIdOf(data) };
+  const readable = unescaped(source);
+  return { text: isLine ? readable : indented(readable), format: "JSON", isJson: true, schemaId: schemaIdOf(data) };
 }
 
 /**

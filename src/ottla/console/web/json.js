@@ -23,6 +23,15 @@ export function indented(source) {
   });
 }
 
+/**
+ * Replaces the escapes of visible characters beyond ASCII, which Python writes by default, with those characters. The JSON keeps its meaning.
+ * @param {string} source
+ */
+export const unescaped = (source) => source.replace(/\\ud[89ab]\w\w\\ud[c-f]\w\w|\\u\w{4}|\\./gi, (escape) => {
+  const character = JSON.parse(`"${escape}"`);
+  return /[\p{ASCII}\p{C}\p{Z}]/u.test(character) ? escape : character;
+});
+
 /** @param {string} text */
 export function coloured(text) {
   /** @type {Child[]} */

@@ -45,6 +45,13 @@ export function table(key, columns, { empty, filter, page = 100 }) {
   const foot = h("div", { class: "row" }, note, more);
   more.hidden = true;
 
+  // Enter opens the row with exactly that name, or else the first match.
+  input.addEventListener("keydown", ({ key: pressed, isComposing }) => {
+    const wanted = input.value.trim();
+    if (pressed !== "Enter" || isComposing || !wanted) return;
+    (drawn.get(wanted) ?? body.rows[0])?.cells[0]?.querySelector("a")?.click();
+  });
+
   /** @param {Column<R>} by */
   function sortBy(by) {
     order = { by, sign: order?.by === by ? -order.sign : by.number ? -1 : 1 };

@@ -1,9 +1,9 @@
 // Users, ACLs and quotas.
 
 import { run, user } from "../api.js";
-import { badge, button, fill, h, panel, stack, tabs } from "../dom.js";
+import { badge, button, fill, h, panel, row, sentence, stack, tabs } from "../dom.js";
 import { choice, destroyer, dialog, field } from "../form.js";
-import { bytes, count } from "../format.js";
+import { bytes, count, reason } from "../format.js";
 import { table } from "../table.js";
 
 /** @import { Place } from "../dom.js" */
@@ -82,8 +82,17 @@ function acls(place) {
     { title: "Host", value: (acl) => acl.host, wide: true },
     { title: "", show: (acl) => user.may_change && destroyer("Remove", `Remove "${acl.permission} ${acl.principal} to ${acl.operation} ${resource(acl)}"?`, () => removeAcl(acl)) },
   ], { empty: "There are no ACLs.", filter: "Filter ACLs" });
-  const about = { title: "ACLs", command: "ottla acl list", pause: 5000, actions: [button("Check", checkAcl), user.may_change && button("Add ACL", addAcl, "primary")] };
-  return panel(place, about, async () => list.set((await run("acl list")).acls), list.node);
+  const actions = row(button("Check", checkAcl), user.may_change && button("Add ACL", addAcl, "primary"));
+  const unused = h("p", { hidden: true }, sentence("This cluster does not use ACLs, so every client may do everything. To use them, set `authorizer.class.name` on all nodes."));
+  actions.hidden = true;
+  return panel(place, { title: "ACLs", command: "ottla acl list", pause: 5000, actions: [actions] }, async () => {
+    const listed = await run("acl list").catch((error) => {
+      if (!reason(error).includes("SECURITY_DISABLED")) throw error;
+    });
+    for (const node of [actions, list.node]) node.hidden = !listed;
+    unused.hidden = Boolean(listed);
+    if (listed) list.set(listed.acls);
+  }, unused, list.node);
 }
 
 function setQuota() {

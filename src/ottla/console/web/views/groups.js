@@ -22,7 +22,7 @@ export function groupState({ state, type, lag }) {
 export function groups(place) {
   const list = table((/** @type {Group} */ row) => row.group, [
     ...BEHIND,
-    { title: "Type", value: (row) => (row.type === "share" ? "Queue" : row.type && "Consumer group") },
+    { title: "Type", value: (row) => (row.type === "share" ? "Queue" : row.type && "Consumer group"), wide: true },
     { title: "State", value: (row) => row.state, show: (row) => groupState(row), wide: true },
     { title: "Members", value: (row) => row.members, number: count, wide: true },
     { title: "Messages/s", value: (row) => row.records_out, number: count, wide: true },

@@ -14,6 +14,7 @@ import { searchForm } from "./search.js";
 
 /** A live tail forgets older ones. */
 const TAIL_MAX = 200;
+const NO_MORE = "There are no more.";
 
 /**
  * Says which parts of the topic the search could not read. It is empty if there are none.
@@ -30,7 +31,7 @@ const unsearched = ({ leaderless, unreadable, undecoded, warnings = [] }) => [
 function conclusion(found) {
   if (found.timed_out) return "The search stopped before it had seen everything.";
   if (found.uncommitted.length > 0) return `An open transaction hides the newest messages of partition ${clip(found.uncommitted.join(", "))}.`;
-  return found.has_more || unsearched(found) ? "" : "There are no more.";
+  return found.has_more || unsearched(found) ? "" : NO_MORE;
 }
 
 /**
@@ -96,7 +97,9 @@ export function messages({ signal, query }, topic) {
       list.append(...found.records.map((message, at) => record(message, form.format(), Boolean(last.flags.key) && shown.length + at === 0)));
       shown.push(...found.records);
       save.disabled = shown.length === 0;
-      fill(status, `${count(shown.length)} found in ${count(last.searched)} searched. ${conclusion(found)}`);
+      const isWholeTopic = !last.flags.partition && !last.flags.isolation && (last.flags.offset ?? "start") === "start";
+      const isEmpty = isWholeTopic && last.searched === 0 && conclusion(found) === NO_MORE;
+      fill(status, isEmpty ? "This topic has no messages." : `${count(shown.length)} found in ${count(last.searched)} searched. ${conclusion(found)}`);
       fill(more, found.timed_out ? "Continue search" : last.flags.offset ? "Newer messages" : "Older messages");
       const warnings = found.remarks.filter((line) => line.startsWith("warning: the mirror "));
       fill(trouble, sentence(clip([unsearched(found), ...warnings].join(" ").trim(), 2000)));

@@ -2,7 +2,7 @@
 
 import { run, user } from "../api.js";
 import { facts, fill, h, link, panel, sentence, stack } from "../dom.js";
-import { bytes, count, duration, time } from "../format.js";
+import { bytes, capitalized, count, duration, time } from "../format.js";
 import { table } from "../table.js";
 import { BEHIND, PARTITION, TOPIC, TRAFFIC, brokerLink, measured, partitionKey, sizeOf } from "./columns.js";
 import { historyPanel } from "./history.js";
@@ -14,18 +14,41 @@ import { PROBLEMS } from "./problems.js";
 /** The view that shows each kind of affected resource. */
 const VIEWS = new Map([["mirror", "mirrors"], ["group", "groups"], ["topic", "topics"], ["broker", "brokers"]]);
 
-const capitalized = (/** @type {string} */ text) => sentence(text.charAt(0).toUpperCase() + text.slice(1));
-const onNode = (/** @type {number | null} */ node) => (node === null ? "" : ` on node ${node}`);
+/** @param {{ node: number | null }[]} reports */
+function onNodes(reports) {
+  const nodes = [...new Set(reports.flatMap(({ node }) => node ?? []))];
+  return nodes.length === 0 ? "" : ` on ${nodes.length > 1 ? "nodes" : "node"} ${nodes.join(", ")}`;
+}
 
-/** @param {Problem} problem */
-function details({ code, node, affects, since_ms: since, cure }) {
+/**
+ * Groups the reports in which several nodes say the same.
+ * @template T
+ * @param {T[]} reports
+ * @param {(report: T) => string} text
+ */
+function alike(reports, text) {
+  /** @type {Map<string, [T, ...T[]]>} */
+  const groups = new Map();
+  for (const report of reports) {
+    const group = groups.get(text(report));
+    if (group) group.push(report);
+    else groups.set(text(report), [report]);
+  }
+  return [...groups.values()];
+}
+
+/** @param {[Problem, ...Problem[]]} reports */
+function details(reports) {
+  const [{ code, affects, cure }] = reports;
+  const since = Math.min(...reports.map((one) => one.since_ms));
   const [, kind = "", name = ""] = /^(.*?):(.*)$/s.exec(affects[0] ?? "") ?? [];
   const view = VIEWS.get(kind);
   const label = /^(store|tiering|objects?|sweeps?|backup|deletion)-/.test(code) ? link(code, "storage") : view ? link(code, view, name) : code;
-  return h("div", { class: "dim" }, capitalized(cure), " (", label, `${onNode(node)}, since ${time(since)})`);
+  return h("div", { class: "dim" }, sentence(capitalized(cure)), " (", label, `${onNodes(reports)}, since ${time(since)})`);
 }
 
-const described = (/** @type {Problem} */ problem) => h("li", {}, capitalized(problem.message), details(problem));
+/** @param {Problem[]} problems */
+const described = (problems) => alike(problems, ({ message, cure }) => message + cure).map((same) => h("li", {}, sentence(capitalized(same[0].message)), details(same)));
 
 /** @param {Reports["cluster status"]} status */
 function troubles(status) {
@@ -36,11 +59,11 @@ function troubles(status) {
   const item = (/** @type {string} */ code, /** @type {(Node | string)[]} */ ...line) => {
     const error = errors.find((one) => one.code === code);
     linked.add(error);
-    return h("li", {}, line, error && details(error));
+    return h("li", {}, line, error && details([error]));
   };
   const gone = status.brokers.filter(({ fenced }) => fenced).map(({ id, host, port }) => item("broker-down", link(`Broker ${id}`, "brokers", id), ` is missing (${host}:${port})`));
   const counted = PROBLEMS.filter(({ figure }) => status[figure] > 0).map(({ name, code, figure, title }) => item(code, link(`${title}: ${count(status[figure])}`, "overview", name)));
-  return [...gone, ...counted, ...errors.filter((one) => !linked.has(one)).map(described)];
+  return [...gone, ...counted, ...described(errors.filter((one) => !linked.has(one)))];
 }
 
 /**
@@ -48,8 +71,8 @@ function troubles(status) {
  * @param {Reports["cluster status"]} status
  */
 function cautions({ problems, not_checked: skipped }) {
-  const unknown = skipped.map(({ node, reason }) => h("li", {}, `Not checked${onNode(node)}: `, sentence(reason)));
-  return [...problems.filter(({ severity }) => severity === "warning").map(described), ...unknown];
+  const unknown = alike(skipped, ({ reason }) => reason).map((same) => h("li", {}, `Not checked${onNodes(same)}: `, sentence(same[0].reason)));
+  return [...described(problems.filter(({ severity }) => severity === "warning")), ...unknown];
 }
 
 /** @param {Offsets[]} ranges */
@@ -79,6 +102,7 @@ function lastScrub(repairs) {
 /** @param {Place} place */
 export function overview(place) {
   const health = h("div", { class: "notice dim", role: "status" }, "Asking the cluster\u2026");
+  const lesser = h("div", { class: "notice warn" });
   const [cluster, traffic] = [facts(), facts()];
   const damaged = damagedReplicas();
   const damage = h("div", {}, damaged.node);
@@ -91,15 +115,17 @@ export function overview(place) {
     const status = await run("cluster status").catch((error) => {
       health.className = "notice warn";
       fill(health, h("strong", {}, "The cluster's health is not known."));
+      fill(lesser);
       throw error;
     });
     const [wrong, doubtful] = [troubles(status), cautions(status)];
     const notices = status.problems.filter(({ severity }) => severity === "notice").length;
-    health.className = `notice ${wrong.length > 0 ? "bad" : doubtful.length > 0 ? "warn" : "good"}`;
+    health.className = `notice ${wrong.length > 0 ? "bad" : "good"}`;
     const verdict = wrong.length > 0
       ? [h("strong", {}, "The cluster needs attention"), h("ul", {}, wrong)]
       : [h("strong", {}, doubtful.length > 0 ? "Healthy, with warnings." : "Healthy."), " Every broker is live, and every partition has all its replicas."];
-    fill(health, verdict, doubtful.length > 0 && h("ul", {}, doubtful), notices > 0 && h("div", { class: "dim" }, sentence(`Notices that \`ottla doctor\` lists: ${count(notices)}`)));
+    fill(health, verdict, notices > 0 && h("div", { class: "dim" }, sentence(`Notices that \`ottla doctor\` lists: ${count(notices)}`)));
+    fill(lesser, doubtful.length > 0 && [h("strong", {}, "Warnings"), h("ul", {}, doubtful)]);
     const isSeparate = status.controller !== null && !status.brokers.some(({ id }) => id === status.controller);
     cluster.set({
       Brokers: link(`${status.brokers.filter(({ fenced }) => !fenced).length} of ${status.brokers.length}`, "brokers"),
@@ -136,6 +162,7 @@ export function overview(place) {
   return stack(
     h("h1", {}, "Overview"),
     health,
+    lesser,
     panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, damage, about),
     panel(place, { title: "Consumer lag", command: "ottla top groups --sort lag" }, lookAtGroups, behind.node),
     historyPanel(place, "cluster"),

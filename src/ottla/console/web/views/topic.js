@@ -139,8 +139,13 @@ export function topic(place, name) {
   const part = PARTS.has(place.path[2] ?? "") ? String(place.path[2]) : "messages";
   const figures = facts("inline");
   const [marks, origin, writes] = [row(), h("p", { class: "dim", hidden: true }), writeActions(name)];
+  const actions = row(writes, deleteAction(name));
+  const content = stack(tabs(["topics", name], ["Messages", "History", "Partitions", "Settings", "Consumers", "Producers"], part), PARTS.get(part)?.(place, name));
   async function look() {
     const { topics = [], warnings } = await run("top", ["topics", name]);
+    // The warning that names the topic says why the cluster has no such topic for this user.
+    const isAbsent = topics.length === 0 && warnings.some((warning) => /^topic /.test(warning));
+    for (const node of [actions, figures.node, content]) node.hidden = isAbsent;
     /** @type {Partial<Log>} */
     const log = topics[0] ?? {};
     figures.set({
@@ -159,9 +164,8 @@ export function topic(place, name) {
   const summary = panel(place, {}, look, origin, figures.node);
   summary.classList.remove("panel");
   return stack(
-    row(h("div", { class: "row title" }, h("h1", {}, name), marks), user.may_change && row(writes, deleteAction(name))),
+    row(h("div", { class: "row title" }, h("h1", {}, name), marks), user.may_change && actions),
     summary,
-    tabs(["topics", name], ["Messages", "History", "Partitions", "Settings", "Consumers", "Producers"], part),
-    PARTS.get(part)?.(place, name),
+    content,
   );
 }
