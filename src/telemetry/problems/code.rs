@@ -100,7 +100,7 @@ codes! {
         DescriptorsLow "descriptors-low"
             "raise the hard limit and restart the node: LimitNOFILE=1048576 under systemd, --ulimit nofile=1048576 in Docker";
         CompactionStuck "compaction-stuck"
-            "search the broker's log for \"can't be cleaned\", correct the cause that it names, and restart the broker";
+            "search the broker's log for \"can't be cleaned\"; compaction resumes once the segment that it names is repaired or deleted";
         JobFailed "job-failed"
             "check the node's limits on threads, memory and open files, and restart it if the problem stays";
         CoordinatorUnavailable "coordinator-unavailable"

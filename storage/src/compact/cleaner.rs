@@ -2,7 +2,7 @@
 //!
 //! - Only one thread cleans a log at a time. Among the logs that are due, overdue logs come first, followed by those with the highest dirty
 //!   ratio. A log whose last round failed comes last, so that it cannot starve the others.
-//! - A log that cannot be cleaned is skipped until it is reopened or truncated.
+//! - A log that cannot be cleaned is skipped until it is reopened or truncated, or the segment that caused the error is deleted.
 //! - Logs on a full disk are skipped, because a copy would use up the free space that the directory needs to accept writes again.
 //! - The threads only read and write files. The log's writer applies their results to the partition.
 
@@ -23,7 +23,7 @@ use super::range::Dirtiness;
 use super::round::{CleanReport, CleanTools};
 use super::round_control::Waiting;
 use crate::directory::events::Clock;
-use crate::ids::DirectoryId;
+use crate::ids::{DirectoryId, Offset};
 use crate::journal::LogKey;
 use crate::log_dir::LogDir;
 use crate::time::MonoMillis;
@@ -282,11 +282,13 @@ fn log_failed_round(log: &CompactedLog, error: &CleanError) {
             );
         }
         _ if error.is_about_the_log() => {
+            let segment_end = error.offset().and_then(|offset| log.segment_end(offset));
             tracing::error!(
                 topic,
                 partition,
                 error = reason,
-                "the log can't be cleaned, so compaction has stopped for it: correct the cause, and restart the broker"
+                segment_end = segment_end.map(Offset::get),
+                "the log can't be cleaned, so compaction has stopped for it: see compaction-stuck in docs/troubleshooting.md"
             );
         }
         _ => tracing::warn!(

@@ -46,9 +46,22 @@ impl CompactedLog {
         self.0.mailbox.set_deletable_end(offset);
     }
 
-    /// Whether the cleaner has given up on this log because of a permanent error.
+    /// Whether the cleaner has given up on this log because of a permanent error in a segment that the log still has.
     pub fn is_uncleanable(&self) -> bool {
-        self.0.mailbox.is_uncleanable()
+        let Some(obstacle) = self.0.mailbox.obstacle() else {
+            return false;
+        };
+        let view = self.0.view.load();
+        view.segments
+            .first()
+            .is_some_and(|first| first.base() <= obstacle)
+    }
+
+    /// The base offset of the segment after the one that holds `offset`.
+    pub(super) fn segment_end(&self, offset: Offset) -> Option<Offset> {
+        let view = self.0.view.load();
+        let mut bases = view.segments.iter().map(|segment| segment.base());
+        bases.find(|base| *base > offset)
     }
 
     /// The time at which the log's last round failed, or zero if that round did not fail.
@@ -242,7 +255,11 @@ impl CompactedLog {
                 .for_each(|segment| segment.mark_suspect_if_damaged(source));
         }
         if error.is_about_the_log() {
-            self.0.mailbox.set_uncleanable(true);
+            // An error without an offset applies to every segment.
+            let log_end = self.0.view.load().log_end;
+            self.0
+                .mailbox
+                .set_obstacle(error.offset().or(Some(log_end)));
         }
         if let CleanError::Io { source, is_sync } = &error {
             let source = source.kind().into();

@@ -72,6 +72,15 @@ impl CleanError {
         }
     }
 
+    /// The base offset of the batch or the segment that has caused the error.
+    pub(super) fn offset(&self) -> Option<Offset> {
+        match self {
+            Self::Segment { base, .. } | Self::TooLarge { base } => Some(*base),
+            Self::Batch { base_offset, .. } => Some(*base_offset),
+            _ => None,
+        }
+    }
+
     /// Whether the error is permanent, so that the log is uncleanable. An I/O error does not count, because a retry may succeed.
     pub fn is_about_the_log(&self) -> bool {
         match self {

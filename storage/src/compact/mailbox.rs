@@ -5,7 +5,7 @@
 //!
 //! Once the writer has accepted a copy, it finishes installing the copy even if the cleaner stops waiting.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
 use ottla_platform::sync::Mutex;
@@ -49,7 +49,8 @@ pub(crate) enum MailboxState {
 #[derive(Debug, Default)]
 pub(crate) struct CleanerMailbox {
     turn: Mutex<MailboxState>,
-    is_uncleanable: AtomicBool,
+    /// The offset at which a round has met a permanent error.
+    obstacle: Mutex<Option<Offset>>,
     /// The monotonic time in milliseconds at which the last round failed, or 0 if that round did not fail.
     failed_at: AtomicU64,
     /// Tombstones and markers at or above this offset stay, because another replica may still need them. `None` is no limit.
@@ -136,9 +137,8 @@ impl CleanerMailbox {
         *self.idle_end.lock() = end;
     }
 
-    /// Whether a round found that the log can't be cleaned.
-    pub(super) fn is_uncleanable(&self) -> bool {
-        self.is_uncleanable.load(Ordering::Relaxed)
+    pub(super) fn obstacle(&self) -> Option<Offset> {
+        *self.obstacle.lock()
     }
 
     /// The time at which the last round failed, or zero if that round did not fail.
@@ -150,7 +150,7 @@ impl CleanerMailbox {
         self.failed_at.store(at.as_millis(), Ordering::Relaxed);
     }
 
-    pub(crate) fn set_uncleanable(&self, is_uncleanable: bool) {
-        self.is_uncleanable.store(is_uncleanable, Ordering::Relaxed);
+    pub(crate) fn set_obstacle(&self, obstacle: Option<Offset>) {
+        *self.obstacle.lock() = obstacle;
     }
 }

@@ -148,7 +148,7 @@ impl PartitionLog {
     /// Resets the cleaner's state after the log was truncated or restarted at `end`. Offsets from `end` on must be cleaned again, and a
     /// batch that made the log uncleanable may be gone.
     pub(super) fn forget_cleaned_above(&self, end: Offset) {
-        self.shared.mailbox.set_uncleanable(false);
+        self.shared.mailbox.set_obstacle(None);
         self.shared.mailbox.set_idle_end(Offset::ZERO);
         let directory = &self.shared.directory;
         if directory.cleaned.get(self.shared.key) > Some(end) {

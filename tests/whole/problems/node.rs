@@ -5,11 +5,11 @@ use std::fs;
 use ottla::clock::wall;
 use ottla::wire::error_code::ErrorCode;
 
-use crate::lab::Lab;
 use crate::lab::keys::{Signer, parameters};
 use crate::lab::problems::{Health as _, report};
 use crate::lab::records::{batch, produce};
 use crate::lab::secured::ADMINISTRATOR;
+use crate::lab::{Lab, assert_says};
 
 #[test]
 fn settings_without_an_effect_are_reported_until_they_are_corrected() {
@@ -95,7 +95,7 @@ fn certificates_token_keys_and_the_audit_log_are_watched() {
 
 #[test]
 fn a_log_that_cannot_be_compacted_is_reported_until_its_batch_is_deleted() {
-    let mut lab = Lab::with(&["log.cleaner.backoff.ms=50"]);
+    let lab = Lab::with(&["log.cleaner.backoff.ms=50"]);
     lab.run(
         "topic create t -c validate.records=header -c segment.ms=1",
         "",
@@ -112,7 +112,7 @@ fn a_log_that_cannot_be_compacted_is_reported_until_its_batch_is_deleted() {
     lab.run("topic alter t --set cleanup.policy=compact,delete", "");
     lab.run("produce t -K :", "key:value\n");
     lab.until_problem("compaction-stuck", "node:1");
+    assert_says(lab.node(1), &["can't be cleaned", "segment_end=1"]);
     lab.run("topic trim t --to-offset 1 --yes", "");
-    lab.stop_and_restart(1);
     lab.until_cured("compaction-stuck");
 }
