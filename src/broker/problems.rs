@@ -59,6 +59,9 @@ impl Broker {
             }
             survey.of_metadata.replace(derived, Vec::new());
         }
+        // The recovery comes first. If it has finished, the next two checks see all that it has found.
+        found.extend(node::of_recovery(self));
+        found.extend(node::of_possible_losses(self, &image));
         found.extend(node::of_replicas(self));
         found.extend(cleanup::of_logs(self, &image));
         found.extend(node::of_process(self));

@@ -132,7 +132,7 @@ pub(crate) async fn scope(
     Ok(metadata)
 }
 
-/// Asks every live broker for its damaged replicas, and keeps those of the partitions in `metadata`.
+/// Asks every live broker for its replicas that are damaged or in doubt, and keeps those of the partitions in `metadata`.
 pub(crate) async fn troubled(client: &Client, metadata: &Metadata) -> Answers {
     let request = DescribeLogsRequest {
         topics: None,
@@ -147,7 +147,7 @@ pub(crate) async fn troubled(client: &Client, metadata: &Metadata) -> Answers {
                 log.state = State::Checking;
             }
             let topic = metadata.topics.get(&log.topic);
-            log.state.is_damaged()
+            (log.state.is_damaged() || log.state == State::InDoubt)
                 && topic.is_some_and(|topic| topic.partitions.contains_key(&log.partition))
         });
     }
@@ -312,6 +312,7 @@ pub(crate) fn gaps(answers: &Answers) -> anyhow::Result<Vec<String>> {
 pub(crate) fn damaged(answers: Answers) -> Vec<ReplicaLog> {
     let described = answers.into_values().flatten();
     let mut logs: Vec<_> = described.flat_map(|it| it.logs).collect();
+    logs.retain(|log| log.state.is_damaged());
     logs.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     logs
 }

@@ -20,6 +20,7 @@ pub mod mirrored;
 pub mod news;
 pub mod placement;
 mod producer_holds;
+mod recovery;
 pub mod repair;
 pub mod replicas;
 pub mod request;

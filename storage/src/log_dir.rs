@@ -193,6 +193,8 @@ struct Catalog {
 
     /// The logs in which a segment was salvaged since startup.
     salvaged: Mutex<BTreeSet<LogKey>>,
+    /// The logs that may have been longer before their scan.
+    uncertain_ends: Mutex<BTreeMap<LogKey, recover::UncertainEnd>>,
 }
 
 /// The exclusive right to work on the files of a closed log. Dropping the claim releases it.
@@ -347,6 +349,11 @@ impl LogDir {
         self.directory.journal.outdated().is_some() || self.directory.doubts.contains(key)
     }
 
+    /// The logs that were marked as in doubt, and whose replicas have not been in sync since.
+    pub fn logs_in_doubt(&self) -> Vec<LogKey> {
+        self.directory.doubts.all()
+    }
+
     /// Ends the doubt about a log, because its replica is in sync again.
     pub fn end_doubt(&self, key: LogKey) {
         if self.directory.doubts.end(key) {
@@ -389,6 +396,11 @@ impl LogDir {
                 directory.handle(fault);
             }
         }));
+    }
+
+    /// The logs in which a segment was salvaged since the start.
+    pub fn salvaged(&self) -> Vec<LogKey> {
+        self.catalog.salvaged().iter().copied().collect()
     }
 
     /// Whether a segment of the log was salvaged since the start. Opening the log shows whether that has left holes.

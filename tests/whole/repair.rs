@@ -3,6 +3,7 @@
 //! The tests use partition 0 of the topic `t`. This file writes, damages and inspects it.
 
 mod compaction;
+mod crashes;
 mod holes;
 pub(crate) mod invariants;
 mod requests;

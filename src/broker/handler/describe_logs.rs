@@ -20,7 +20,7 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::scrub::Pass;
 
-/// The maximum number of damaged replicas that are listed when the request names no partitions.
+/// The maximum number of damaged or doubtful replicas that are listed when the request names no partitions.
 const DAMAGED_REPLICAS_MAX: usize = 10_000;
 /// The most holes that are listed for one replica.
 const HOLES_MAX: usize = 100;
@@ -41,6 +41,8 @@ pub(crate) async fn handle(
     let broker = &*cx.broker;
     // Read the scrubber's status before the replicas. If it shows a finished pass, the replicas then show all damage that the pass found.
     let scrub = broker.scrub_status();
+    let image = broker.metadata.image();
+    let possible_losses = broker.replicas.possible_losses(&image);
     let (wanted, is_truncated) = if let Some(topics) = &request.topics {
         let named = topics.iter().flat_map(|topic| {
             topic
@@ -50,17 +52,34 @@ pub(crate) async fn handle(
         });
         by_topic(named, PARTITIONS_MAX)
     } else {
-        let keys = broker.replicas.damaged().into_iter().map(|it| it.key());
+        let replicas = &broker.replicas;
+        let unreplicated = possible_losses
+            .keys()
+            .filter_map(|key| replicas.find(key.topic, key.partition));
+        let in_doubt = replicas.with_logs_in_doubt().chain(unreplicated);
+        // Clients take a listed log that cannot be described for one that is being salvaged.
+        let in_doubt = in_doubt
+            .take(DAMAGED_REPLICAS_MAX + 1)
+            .filter(|it| describe(broker, &image, it, false).is_ok());
+        let keys = replicas
+            .damaged()
+            .into_iter()
+            .chain(in_doubt)
+            .map(|it| it.key());
         by_topic(
             keys.map(|key| (key.topic.uuid(), key.partition.get())),
             DAMAGED_REPLICAS_MAX,
         )
     };
-    let image = broker.metadata.image();
     let topics = wanted.into_iter().map(|(topic_id, partitions)| {
         let partitions = partitions.into_iter().map(|partition_index| {
-            let described = find_replica(broker, &image, topic_id, partition_index)
-                .and_then(|replica| describe(broker, &image, &replica, request.open));
+            let described =
+                find_replica(broker, &image, topic_id, partition_index).and_then(|replica| {
+                    let mut log = describe(broker, &image, &replica, request.open)?;
+                    // This changes no election, because a partition's only replica is elected without a comparison of logs.
+                    log.is_in_doubt |= possible_losses.contains_key(&replica.key());
+                    Ok(log)
+                });
             let remote = PartitionIndex::from_wire(partition_index)
                 .and_then(|index| image.remote().log(TopicId::new(topic_id), index));
             DescribedLog {
@@ -171,6 +190,7 @@ fn closed(broker: &Broker, image: &MetadataImage, replica: &Replica) -> Option<C
         log_start: state.log_start,
         high_watermark: state.high_watermark,
         log_end: state.log_end,
+        is_in_doubt: dir.is_in_doubt(log),
         ..unwritten
     })
 }

@@ -4,6 +4,7 @@ use ottla_metadata::MetadataImage;
 use ottla_metadata::ids::Location;
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{Certificate, descriptor_problem, open_descriptors, space_problem};
+use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 use rustix::process::{Resource, getrlimit};
 
@@ -50,6 +51,34 @@ pub(super) fn of_disks(broker: &Broker) -> Vec<Problem> {
         (count > 0).then(|| Problem::new(Code::StrayLogs, message).affecting("directory", [path]))
     });
     found.chain(strays).collect()
+}
+
+pub(super) fn of_recovery(broker: &Broker) -> Option<Problem> {
+    let count = broker.replicas.recovering_count();
+    let message = format!("logs that are still being checked after a crash: {count}");
+    (count > 0).then(|| Problem::new(Code::LogsRecovering, message))
+}
+
+pub(super) fn of_possible_losses(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
+    let losses = broker.replicas.possible_losses(image);
+    if losses.is_empty() {
+        return None;
+    }
+    let named = losses.iter().filter_map(|(key, offset)| {
+        let topic = image.topics().by_id(key.topic)?.name();
+        Some((format!("{topic}-{}", key.partition), offset))
+    });
+    let places = named
+        .clone()
+        .map(|(name, offset)| format!("{name} from offset {offset}"));
+    let message = format!(
+        "the last records before a crash may be lost, and there is no other replica: {}",
+        listed(places)
+    );
+    Some(
+        Problem::new(Code::RecordsInDoubt, message)
+            .affecting("partition", named.map(|(name, _)| name)),
+    )
 }
 
 pub(super) fn of_replicas(broker: &Broker) -> Vec<Problem> {

@@ -43,6 +43,8 @@ pub(crate) struct Options {
 struct Repairs {
     /// The partitions that have a damaged replica.
     partitions: Vec<Damaged>,
+    /// The replicas of other partitions that may lack their last records.
+    in_doubt: Vec<ReplicaLog>,
     /// Why the list may be incomplete.
     warnings: Vec<String>,
 }
@@ -181,8 +183,14 @@ impl Repairs {
             down.iter()
                 .map(|id| format!("broker {id} is down, so its replicas were not checked")),
         );
+        let logs = answers.values().flatten().flat_map(|it| &it.logs);
+        let mut in_doubt: Vec<_> = logs
+            .filter(|it| it.state == State::InDoubt)
+            .cloned()
+            .collect();
         let damaged = replica_logs::damaged(answers).into_iter();
         let names: BTreeSet<_> = damaged.map(|one| (one.topic, one.partition)).collect_tree();
+        in_doubt.retain(|one| !names.contains(&(one.topic.clone(), one.partition)));
         let described = replica_logs::of_partitions(client, metadata, names).await;
         let partitions = described.into_iter().map(|((topic, partition), replicas)| {
             let known = metadata.topics.get(&topic);
@@ -198,12 +206,16 @@ impl Repairs {
         });
         Ok(Self {
             partitions: partitions.collect(),
+            in_doubt,
             warnings,
         })
     }
 
     fn replicas(&self) -> impl Iterator<Item = &ReplicaLog> {
-        self.partitions.iter().flat_map(|one| &one.replicas)
+        self.partitions
+            .iter()
+            .flat_map(|one| &one.replicas)
+            .chain(&self.in_doubt)
     }
 
     /// What the operator can do next.
@@ -214,7 +226,7 @@ impl Repairs {
             partitions.any(|one| one.unreadable() != one.lost && !one.silent().is_empty());
         let lines = [
             (
-                self.partitions.is_empty(),
+                self.partitions.is_empty() && self.in_doubt.is_empty(),
                 "no broker that answered knows of any damage",
             ),
             (
@@ -225,6 +237,11 @@ impl Repairs {
                 is_waiting,
                 "a repair waits for a replica that has not answered: start its broker, or skip \
                  the missing offsets with --skip-lost --force",
+            ),
+            (
+                has(State::InDoubt),
+                "a replica in doubt may have lost its last records in a crash: it copies them from \
+                 its leader, and `ottla cluster health` names the offset if there is no other replica",
             ),
             (
                 has(State::Conflict),
@@ -283,8 +300,11 @@ impl Damaged {
 
 impl Report for Repairs {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        if self.partitions.is_empty() {
+        if self.partitions.is_empty() && self.in_doubt.is_empty() {
             return Ok(());
+        }
+        if self.partitions.is_empty() {
+            return replica_logs::write_table(&self.in_doubt, out);
         }
         let mut table = Table::new(&["TOPIC", "PARTITION", "LEADER", "LOST", "SKIPPED"]);
         for one in &self.partitions {
@@ -299,7 +319,10 @@ impl Report for Repairs {
         table.write(out)?;
         // After a skip, the rows of a partition's replicas would be out of date.
         let unchanged = self.partitions.iter().filter(|one| one.skipped.is_empty());
-        let replicas: Vec<_> = unchanged.flat_map(|one| &one.replicas).collect();
+        let replicas: Vec<_> = unchanged
+            .flat_map(|one| &one.replicas)
+            .chain(&self.in_doubt)
+            .collect();
         if replicas.is_empty() {
             return Ok(());
         }

@@ -203,6 +203,14 @@ codes! {
         CleanupStopped "cleanup-stopped"
             "see \"When a log keeps growing\" in docs/troubleshooting.md";
     }
+    Error {
+        LogsRecovering "logs-recovering"
+            "wait for the broker, for example with `ottla cluster health --wait`";
+    }
+    Warning {
+        RecordsInDoubt "records-in-doubt"
+            "have the producers check their last records from before the crash; see \"Records may be lost\" in docs/disks.md";
+    }
 }
 
 impl Code {

@@ -25,6 +25,9 @@ pub(crate) struct Doubts {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     keys: Mutex<Keys>,
+    /// The doubts of this run that no scan has reported yet. A partition's only replica can be in sync before its scan has finished, so
+    /// the end of a doubt does not change this set.
+    unreported: Mutex<Keys>,
     /// The bytes of the file, if there is one. Only writers take this lock, so a reader never waits for the disk.
     stored: Mutex<Option<Vec<u8>>>,
 }
@@ -35,6 +38,7 @@ impl Doubts {
             fs,
             dir: dir.to_owned(),
             keys: Mutex::default(),
+            unreported: Mutex::default(),
             stored: Mutex::default(),
         }
     }
@@ -60,8 +64,20 @@ impl Doubts {
 
     /// Marks the logs as in doubt. If the directory stores doubts, the marks are durable when this returns.
     pub(crate) fn raise(&self, keys: impl IntoIterator<Item = LogKey>) -> Result<(), Fault> {
-        self.keys.lock().extend(keys);
+        for key in keys {
+            self.keys.lock().insert(key);
+            self.unreported.lock().insert(key);
+        }
         self.save()
+    }
+
+    /// Whether a doubt about the log was raised since the last call.
+    pub(crate) fn take_unreported(&self, key: LogKey) -> bool {
+        self.unreported.lock().remove(&key)
+    }
+
+    pub(crate) fn all(&self) -> Vec<LogKey> {
+        self.keys.lock().iter().copied().collect()
     }
 
     /// Clears the doubt about a log, and returns whether there was one. The next [`Self::save`] updates the file.

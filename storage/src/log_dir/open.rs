@@ -307,7 +307,11 @@ fn load(
         // Recovery writes checksums, so each attempt reads them again.
         let site = LogContext::new(directory, key, &name, Arc::clone(config));
         let error = match recovery::load(&site, &state) {
-            Ok(Some(found)) => return Ok((site, state, found)),
+            Ok(Some(found)) => {
+                // The log is as it was closed. After further appends, a scan would report an earlier doubt with the wrong offset.
+                directory.doubts.take_unreported(key);
+                return Ok((site, state, found));
+            }
             Ok(None) => OpenError::Io {
                 source: io::ErrorKind::InvalidData.into(),
             },

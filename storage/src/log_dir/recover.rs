@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use ottla_platform::sync::Mutex;
 
@@ -18,7 +19,18 @@ use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::recovery::{self, LogContext, OpenError, Recovered};
 use crate::segment::FileKind;
+use crate::time::MonoMillis;
 use crate::write_ahead;
+
+/// How long a possible loss at the end of a log is reported. Nothing can cure it, so only time ends the report.
+const UNCERTAIN_FOR: Duration = Duration::from_hours(24);
+
+/// The end of a log that was in doubt when it was scanned.
+#[derive(Debug)]
+pub(super) struct UncertainEnd {
+    offset: Offset,
+    found_at: MonoMillis,
+}
 
 /// The logs that are still to be scanned.
 type Pending = Mutex<VecDeque<LogKey>>;
@@ -47,6 +59,14 @@ fn active_size(directory: &Directory, key: LogKey) -> Option<u64> {
 }
 
 impl LogDir {
+    /// The logs that may have lost their last records according to a scan of the last day, each with the first such offset.
+    pub fn uncertain_ends(&self) -> Vec<(LogKey, Offset)> {
+        let now = self.directory.now();
+        let mut ends = self.catalog.uncertain_ends.lock();
+        ends.retain(|_, end| now.since(end.found_at) < UNCERTAIN_FOR);
+        ends.iter().map(|(key, end)| (*key, end.offset)).collect()
+    }
+
     /// Starts scanning every unrecovered log. A [`LogEvent`] reports the outcome of each scan. A directory without threads scans the logs
     /// before this returns.
     ///
@@ -131,6 +151,24 @@ fn scan(directory: &Arc<Directory>, catalog: &Arc<Catalog>, key: LogKey, config:
     directory.events.partition(key, event);
 }
 
+/// Names the offset from which a scanned log may have lost records, if it has come into doubt.
+fn report_doubt(directory: &Directory, catalog: &Catalog, key: LogKey, state: &LogState) {
+    if !directory.doubts.take_unreported(key) {
+        return;
+    }
+    tracing::warn!(
+        topic = &*state.topic,
+        partition = key.partition,
+        offset = state.log_end.get(),
+        "this replica may lack records that it had from this offset on, because a write was unfinished or a file was damaged"
+    );
+    let end = UncertainEnd {
+        offset: state.log_end,
+        found_at: directory.now(),
+    };
+    catalog.uncertain_ends.lock().insert(key, end);
+}
+
 /// Schedules a scan for after a delay, and for when the disk has space. Few logs need this, so the I/O thread runs it.
 pub(super) fn scan_later(
     directory: &Arc<Directory>,
@@ -170,6 +208,7 @@ pub(super) fn recover(
     if was_salvaged {
         catalog.salvaged().insert(key);
     }
+    report_doubt(directory, catalog, key, &state);
 
     directory
         .journal

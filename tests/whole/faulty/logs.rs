@@ -66,6 +66,9 @@ fn doubt_about_the_end_of_a_log_outlasts_restarts_until_the_replica_is_in_sync()
     until("the replica is in doubt", || is_in_doubt(&lab));
     lab.stop_and_restart(2);
     until("it still is", || is_in_doubt(&lab));
+    until("it is listed for repair", || {
+        lab.try_run("log repair", "").stdout().contains("in-doubt")
+    });
     lab.start_all();
     until_in_sync(&lab, &[1, 2]);
     until("the doubt has ended", || !is_in_doubt(&lab));

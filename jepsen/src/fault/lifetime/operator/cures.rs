@@ -91,7 +91,10 @@ impl Operator<'_> {
         } else if !is_thorough {
             return Ok(problems);
         }
-        let listed = items(&reply.json["problems"]).map(|one| {
+        // Any power failure can leave a partition's only replica in doubt, and only time ends that warning.
+        let curable =
+            items(&reply.json["problems"]).filter(|one| one["code"] != "records-in-doubt");
+        let listed = curable.map(|one| {
             ["code", "message", "cure"]
                 .map(|field| string(&one[field]))
                 .join(": ")

@@ -1,0 +1,59 @@
+//! Reports how far the recovery after a crash has come, and which logs it could not vouch for. It opens no log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_metadata::MetadataImage;
+use ottla_platform::collect::CollectTree as _;
+use ottla_storage::Offset;
+use ottla_storage::journal::LogKey;
+use ottla_storage::log_dir::LogDir;
+
+use super::directories::replica_key;
+use super::request::Refusal;
+use super::view::View;
+use super::{Replica, ReplicaKey, Replicas};
+
+impl Replicas {
+    /// The number of replicas whose damage is not known yet. Their logs wait for a scan, or were salvaged and have not been opened since.
+    pub fn recovering_count(&self) -> usize {
+        let is_pending = |replica: &Arc<Replica>| {
+            let is_offline = matches!(**replica.view(), View::Refused(Refusal::Offline));
+            !is_offline && !replica.trouble().is_known
+        };
+        // A scan marks its log as salvaged before it marks it as recovered, so this order misses none.
+        let unscanned = self.listed_by(LogDir::unrecovered).count();
+        unscanned + self.listed_by(LogDir::salvaged).filter(is_pending).count()
+    }
+
+    /// The replicas that may lack records at the ends of their logs, and have not been in sync since.
+    pub fn with_logs_in_doubt(&self) -> impl Iterator<Item = Arc<Replica>> {
+        self.listed_by(LogDir::logs_in_doubt)
+    }
+
+    /// The partitions that may have lost their last records and have no other replica, each with the first such offset.
+    pub fn possible_losses(&self, image: &MetadataImage) -> BTreeMap<ReplicaKey, Offset> {
+        let ends = self
+            .directories()
+            .iter()
+            .flat_map(|dir| dir.uncertain_ends());
+        let unreplicated = ends.filter_map(|(log, offset)| {
+            let key = replica_key(log)?;
+            let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
+            (partition.replicas.len() == 1).then_some((key, offset))
+        });
+        unreplicated.collect_tree()
+    }
+
+    /// The replicas whose logs `list` names in a directory that works.
+    fn listed_by(&self, list: fn(&LogDir) -> Vec<LogKey>) -> impl Iterator<Item = Arc<Replica>> {
+        let working = self
+            .directories()
+            .iter()
+            .filter(|dir| dir.failure().is_none());
+        working
+            .flat_map(move |dir| list(dir))
+            .filter_map(replica_key)
+            .filter_map(move |key| self.find(key.topic, key.partition))
+    }
+}
