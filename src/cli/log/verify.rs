@@ -29,9 +29,12 @@ pub(crate) struct Options {
     reporting: Reporting,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Verified {
     directories: Vec<Directory>,
+    /// The error of each directory that could not be checked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    not_checked: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -58,19 +61,29 @@ pub(super) fn run(options: &Options) -> Result<()> {
     for path in &options.directories {
         check_is_directory(path)?;
     }
-    let directories = options.directories.iter().map(|path| verify(path));
-    let verified = Verified {
-        directories: directories.collect::<Result<_>>()?,
-    };
+    let mut verified = Verified::default();
+    for path in &options.directories {
+        match verify(path) {
+            Ok(directory) => verified.directories.push(directory),
+            Err(error) => verified.not_checked.push(crate::message(&error)),
+        }
+    }
+    let mut failures = verified.not_checked.clone();
+    if verified.directories.is_empty() {
+        bail!("{}", failures.join("\n"));
+    }
     let printed = print(&verified, options.reporting.format());
     let count = verified.findings().count();
-    // A reader that has closed the pipe must not turn damage into success.
     if count > 0 {
-        bail!(
+        failures.push(format!(
             "found damage in {count} {}; start the node and run `ottla log verify --wait`, so that it repairs its logs \
              from the other replicas",
             if count == 1 { "place" } else { "places" }
-        );
+        ));
+    }
+    // A reader that has closed the pipe must not turn damage into success.
+    if !failures.is_empty() {
+        bail!("{}", failures.join("\n"));
     }
     printed
 }

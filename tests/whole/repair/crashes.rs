@@ -9,7 +9,7 @@ use ottla::wire::error_code::ErrorCode;
 use super::{create, segments, stored};
 use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, produce};
-use crate::lab::{Lab, assert_says};
+use crate::lab::{Lab, assert_says, copy_directory, until};
 
 /// A node that was killed after small synced writes.
 struct Crashed {
@@ -33,7 +33,7 @@ fn crash() -> Crashed {
     let mut client = lab.connect(1);
     let mut shorter = Vec::new();
     let mut last_offset = produce(&mut client, "t", -1, &batch(&["first"])).1;
-    crate::lab::until("a record is in the write-ahead log", || {
+    until("a record is in the write-ahead log", || {
         shorter = stored(&lab, 1);
         last_offset += 1;
         let answer = produce(&mut client, "t", -1, &batch(&[VALUE]));
@@ -111,4 +111,16 @@ fn a_node_is_not_healthy_before_it_has_scanned_its_logs() {
     lab.until_cured("logs-recovering");
     let health = lab.json("cluster health --wait").to_string();
     assert!(!health.contains("records-in-doubt"), "{health}");
+}
+
+#[test]
+fn a_directory_that_needs_a_replay_does_not_keep_the_others_from_being_verified() {
+    let crashed = crash();
+    let lab = &crashed.lab;
+    copy_directory(&lab.data(1), &lab.data(2));
+    crashed.lose_the_page_cache();
+    let done = lab.try_run("log verify data-1 data-2", "");
+    assert_eq!(done.code(), 1);
+    assert!(done.stderr().contains("data-1 has acknowledged records"));
+    assert!(done.stdout().contains("data-2"));
 }
