@@ -119,6 +119,14 @@ impl Client {
         Link::new(address, self.timeout, Arc::clone(&self.security)).advertised()
     }
 
+    /// The name with which this client logs in, if it uses a password.
+    pub fn user(&self) -> Option<&str> {
+        match self.security.login()? {
+            ottla_security::client::Login::Password(login) => Some(&login.user),
+            _ => None,
+        }
+    }
+
     pub fn timeout(&self) -> Duration {
         self.timeout
     }

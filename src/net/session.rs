@@ -7,6 +7,7 @@
 //! - A failed login is answered after a delay, and closes the connection.
 //! - As in Kafka, re-authentication can change neither the mechanism nor the principal, and a request after the session has expired closes
 //!   the connection.
+//! - Unlike in Kafka, a request of a deleted user closes the connection too.
 
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -74,6 +75,8 @@ struct Established {
     ends: Option<Instant>,
     /// When the client last began to log in again.
     renewed: Option<Instant>,
+    /// The version of the users in which the principal was last looked up.
+    users_version: Option<u64>,
 }
 
 /// The fields of a request's header that are needed to encode its response.
@@ -151,12 +154,26 @@ impl Session {
             State::Idle if self.is_pending() => {
                 return (key != ApiKey::ApiVersions.code()).then(|| unexpected(key));
             }
-            State::Idle => {
-                let ends = self.established.borrow().as_ref()?.ends?;
-                return (Instant::now() >= ends).then_some(Reply::Close(CloseReason::SessionEnded));
-            }
+            State::Idle => Reply::Close(self.reason_to_end()?),
         };
         Some(reply)
+    }
+
+    /// Why the last login no longer counts, if it does not.
+    fn reason_to_end(&self) -> Option<CloseReason> {
+        let mut established = self.established.borrow_mut();
+        let session = established.as_mut()?;
+        let users = &self.policy.users;
+        let version = Some(users.version());
+        if session.users_version != version
+            && users.is_deleted(&session.principal, session.mechanism)
+        {
+            let reason = format!("{:?} has been deleted", shortened(&session.principal));
+            return Some(CloseReason::Refused(Refusal(reason)));
+        }
+        session.users_version = version;
+        let ends = session.ends?;
+        (Instant::now() >= ends).then_some(CloseReason::SessionEnded)
     }
 
     /// Whether a SASL handshake may start a login. Re-authentication is rate-limited, and is allowed only for a session that expires.
@@ -366,6 +383,7 @@ impl Session {
                     principal,
                     ends,
                     renewed: None,
+                    users_version: None,
                 });
             }
         }

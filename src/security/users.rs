@@ -118,6 +118,27 @@ impl Users {
         }
     }
 
+    /// A number that changes whenever the stored users may have changed.
+    pub fn version(&self) -> u64 {
+        self.metadata.load().version().0
+    }
+
+    /// Whether a principal that has logged in with `mechanism` was a user in the metadata, and no longer has any password there.
+    pub fn is_deleted(&self, principal: &str, mechanism: Mechanism) -> bool {
+        let was_stored = match mechanism {
+            Mechanism::Scram(_) => true,
+            Mechanism::Plain => self.config.plain_users.is_empty(),
+            Mechanism::OAuthBearer | Mechanism::Node => false,
+        };
+        let Some(user) = principal::user_name(principal).filter(|_| was_stored) else {
+            return false;
+        };
+        let image = self.metadata.load();
+        ScramHash::ALL
+            .iter()
+            .all(|hash| image.users().find(user, *hash).is_none())
+    }
+
     /// The mechanisms that clients are told of.
     pub fn mechanisms(&self) -> impl Iterator<Item = Mechanism> {
         self.config

@@ -48,7 +48,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
         confirm::deletion_of(&options.names.join(", "))?;
     }
     let mut outcomes = Outcomes::default();
-    for name in &options.names {
+    // The caller goes last, because its deletion closes this connection.
+    let mut names: Vec<_> = options.names.iter().collect();
+    names.sort_by_key(|name| client.user() == Some(name.as_str()));
+    for name in names {
         let hashes = users.remove(name);
         let status = options.dry_run.status("deleted", "would-delete");
         outcomes = outcomes.with(name, if hashes.is_some() { status } else { "absent" });

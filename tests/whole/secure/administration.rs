@@ -8,7 +8,7 @@ use ottla::wire::messages::delete_topics::DeleteTopicsRequest;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use serde_json::{Value, json};
 
-use super::sasl::{create_user, logged_in};
+use super::sasl::{create_user, is_served, logged_in};
 use super::secured;
 use crate::lab::client::Client;
 use crate::lab::http::{http_get, http_socket};
@@ -49,6 +49,26 @@ fn securing_a_cluster_creates_the_administrator_or_says_why_not() {
         &[ADMINISTRATOR, AUTHORIZER, "super.users=User:ANONYMOUS"],
     );
     lab.run("acl list --user admin --password-file admin.txt", "");
+}
+
+/// The connection was served for as long as the client kept it open.
+#[test]
+fn a_connection_outlasts_a_new_password_but_not_the_deletion_of_its_user() {
+    let lab = secured("SASL_PLAINTEXT", &[]);
+    let mut admin = logged_in(lab.connect(1), "admin");
+    for name in ["bob", "carol", "dave"] {
+        assert_eq!(create_user(&mut admin, name), ErrorCode::None);
+    }
+    let mut bob = logged_in(lab.connect(1), "bob");
+    let mut carol = logged_in(lab.connect(1), "carol");
+    assert_eq!(create_user(&mut admin, "carol"), ErrorCode::None);
+    lab.run(
+        "user delete admin bob dave --yes --user admin --password-file admin.txt",
+        "",
+    );
+    assert!(!is_served(&mut bob));
+    assert!(is_served(&mut carol));
+    assert_says(lab.node(1), &["User:bob", "has been deleted"]);
 }
 
 /// The user came back at the next start, with the first password.
