@@ -39,7 +39,7 @@ pub(super) struct Start {
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<HostPort>,
     /// The address for metrics and health checks (http.listener), or off; prefix it with https://
-    /// to use TLS [default: 127.0.0.1:9644, if it is free]
+    /// to use TLS [default: 127.0.0.1:9644, or a free port if that one is taken]
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
     /// The failure domain of this node (broker.rack)

@@ -1,6 +1,7 @@
-//! Starts the node's HTTP listeners. A conflict on the default port is not an error, so that several nodes can share a machine without
-//! configuration.
+//! Starts the node's HTTP listeners. If the default port is taken, the node uses a free one, so that several nodes can share a machine
+//! without configuration.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::{StartError, StopRequests, hostname, names};
@@ -21,7 +22,9 @@ pub(super) enum Http {
     Serving(HttpServer),
     /// The server for `schema.registry.listener`.
     Registry(HttpServer),
-    /// The default address could not be bound.
+    /// The server listens on a free port instead of the default one.
+    Displaced(HttpServer),
+    /// No port of the default host could be bound.
     Unbound(crate::net::StartError),
 }
 
@@ -29,9 +32,15 @@ impl Http {
     /// Logs the listener's status. This is called only after the data directories are accepted, so that a rejected start prints only its
     /// error.
     pub(super) fn announce(&self) {
+        if let Self::Displaced(server) = self {
+            tracing::warn!(
+                "the default HTTP port is taken, so this node uses port {} until it restarts: choose a port with --http",
+                server.address.port()
+            );
+        }
         match self {
             Self::Off => {}
-            Self::Serving(server) => {
+            Self::Serving(server) | Self::Displaced(server) => {
                 let console = if server.has_console { "console, " } else { "" };
                 tracing::info!(
                     "{console}metrics and health at {}://{}",
@@ -77,7 +86,13 @@ pub(super) fn start(
         backlog: BACKLOG,
         ..SocketOptions::default()
     };
-    let mut listener = match Listener::bind("HTTP".to_owned(), address, options) {
+    let bind = |address: SocketAddr| Listener::bind("HTTP".to_owned(), address, options);
+    let mut bound = bind(address);
+    let is_displaced = bound.is_err() && !http.is_required;
+    if is_displaced {
+        bound = bind(SocketAddr::new(address.ip(), 0));
+    }
+    let mut listener = match bound {
         Ok(listener) => listener,
         Err(source) if http.is_required => return Err(StartError::Bind { setting, source }),
         Err(reason) => return Ok(Http::Unbound(reason)),
@@ -104,6 +119,8 @@ pub(super) fn start(
     )
     .map(if http.serves_only_registry {
         Http::Registry
+    } else if is_displaced {
+        Http::Displaced
     } else {
         Http::Serving
     })

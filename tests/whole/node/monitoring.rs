@@ -122,6 +122,8 @@ fn a_port_that_is_taken_stops_the_start_only_if_it_was_configured() {
     let other = tempfile::tempdir().unwrap();
     let node = NodeCommand::node(OTTLA, other.path()).start().unwrap();
     assert!(held.is_err() || node.says(&["a port with --http"], PATIENCE));
+    let answer = exchange(http_socket(&node), "HEAD /metrics HTTP/1.0", "");
+    assert_eq!(answer.split(' ').nth(1), Some("200"));
 }
 
 #[test]
