@@ -250,3 +250,43 @@ fn the_objects_of_format_version_1_stay_readable() {
     assert_eq!(read(&lab, "plain"), "c\nd\n");
     assert!(lab.run("user list", "").contains("alice"));
 }
+
+/// Both replicas of a partition could land in one rack.
+#[test]
+fn a_restore_spreads_each_partition_over_the_named_racks() {
+    let mut old = Lab::three();
+    old.listen("PLAINTEXT", &SETTINGS);
+    old.run("cluster health --wait --brokers 3", "");
+    old.run("topic create t -p 6 -r 2", "");
+    until("a backup is complete", || {
+        old.try_run("backup now", "").code() == 0
+    });
+    let new = Lab::three();
+    let preview = |flags: &str| {
+        restore(
+            &old,
+            &new,
+            3,
+            &format!("--nodes 1,2,3 --dry-run --json {flags}"),
+        )
+    };
+    let report =
+        |flags: &str| -> Value { serde_json::from_str(&preview(flags).succeeded()).unwrap() };
+    let spread = report("--racks 1=a,2=a,3=b");
+    let mut topics = spread["topics"].as_array().unwrap().iter();
+    assert_eq!(
+        topics.find(|it| it["name"] == "t").unwrap()["local_replicas"],
+        6
+    );
+    assert_eq!(
+        spread["restore_id"],
+        report("--racks 3=b,2=a,1=a")["restore_id"]
+    );
+    assert_ne!(
+        spread["restore_id"],
+        report("--racks 1=a,2=b,3=b")["restore_id"]
+    );
+    preview("--racks 1=a,3=b").assert_failed(&["exactly the brokers"]);
+    preview("--racks 1=a,1=b,2=a,3=b").assert_failed(&["twice"]);
+    preview("--racks 1=a,2=a,3=b --rack c").assert_failed(&["rack is c"]);
+}

@@ -23,6 +23,9 @@ pub(crate) struct Options {
     /// --peers, or only this node]
     #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     nodes: Vec<i32>,
+    /// The rack of every broker, to spread each partition over the racks; give the same ones on every node
+    #[arg(long, value_name = "N=RACK,...", value_delimiter = ',', value_parser = broker_and_rack)]
+    racks: Vec<(i32, String)>,
     /// The id of the backup, as --list shows it [default: the newest complete one]
     #[arg(long, value_name = "ID")]
     backup: Option<i64>,
@@ -59,6 +62,15 @@ pub(crate) struct Options {
     start: Start,
 }
 
+fn broker_and_rack(text: &str) -> Result<(i32, String), &'static str> {
+    const EXPECTED: &str = "expected each broker's id and rack, such as 1=east,2=west";
+    let (id, rack) = text.split_once('=').ok_or(EXPECTED)?;
+    match id.trim().parse() {
+        Ok(id) if !rack.trim().is_empty() => Ok((id, rack.trim().to_owned())),
+        _ => Err(EXPECTED),
+    }
+}
+
 pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     // A3: the URL appears in messages and in the metadata.
     ensure!(
@@ -69,6 +81,7 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
         config: options.start.load()?,
         from: options.from,
         nodes: options.nodes,
+        racks: options.racks,
         backup: options.backup,
         only_lists: options.list,
         omits_secrets: options.without_secrets,

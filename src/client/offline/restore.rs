@@ -22,6 +22,8 @@ pub struct RestoreRequest {
     pub skipped_topics: Vec<String>,
     pub is_dry_run: bool,
     pub pauses_mirrors: bool,
+    /// The ids of the brokers, each with its rack.
+    pub racks: Vec<(i32, String)>,
 }
 
 impl RestoreRequest {
@@ -36,11 +38,16 @@ impl RestoreRequest {
             .skipped_topics
             .iter()
             .map(|it| format!("--skip-topic {it}"));
+        let racks = self
+            .racks
+            .iter()
+            .map(|(id, rack)| format!("--racks {id}={rack}"));
         switches
             .into_iter()
             .flatten()
             .map(str::to_owned)
             .chain(skipped)
+            .chain(racks)
             .collect()
     }
 }

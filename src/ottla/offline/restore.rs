@@ -63,6 +63,7 @@ async fn restore(
     progress: Progress,
 ) -> Result<RestoreReport> {
     let config = &request.config;
+    let racks = judge::racks(request, nodes)?;
     let mut chosen = choice::choose(request).await?;
     let skipped = skipped::empty(&mut chosen.backup, &request.skipped_topics)?;
     let secrets = judge::secrets(request, &chosen.backup)?;
@@ -71,6 +72,7 @@ async fn restore(
         url: &chosen.found.url,
         generation: chosen.generation,
         nodes,
+        racks,
         secrets,
         keeps_records: request.keeps_records,
         pauses_mirrors: request.pauses_mirrors || request.keeps_records,
@@ -140,6 +142,9 @@ fn incarnation(
         inputs += "paused";
     }
     inputs += &raised.concat();
+    if !plan.racks.is_empty() {
+        inputs += &serde_json::json!(plan.racks).to_string();
+    }
     let hash = SipHasher13::new().hash(inputs.as_bytes());
     super::incarnation::new(0, hash.as_bytes())
 }

@@ -31,6 +31,8 @@ pub(super) struct Plan<'a> {
     pub(super) generation: u64,
     /// The new brokers, in order. There is at least one.
     pub(super) nodes: &'a [i32],
+    /// The rack of every broker, or of none.
+    pub(super) racks: BTreeMap<i32, String>,
     /// `None` if secrets are left out.
     pub(super) secrets: Option<Vec<Record>>,
     pub(super) keeps_records: bool,
@@ -51,7 +53,7 @@ impl Plan<'_> {
             .iter()
             .map(|it| ((it.topic, it.partition), it.leader_epoch))
             .collect_tree();
-        let mut placement = Placement::new(self.nodes);
+        let mut placement = Placement::new(self.nodes, self.racks.clone());
         for mut record in self.backup.facts()?.into_iter().filter(|it| self.takes(it)) {
             if let Record::Partition {
                 topic,
@@ -207,24 +209,38 @@ pub(super) fn replication_factor(state: &PartitionState) -> usize {
     state.replicas.len().saturating_sub(state.removing.len())
 }
 
-/// Gives the partitions their leaders in turn, and their followers to the brokers that have the fewest replicas.
+/// Gives the partitions their leaders in turn. Each follower goes to a rack with the fewest of its partition's replicas, and there to
+/// the broker that has the fewest replicas.
 struct Placement {
     /// The brokers with their numbers of replicas. The first one leads next.
     loads: Vec<(i32, usize)>,
+    racks: BTreeMap<i32, String>,
 }
 
 impl Placement {
-    fn new(nodes: &[i32]) -> Self {
+    fn new(nodes: &[i32], racks: BTreeMap<i32, String>) -> Self {
         Self {
             loads: nodes.iter().map(|id| (*id, 0)).collect(),
+            racks,
         }
     }
 
     fn place(&mut self, replication_factor: usize) -> Vec<i32> {
         let mut order: Vec<_> = self.loads.iter_mut().collect();
         order[1..].sort_by_key(|(_, load)| *load);
-        let mut replicas = Vec::new();
-        for (id, load) in order.into_iter().take(replication_factor) {
+        let mut replicas: Vec<i32> = Vec::new();
+        while replicas.len() < replication_factor {
+            let replicas_in_rack = |at: &usize| {
+                let rack = self.racks.get(&order[*at].0);
+                replicas
+                    .iter()
+                    .filter(|id| self.racks.get(*id) == rack)
+                    .count()
+            };
+            let Some(best) = (0..order.len()).min_by_key(replicas_in_rack) else {
+                break;
+            };
+            let (id, load) = order.remove(best);
             *load += 1;
             replicas.push(*id);
         }
@@ -238,9 +254,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_partition_is_in_as_many_racks_as_possible() {
+        for layout in ["aabb", "aabbcc", "aaaab", "abc", "aaa"] {
+            let racks: BTreeMap<i32, String> =
+                (1..).zip(layout.chars().map(String::from)).collect();
+            let nodes: Vec<i32> = racks.keys().copied().collect();
+            let rack_count = |ids: &[i32]| {
+                let used: std::collections::BTreeSet<_> = ids.iter().map(|id| &racks[id]).collect();
+                used.len()
+            };
+            let mut placement = Placement::new(&nodes, racks.clone());
+            for factor in [2, 3, 1, 3, 2].repeat(6) {
+                let replicas = placement.place(factor);
+                assert_eq!(replicas.len(), factor);
+                assert_eq!(
+                    rack_count(&replicas),
+                    rack_count(&nodes).min(factor),
+                    "{layout}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn leaders_and_replicas_are_spread_evenly() {
         let nodes = [2, 3, 5, 7, 11];
-        let mut placement = Placement::new(&nodes);
+        let mut placement = Placement::new(&nodes, BTreeMap::new());
         let all: Vec<_> = (0..100)
             .map(|at| placement.place([3, 1, 3, 9, 3][at % 5]))
             .collect();

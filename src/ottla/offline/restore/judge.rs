@@ -97,6 +97,28 @@ pub(super) fn brokers(request: &RestoreRequest) -> Result<Vec<i32>> {
     }
 }
 
+/// The rack of each of the brokers `nodes`, or nothing if the request names no racks.
+pub(super) fn racks(request: &RestoreRequest, nodes: &[i32]) -> Result<BTreeMap<i32, String>> {
+    let racks: BTreeMap<i32, String> = request.racks.iter().cloned().collect_tree();
+    ensure!(
+        racks.len() == request.racks.len(),
+        "--racks names a broker twice"
+    );
+    ensure!(
+        racks.is_empty() || racks.keys().eq(nodes),
+        "--racks must name exactly the brokers of the new cluster, which are {nodes:?}"
+    );
+    if let Some(own) = request.config.rack.as_deref()
+        && let Some(named) = racks.get(&request.config.node_id.get())
+    {
+        ensure!(
+            own == named.as_str(),
+            "this node's rack is {own}, but --racks puts it into {named}: correct --rack or --racks"
+        );
+    }
+    Ok(racks)
+}
+
 /// The secret facts, or `None` if the old cluster had some that are not restored.
 pub(super) fn secrets(request: &RestoreRequest, backup: &Backup) -> Result<Option<Vec<Record>>> {
     const WAY_OUT: &str = "set backup.passphrase as on the old cluster, including any white space, \
