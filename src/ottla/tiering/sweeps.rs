@@ -139,7 +139,12 @@ pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
         )
     }));
     delays.truncate(NAMED_MAX);
-    let report = report(agent, &swept, kind == Kind::DryRun, delays);
+    let mut report = report(agent, &swept, kind == Kind::DryRun, delays.clone());
+    // This is not listed as a problem, because the broker could not see the lifecycle rule that cures it.
+    if cloud.is_versioned() && swept.deleted.objects > 0 {
+        let note = "the bucket is versioned, so it keeps deleted objects until a lifecycle rule expires noncurrent versions";
+        report.delays.push(note.to_owned());
+    }
     if kind != Kind::DryRun {
         cloud.remove_unfinished(store_of(agent).fence).await;
         tracing::info!(
@@ -149,7 +154,7 @@ pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
             refused = swept.refusal,
             "swept the object store"
         );
-        agent.scheduler.delays.replace(report.delays.clone());
+        agent.scheduler.delays.replace(delays);
         agent.scheduler.last_sweep.replace(Some(report.clone()));
         let generation = store_of(agent).generation;
         let newest_kept = swept.backups.last().map(|it| it.id);

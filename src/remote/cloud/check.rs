@@ -37,13 +37,18 @@ impl Cloud {
         while let Err(error) = self.probe_once(&mut names).await {
             attempts.failed(self, error).await?;
         }
-        if self.uploads.are_versioned.get() {
+        if self.is_versioned() {
             tracing::warn!(
                 url = self.url,
                 "the bucket is versioned, so sweeps free no space and erase nothing unless a lifecycle rule expires noncurrent versions"
             );
         }
         Ok(())
+    }
+
+    /// Whether the store gave the last upload a version, in which case a deletion only hides an object.
+    pub fn is_versioned(&self) -> bool {
+        self.uploads.are_versioned.get()
     }
 
     async fn probe_once(&self, names: &mut Vec<String>) -> Result<()> {
