@@ -1,5 +1,6 @@
 //! The real stores, through the `object_store` crate.
 
+mod aws_profile;
 mod check;
 mod open;
 mod reasons;

@@ -12,6 +12,7 @@ use object_store::path::Path;
 use object_store::{ClientConfigKey, ObjectStore, RetryConfig, StaticCredentialProvider};
 use ottla_config::RemoteConfig;
 
+use super::aws_profile::Profile;
 use super::reasons::{Secrets, innermost};
 use super::{Cloud, RETRIES, Traffic};
 use crate::transport::{Connector, OPTIONS, is_true, variable};
@@ -31,8 +32,19 @@ struct Clients {
 impl Cloud {
     /// Sends no request and touches no object. The endpoint, the keys and the timeout come from `config`.
     pub fn open(url: &str, config: &RemoteConfig, traffic: Rc<Traffic>) -> Result<Self> {
-        let secrets = Rc::new(Secrets::find(config));
-        Self::build(url.trim_end_matches('/'), config, secrets.clone(), traffic).map_err(|error| {
+        let profile = url
+            .starts_with("s3:")
+            .then(|| Profile::find(config))
+            .flatten();
+        let secrets = Rc::new(Secrets::find(config, profile.as_ref()));
+        Self::build(
+            url.trim_end_matches('/'),
+            config,
+            profile,
+            secrets.clone(),
+            traffic,
+        )
+        .map_err(|error| {
             Error::Local(format!(
                 "cannot use {url}: {}",
                 secrets.hide(error.to_string())
@@ -43,6 +55,7 @@ impl Cloud {
     fn build(
         url: &str,
         config: &RemoteConfig,
+        profile: Option<Profile>,
         secrets: Rc<Secrets>,
         traffic: Rc<Traffic>,
     ) -> Built<Self> {
@@ -54,7 +67,7 @@ impl Cloud {
             retrying,
             checksumming,
         } = match scheme {
-            "s3" => amazon(bucket, config)?,
+            "s3" => amazon(bucket, config, profile)?,
             "gs" => google(bucket, config)?,
             "az" => azure(bucket, config)?,
             "file" if bucket.is_empty() => {
@@ -105,7 +118,7 @@ fn is_plain(endpoint: Option<&str>) -> bool {
     endpoint.is_some_and(|it| it.starts_with("http://"))
 }
 
-fn amazon(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
+fn amazon(bucket: &str, config: &RemoteConfig, profile: Option<Profile>) -> Built<Clients> {
     let [access_key, secret_key] = keys(config);
     let mut builder = AmazonS3Builder::from_env()
         .with_bucket_name(bucket)
@@ -114,6 +127,9 @@ fn amazon(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
         .region
         .iter()
         .fold(builder, AmazonS3Builder::with_region);
+    if let Some(profile) = profile {
+        builder = with_profile(builder, profile);
+    }
     let value = |key| builder.get_config_value(&key);
     let endpoint = config
         .endpoint
@@ -129,12 +145,6 @@ fn amazon(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
             value(S3::Token),
         ],
     )?;
-    if access_key.is_none() && value(S3::AccessKeyId).is_none() && variable("AWS_PROFILE").is_some()
-    {
-        tracing::warn!(
-            "AWS_PROFILE has no effect: set remote.storage.access.key and remote.storage.secret.key, or use a role"
-        );
-    }
     let bundle = variable("AWS_CA_BUNDLE").filter(|_| !is_plain(endpoint.as_deref()));
     if let Some(mut endpoint) = endpoint {
         if is_true(value(S3::VirtualHostedStyleRequest)) {
@@ -174,6 +184,23 @@ fn amazon(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
             once.with_checksum_algorithm(Checksum::SHA256).build()?,
         )),
     })
+}
+
+fn with_profile(mut builder: AmazonS3Builder, profile: Profile) -> AmazonS3Builder {
+    if let Some(region) = profile.region
+        && builder.get_config_value(&S3::Region).is_none()
+    {
+        builder = builder.with_region(region);
+    }
+    if let Some(token) = profile.credential.token {
+        tracing::warn!(
+            "the keys of AWS_PROFILE are temporary and are not renewed, so the store will refuse them once they expire"
+        );
+        builder = builder.with_token(token);
+    }
+    builder
+        .with_access_key_id(profile.credential.key_id)
+        .with_secret_access_key(profile.credential.secret_key)
 }
 
 /// For virtual-hosted requests, `object_store` expects an endpoint that already names the bucket.

@@ -8,6 +8,7 @@ use std::io;
 
 use ottla_config::RemoteConfig;
 
+use super::aws_profile::Profile;
 use crate::transport::HIDDEN;
 
 const REASON_LENGTH_MAX: usize = 400;
@@ -22,16 +23,21 @@ const RUN_LENGTH_MIN: usize = 12;
 pub(super) struct Secrets(Vec<String>);
 
 impl Secrets {
-    /// The secrets in the settings and in the environment.
-    pub(super) fn find(config: &RemoteConfig) -> Self {
+    /// The secrets in the settings, in the environment and in the profile.
+    pub(super) fn find(config: &RemoteConfig, profile: Option<&Profile>) -> Self {
         let keys = [&config.access_key, &config.secret_key]
             .into_iter()
             .flatten();
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             secret_in(&name.to_str()?.to_ascii_uppercase(), value.to_str()?).map(str::to_owned)
         });
+        let of_profile = profile.into_iter().flat_map(Profile::secrets);
         let mut all = Vec::new();
-        for secret in keys.map(|it| it.expose().to_owned()).chain(variables) {
+        for secret in keys
+            .map(|it| it.expose().to_owned())
+            .chain(variables)
+            .chain(of_profile)
+        {
             let runs = secret.split(|it: char| !it.is_ascii_alphanumeric());
             all.extend(
                 runs.filter(|it| it.len() >= RUN_LENGTH_MIN)
