@@ -6,6 +6,7 @@ mod delete;
 mod diff;
 mod enable;
 mod file;
+mod import;
 mod list;
 mod register;
 mod show;
@@ -26,6 +27,8 @@ pub(super) enum Command {
     Show(show::Options),
     /// Add the schema in a file to a subject
     Register(register::Options),
+    /// Add the schemas from a copy of the topic `_schemas` that the registry lacks, with their ids
+    Import(import::Options),
     /// Check whether the schema in a file is compatible with a subject (exit code 1 if it is not)
     Check(check::Options),
     /// Show the differences between two versions of a subject, or between a version and a file
@@ -43,6 +46,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::List(options) => list::run(options).await,
         Command::Show(options) => show::run(options).await,
         Command::Register(options) => register::run(options).await,
+        Command::Import(options) => import::run(options).await,
         Command::Check(options) => check::run(options).await,
         Command::Diff(options) => diff::run(options).await,
         Command::Delete(options) => delete::run(options).await,

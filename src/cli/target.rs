@@ -20,8 +20,8 @@ use crate::profile::{FLAGS, Profile, Store};
 
 /// Verbs that overwrite or remove something without asking. Commands that have `--yes` or `--execute` need no entry.
 const CHANGES: &[&str] = &[
-    "add", "alter", "apply", "auto", "cancel", "config", "drain", "passwd", "pause", "redrive",
-    "register", "remove", "set", "throttle", "transfer", "unset", "upgrade",
+    "add", "alter", "apply", "auto", "cancel", "config", "drain", "import", "passwd", "pause",
+    "redrive", "register", "remove", "set", "throttle", "transfer", "unset", "upgrade",
 ];
 
 pub(crate) struct Target {

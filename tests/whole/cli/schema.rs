@@ -42,6 +42,45 @@ fn orders() -> Lab {
     lab
 }
 
+/// Each lost schema took an editor and three calls with curl.
+#[test]
+fn lost_schemas_are_imported_with_their_ids_and_references() {
+    let old = orders();
+    old.write("list.avsc", r#"{"type":"array","items":"Order"}"#);
+    old.run(
+        "schema register list list.avsc --reference Order=t-value:2",
+        "",
+    );
+    old.run("schema delete t-key --yes", "");
+    let new = Lab::start();
+    new.write("old.json", old.run(&format!("consume _schemas {ALL}"), ""));
+    new.write("1.avsc", record(&["discount", "total"]));
+    new.write("other.avsc", record(&["total"]));
+    new.run("schema config t-value --mode IMPORT", "");
+    new.run("schema register t-value 1.avsc --id 1 --version 1", "");
+    new.run("schema register t-value other.avsc --id 3 --version 2", "");
+    let import = |flags: &str| new.try_run(&format!("schema import old.json{flags}"), "");
+    new.run("schema config t-value --mode READONLY", "");
+    import("").assert_failed(&["t-value is read-only"]);
+    new.run("schema config t-value --mode READWRITE", "");
+    import(" --id 2,3").assert_failed(&["another schema with the id 3"]);
+    import(" --id 4").assert_failed(&["needs version 2 of t-value"]);
+    import(" --id 9").assert_failed(&["no schema with the id 9"]);
+    import(" --dry-run").succeeded();
+    assert_eq!(
+        rows(&import("").succeeded()),
+        ["t-value 3 2 2 imported", "list 1 1 4 imported"]
+    );
+    assert_eq!(new.json("schema show list")["references"][0]["version"], 3);
+    for subject in ["t-value", "list"] {
+        assert_eq!(
+            new.json(&format!("schema config {subject}"))["mode"],
+            "READWRITE"
+        );
+    }
+    assert_eq!(import("").succeeded(), "nothing to import\n");
+}
+
 #[test]
 fn schemas_are_listed_checked_compared_and_deleted() {
     let lab = orders();
