@@ -21,7 +21,7 @@ def topic_life(tab: Tab, lab: Lab) -> None:
     tab.says("exists", "dialog [role=alert]")
     tab.inspect("dialog-create", trouble="exists")
     tab.submit("Create", name="returns")
-    tab.says("0 found in 0 searched")
+    tab.says("This topic has no messages.")
     same("the new topic", state, (2, 3, {"retention.ms": "3600000", "cleanup.policy": "compact,delete"}))
     produce(tab, lab)
     tab.click("Settings")

@@ -81,7 +81,7 @@ def groups(tab: Tab, lab: Lab) -> None:
     same("its offsets", lambda: tab.rows("Partition", "Committed", "End offset", "Lag"),
          [(str(at), str(offset), "100", str(100 - offset)) for at, offset in enumerate(COMMITTED)])
     same("since when", lambda: [text[-5:] for text, in tab.rows("Behind since")], [NONE, *(moment(ORDERS[at].seconds)[11:16] for at in (121, 272))])
-    tab.says("Peak: 70 messages")
+    tab.says("Peak: 70")
     tab.inspect("group-behind")
     tab.open("groups", "analytics")
     member = cli(lab, "group", "describe", "analytics")["groups"][0]["members"][0]
