@@ -27,6 +27,8 @@ use denials::{Denials, Due};
 pub const STATUS_RESOURCE: i8 = 111;
 /// The name of its entry whose value is an [`AccessStatus`] in JSON.
 pub const STATUS_ENTRY: &str = "status";
+/// The name of the entry whose value is the principal and the address of the caller, as a pair in JSON.
+pub const CALLER_ENTRY: &str = "caller";
 /// The name of each entry whose value is a [`Denial`].
 pub const DENIAL_ENTRY: &str = "denial";
 

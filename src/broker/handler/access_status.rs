@@ -3,14 +3,17 @@
 use ottla_config::ConfigSource;
 use ottla_config::describe::ConfigEntry;
 use ottla_config::key::Kind;
-use ottla_security::access::{DENIAL_ENTRY, STATUS_ENTRY};
+use ottla_security::access::{CALLER_ENTRY, DENIAL_ENTRY, STATUS_ENTRY};
 
 use crate::context::Context;
 
 pub(super) fn entries(cx: &Context) -> Vec<ConfigEntry> {
     let (status, denials) = cx.broker.security.access.status();
     let denials = denials.iter().map(|denial| entry(DENIAL_ENTRY, denial));
-    std::iter::once(entry(STATUS_ENTRY, &status))
+    let principal: &str = &cx.connection.principal;
+    let caller = (principal, cx.connection.peer.ip().to_canonical());
+    [entry(STATUS_ENTRY, &status), entry(CALLER_ENTRY, &caller)]
+        .into_iter()
         .chain(denials)
         .collect()
 }
